@@ -1,22 +1,39 @@
-"""A queue that shares its output equally between flows, by size (self-clocked fair queueing)."""
+"""A queue that shares its output equally between flows, by cost (weighted fair queueing)."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
-from heapq import heappop, heappush
-from typing import Generic, TypeVar
+from collections.abc import Callable, Iterator
+from heapq import heappop, heappush, heapreplace
+from typing import Generic, NamedTuple, TypeVar
 
 Item = TypeVar("Item")
 
+#: No item waits for more than this of each other flow, or a flood would keep an operator from emptying the tree.
+MAX_TURN_COST = 16 << 20
+
+
+class _Head(NamedTuple):
+    """The first item of a flow, on the queue's clock. `cost` is None until it is known."""
+
+    finish: float
+    key: bytes
+    start: float
+    cost: int | None
+
 
 class FairQueue(Generic[Item]):
-    """The items of one flow keep their order. A flow that adds little waits little."""
+    """The items of one flow keep their order. A flow that adds little waits little, however many others there are.
 
-    def __init__(self) -> None:
-        self._count = self._clock = 0
+    `cost_of` is called once for each item, when it is about to leave: its cost may depend on those before it.
+    """
+
+    def __init__(self, cost_of: Callable[[Item], int]) -> None:
+        self._cost_of = cost_of
+        self._count = 0
+        self._clock = 0.0  # what a flow has had that was always waiting
         self._flows: dict[bytes, deque[tuple[int, Item]]] = {}
-        self._due: list[tuple[int, bytes]] = []  # a heap: when the first item of each flow is due
+        self._heads: list[_Head] = []  # a heap
 
     def __len__(self) -> int:
         return self._count
@@ -28,25 +45,33 @@ class FairQueue(Generic[Item]):
     def has_flow(self, key: bytes) -> bool:
         return key in self._flows
 
-    def add(self, key: bytes, item: Item, size: int) -> None:
+    def add(self, key: bytes, item: Item, assumed_cost: int) -> None:
+        """Queue an item. `assumed_cost` gives its place until `cost_of` is called."""
         if key not in self._flows:
             self._flows[key] = deque()
-            heappush(self._due, (self._clock + size, key))
-        self._flows[key].append((size, item))
+            self._add_head(key, self._clock, assumed_cost)
+        self._flows[key].append((assumed_cost, item))
         self._count += 1
 
-    @property
-    def first(self) -> Item:
-        """What `pop` would return."""
-        return self._flows[self._due[0][1]][0][1]
+    def next_cost(self) -> int:
+        """The cost of what `pop` would return."""
+        while (head := self._heads[0]).cost is None:
+            cost = self._cost_of(self._flows[head.key][0][1])
+            heapreplace(self._heads, _Head(head.start + min(cost, MAX_TURN_COST), head.key, head.start, cost))
+        return head.cost
 
     def pop(self) -> Item:
-        self._clock, key = heappop(self._due)
+        share = min(self.next_cost(), MAX_TURN_COST) / len(self._flows)
+        finish, key, start, _ = heappop(self._heads)
+        self._clock = max(self._clock, start, min(self._clock + share, finish))
         queue = self._flows[key]
         _, item = queue.popleft()
         self._count -= 1
         if queue:
-            heappush(self._due, (self._clock + queue[0][0], key))
+            self._add_head(key, finish, queue[0][0])
         else:
             del self._flows[key]
         return item
+
+    def _add_head(self, key: bytes, start: float, assumed_cost: int) -> None:
+        heappush(self._heads, _Head(start + assumed_cost, key, start, None))

@@ -67,6 +67,13 @@ class TreeMachine:
     def take_changes(self) -> Changes:
         return self.tree.take_changes()
 
+    @property
+    def unstored_bytes(self) -> int:
+        return self.tree.unstored_bytes
+
+    def changes_stored(self) -> None:
+        self.tree.history.log.stored()
+
     def restore_changes(self, changes: Changes) -> None:
         self.tree.restore_changes(changes)
 

@@ -56,7 +56,7 @@ def test_the_backlog_gives_exactly_what_follows_or_nothing(batches, limit_bytes)
 
 def test_a_command_that_a_lower_proxy_repeats_keeps_its_place():
     first, second = (encode_command(0, 1, 1, sequence, 5, b"", b"") for sequence in (1, 2))
-    proposals = Proposals()
+    proposals = Proposals(len)
     proposals.add(Kind.PROPOSE, [first, second, first])
     list(proposals.take())
     proposals.give_again()

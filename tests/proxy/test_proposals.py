@@ -20,7 +20,7 @@ def taken(proposals):
 
 
 def test_commands_without_a_session_are_not_taken_for_each_other():
-    proposals = Proposals()
+    proposals = Proposals(len)
     proposals.add(Kind.PROPOSE, [*ENDS, RECEIPTS])
     taken(proposals)
     proposals.applied([receipts_command(2, {9: 5}), *with_time(ENDS[1:], 99)])
@@ -31,7 +31,7 @@ def test_commands_without_a_session_are_not_taken_for_each_other():
 
 
 def test_they_stay_open_when_a_snapshot_closes_all_connections():
-    proposals = Proposals()
+    proposals = Proposals(len)
     proposals.add(Kind.PROPOSE, [write(1), ENDS[0]])
     taken(proposals)
     proposals.add(Kind.PROPOSE, [ENDS[1], write(2)])
@@ -42,7 +42,7 @@ def test_they_stay_open_when_a_snapshot_closes_all_connections():
 
 
 def test_the_window_follows_the_link_within_its_limits():
-    proposals, size_bytes = Proposals(), 1 << 16
+    proposals, size_bytes = Proposals(len), 1 << 16
     proposals.add(Kind.PROPOSE, [write(sequence, size_bytes) for sequence in range(1, 200)])
     for adapt, window_bytes in (proposals.widen_window, WINDOW_BYTES), (proposals.narrow_window, MIN_WINDOW_BYTES):
         for _ in range(20):
@@ -53,7 +53,7 @@ def test_the_window_follows_the_link_within_its_limits():
 
 
 def test_a_session_that_writes_little_passes_a_flood_which_keeps_its_order():
-    proposals = Proposals()
+    proposals = Proposals(len)
     flood = [write(sequence, 1 << 16) for sequence in range(1, 100)]
     small = encode_command(1, 8, 2, 1, 5, b"", b"")
     for command in *flood, small, write(100):

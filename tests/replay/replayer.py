@@ -44,6 +44,8 @@ class Way(NamedTuple):
     restart_odds: float = 0.0
     options: TreeOptions = TreeOptions()
     python_flags: tuple[str, ...] = ()
+    #: In place of the size from which a command defers the copy of a parent.
+    large_bytes: int | None = None
 
     @property
     def keeps_everything(self):
@@ -54,9 +56,17 @@ class Way(NamedTuple):
 _STRICT = TreeOptions(False, False, True, True, True, 0, 0, children_bytes=1, acl_entries=1, keyspace_bytes=1)
 WAYS = [
     Way("plain", 0),
-    Way("without batches", 4, batch=0),
+    Way("without batches", 4, batch=0, large_bytes=0),
     Way("one by one", 1, batch=1, options=_STRICT, python_flags=("-O", "-X", "int_max_str_digits=640")),
-    Way("from checkpoints", 2, 7, "checkpoint", 0.3, TreeOptions(history_bytes=20_000, history_retention_ms=5000)),
+    Way(
+        "from checkpoints",
+        2,
+        7,
+        "checkpoint",
+        0.3,
+        TreeOptions(history_bytes=20_000, history_retention_ms=5000),
+        large_bytes=73,
+    ),
     Way("from snapshots", 3, 3, "snapshot", 0.5, _STRICT, ("-X", "int_max_str_digits=0")),
 ]
 
@@ -173,6 +183,10 @@ def _local_state(tree, zxid, stored):
 
 def main(logs_path, way_name, *shown):
     (way,) = (way for way in WAYS if way.name == way_name)
+    if way.large_bytes is not None:
+        for name, module in sys.modules.items():
+            if name.startswith("znoded.") and hasattr(module, "LARGE_BYTES"):
+                module.LARGE_BYTES = way.large_bytes
     traces = {}
     for name, log in pickle.loads(Path(logs_path).read_bytes()).items():
         parts = traces[name] = defaultdict(dict)

@@ -33,7 +33,7 @@ class HandReplica:
 
     mode = "standalone"
     stall = disk_fault = ""
-    disk_slack_ms = backlog_bytes = backlog_limit_bytes = 0
+    disk_slack_ms = backlog_bytes = backlog_limit_bytes = unstored_bytes = unstored_limit_bytes = 0
     has_backpressure = False
     standalone = True
     leads = True

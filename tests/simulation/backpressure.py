@@ -24,6 +24,7 @@ ODDS = 0.25
 FAILING_ODDS = 0.5
 WRITE_EVERY_S = 0.3
 LIMIT_BYTES = 6_000
+UNSTORED_LIMIT_BYTES = 4 * LIMIT_BYTES
 #: What is accepted until a member has heard of the backpressure, and the session commands of all members.
 UNDER_WAY_BYTES = 2 * LIMIT_BYTES
 #: Without backpressure, the flood writes about twice the bound.
@@ -46,7 +47,12 @@ class Backpressure:
         if not self.is_on:
             return options
         checkpoint_bytes = LIMIT_BYTES // BACKLOG_CHECKPOINTS
-        return replace(options, checkpoint_bytes=checkpoint_bytes, min_backlog_limit_bytes=LIMIT_BYTES)
+        return replace(
+            options,
+            checkpoint_bytes=checkpoint_bytes,
+            min_backlog_limit_bytes=LIMIT_BYTES,
+            unstored_limit_bytes=UNSTORED_LIMIT_BYTES,
+        )
 
     def start(self) -> None:
         """Amid the other trouble: larger writes, and checkpoints that fail from the beginning."""

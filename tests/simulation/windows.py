@@ -5,7 +5,8 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING, Any
 
-from znoded.member import application as flows
+from znoded.proxy import copy
+from znoded.tree import cost, create, delete, large_znodes, set_data
 from znoded.zab_raft.replica.loop import throttle
 
 if TYPE_CHECKING:
@@ -20,4 +21,7 @@ def has_narrow_window(seed: int) -> bool:
 
 
 def window_laws(simulation: Simulation) -> list[tuple[Any, str, Any]]:
-    return [(flows, "SMALL_BYTES", 0), (throttle, "WINDOW_WEIGHT", 1)] if has_narrow_window(simulation.seed) else []
+    if not has_narrow_window(simulation.seed):
+        return []
+    all_are_large = [(module, "LARGE_BYTES", 0) for module in (copy, cost, create, delete, large_znodes, set_data)]
+    return [(cost, "SMALL_BYTES", 0), (throttle, "WINDOW_COST_BYTES", 1), *all_are_large]

@@ -48,18 +48,16 @@ def test_undecodable_identities_are_a_marshalling_error_where_they_are_needed(ho
 
 
 def test_a_null_identity_is_an_empty_one(house: World) -> None:
-    cache = commands.IdentityCache()
-    assert cache.decode(vector(string(None) + string(None))) == ((b"", b""),)
-    assert cache.decode(i4(-1)) == cache.decode(b"") == ()
+    assert commands.cached_identities(vector(string(None) + string(None))) == ((b"", b""),)
+    assert commands.cached_identities(i4(-1)) == commands.cached_identities(b"") == ()
 
 
 def test_identities_are_decoded_once_while_they_are_remembered(monkeypatch: object) -> None:
-    cache = commands.IdentityCache()
     one = vector(string(b"ip") + string(b"1.2.3.4"))
-    assert cache.decode(one) is cache.decode(one)
+    assert commands.cached_identities(one) is commands.cached_identities(one)
     for number in range(5000):
-        cache.decode(vector(string(b"ip") + string(b"%d" % number)))
-    assert cache.decode(one) == ((b"ip", b"1.2.3.4"),)
+        commands.cached_identities(vector(string(b"ip") + string(b"%d" % number)))
+    assert commands.cached_identities(one) == ((b"ip", b"1.2.3.4"),)
 
 
 def test_unknown_operations_and_internal_ones_out_of_place_are_unimplemented(house: World, client: Client) -> None:

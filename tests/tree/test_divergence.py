@@ -35,7 +35,7 @@ LOCAL = {
     "time_ms",
     "undo",
 }
-LOCAL |= {"dirty", "dirty_bytes", "_identities", "_sender", "author"}
+LOCAL |= {"dirty", "dirty_bytes", "large", "largest_bytes", "_sender", "author"}
 
 
 def at_level(level=Level.SAFETY):
@@ -92,7 +92,7 @@ def test_the_digest_covers(name):
     assert digest_input(tree) != before
 
 
-@pytest.mark.parametrize("name", sorted(set(Session.__slots__) - {"id", "ephemerals"}))
+@pytest.mark.parametrize("name", sorted(set(Session.__slots__) - {"id", "ephemerals", "ephemeral_bytes"}))
 def test_the_digest_covers_of_a_session(name):
     tree = used()[0].tree
     before = digest_input(tree)

@@ -409,11 +409,12 @@ def test_what_no_segment_has_yet_goes_when_it_is_older_than_the_retention() -> N
 
 def test_memory_is_bounded_although_more_may_be_kept() -> None:
     house, client, _ = kept(256 * MIB)
+    house.tree.history.log.memory_bytes = 64 * MIB
     client.create(b"/a")
     for _ in range(100):
         client.set(b"/a", b"x" * MIB)
     assert house.tree.history.oldest > 0
-    assert house.tree.history.log.size_bytes <= house.tree.options.history_memory_bytes
+    assert house.tree.history.log.size_bytes <= 64 * MIB
 
 
 def test_a_block_of_creations_touches_the_parents_that_it_did_not_create() -> None:

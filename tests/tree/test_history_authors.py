@@ -119,7 +119,7 @@ def test_identities_that_cannot_be_decoded_are_left_out(house):
 def test_a_block_of_an_earlier_level_has_unknown_authors():
     house, client, _ = kept()
     client.create(b"/a", b"value")
-    block = PackedBlock(house.tree.history.log.kept()[1][0][1])
+    block = PackedBlock(house.tree.history.log.kept()[1][0].data)
     assert (block.after(0), decode_author(block.author(0)), block.lifetime(0)) == (house.tree.nodes[b"/a"], None, None)
 
 

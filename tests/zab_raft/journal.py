@@ -98,5 +98,10 @@ class Journal(StandaloneMachine):
     def begin_cluster(self, index: int, membership: object, origin: object) -> None:
         self._last_index = index
 
+    unstored_bytes = 0
+
+    def changes_stored(self) -> None:
+        """It keeps nothing for the checkpoint."""
+
     def restore_changes(self, changes: Changes) -> None:
         self._changed = {**changes[b"commands"], **self._changed}

@@ -18,7 +18,7 @@ from znoded.config import AuthConfig
 from znoded.jute.records import AuthRequest
 from znoded.login_schemes import DIGEST, IP, OPERATOR, SASL
 from znoded.tree.acl import SUPER, Identities, digest_id
-from znoded.tree.commands import encode_identities
+from znoded.tree.commands import cached_by_identities, cached_identities, encode_identities
 
 NONCE_BYTES = 32
 ENSEMBLE, READS = b"ensemble", b"reads"
@@ -112,14 +112,15 @@ def require_room(held: Identities, gained: Identities, limit_bytes: int) -> None
         )
 
 
-@lru_cache(maxsize=4096)
 def with_identities(held: Identities, gained: Identities) -> tuple[Identities, bytes]:
-    """The identities after `gained` came to `held`, and their record as commands carry it.
+    """The identities after `gained` came to `held`, and their record as commands carry it."""
+    return _shared(encode_identities(held + tuple(identity for identity in gained if identity not in held)))
 
-    Cached: most clients are alike.
-    """
-    identities = held + tuple(identity for identity in gained if identity not in held)
-    return identities, encode_identities(identities)
+
+@cached_by_identities
+def _shared(record: bytes) -> tuple[Identities, bytes]:
+    """The same objects for all clients that are alike, as most are."""
+    return cached_identities(record), record
 
 
 @lru_cache(maxsize=1)

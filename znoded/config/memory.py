@@ -13,6 +13,10 @@ BASE_BYTES = 96 * MIB
 FULL_BUFFERS_AT_BYTES = 2048 * MIB
 #: A buffer holds at least one request of the default size.
 BUFFER_BYTES_LEAST = MIB
+#: What may wait in memory for a checkpoint, with full buffers and at least.
+UNSTORED_BYTES, MIN_UNSTORED_BYTES = 128 * MIB, 16 * MIB
+#: Stands for the memory of a process that has no limit.
+NO_LIMIT_BYTES = 1 << 60
 #: The keys that size a buffer, by the attribute of their table.
 _BUFFERS = {
     "limits": ("outstanding_bytes", "multi_read_bytes", "unread_bytes", "api_unread_bytes"),
@@ -24,6 +28,21 @@ _BUFFERS = {
 
 def process_count(config: Config) -> int:
     return 1 + config.client.workers
+
+
+def process_bytes(config: Config) -> int:
+    """The memory of one process."""
+    return (config.limits.memory_bytes or NO_LIMIT_BYTES) // process_count(config)
+
+
+def client_bytes(config: Config) -> int:
+    """What is reserved for the clients of one process."""
+    return process_bytes(config) // 8
+
+
+def unstored_limit_bytes(config: Config) -> int:
+    """Writes stop when so much waits in memory for a checkpoint."""
+    return max(buffer_bytes(config, UNSTORED_BYTES), MIN_UNSTORED_BYTES)
 
 
 def tree_room_bytes(config: Config, memory_bytes: int) -> int:
@@ -38,8 +57,7 @@ def tree_room_bytes(config: Config, memory_bytes: int) -> int:
 
 def buffer_bytes(config: Config, full_bytes: int) -> int:
     """The size of a buffer within `limits.memory_bytes`."""
-    memory_bytes = (config.limits.memory_bytes or 0) // process_count(config) or FULL_BUFFERS_AT_BYTES
-    return min(full_bytes, max(full_bytes * memory_bytes // FULL_BUFFERS_AT_BYTES, BUFFER_BYTES_LEAST))
+    return min(full_bytes, max(full_bytes * process_bytes(config) // FULL_BUFFERS_AT_BYTES, BUFFER_BYTES_LEAST))
 
 
 def fitted(config: Config, memory_bytes: int) -> Config:

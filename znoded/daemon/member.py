@@ -30,7 +30,7 @@ from znoded.daemon.features import Feature, metrics_of, routes_of
 from znoded.daemon.front_end import FrontEnd, Role
 from znoded.daemon.server import Hosting, Server, reads_of
 from znoded.daemon.service import Process
-from znoded.member.application import Leadership, ReconfigPlanner, flow_of, weight_of
+from znoded.member.application import Leadership, ReconfigPlanner, costs_of, flow_of
 from znoded.member.file_membership import FileMembership
 from znoded.member.health import MemberHealth, RolloutReadiness, survey
 from znoded.member.membership import members_report, membership_command
@@ -129,7 +129,7 @@ def assemble_member(
     front_end = server.front_end
     front_end.observers.append(status)
     application = Application(
-        machine=TreeMachine(state.tree, front_end.apply_batch, front_end.load, replica.standalone, config),
+        machine=TreeMachine(state.tree, front_end.apply_batch, front_end.load, replica.standalone),
         leader=Leadership(
             state, replica, status.began_leading, front_end.leader_monitor.look, front_end.leader_reached
         ),
@@ -143,7 +143,7 @@ def assemble_member(
         restart=restart and partial(start_again, restart),
         membership_command=partial(membership_command, state.tree) if config.cell.auto_replace else None,
         flow_of=flow_of,
-        weight_of=weight_of,
+        costs=costs_of(state.tree),
     )
     return Member(server, application)
 

@@ -18,10 +18,10 @@ from znoded.tree.commands import (
     HEAD,
     SESSION_SLICE,
     TIME_BYTES,
-    TXN,
     Command,
     with_time,
 )
+from znoded.tree.cost import CommandCosts, assumed_cost
 from znoded.tree.migration.commands import begin
 from znoded.tree.migration.phases import is_unborn
 from znoded.tree.migration.state import Phase
@@ -29,19 +29,12 @@ from znoded.tree.proposals import new_term
 from znoded.tree.tree import Tree
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.replica.machine import Flow, Plan
+from znoded.zab_raft.replica.machine import Costs, Flow, Plan
 from znoded.zab_raft.replica.replica import Replica
-
-SMALL_BYTES = 4096
-#: For each byte of a multi or a transaction: a megabyte may be 30,000 operations.
-MULTI_WEIGHT = 16
 
 _OWN_FLOW = Flow(bytes(HEAD.size)[FLOW_KEY], is_write=True)
 _SET_MEMBERSHIP, _LEGACY_TXN = int(Command.SET_MEMBERSHIP), int(Command.LEGACY_TXN)  # every command comes by
 _SESSION_OPS = frozenset({Op.CREATE_SESSION, ATTACH, Op.CLOSE_SESSION, Op.RECONFIG})
-#: The last byte of a command's op, which tells these from all others, and is the quickest to get at.
-_OP_OFFSET = HEAD.size - 5
-_MANY_OPERATIONS = frozenset({Op.MULTI & 0xFF, TXN & 0xFF})
 SECRET_BYTES = 32
 
 
@@ -60,15 +53,10 @@ def flow_of(command: bytes) -> Flow | None:
     return Flow(command[FLOW_KEY], is_write=op not in _SESSION_OPS)
 
 
-def weight_of(commands: Sequence[bytes]) -> int:
-    """Small single writes weigh nothing: the limit on the number of outstanding writes bounds their time."""
-    weight = 0
-    for command in commands:
-        if command[_OP_OFFSET] in _MANY_OPERATIONS:
-            weight += MULTI_WEIGHT * len(command)
-        elif len(command) > SMALL_BYTES:
-            weight += len(command)
-    return weight
+def costs_of(tree: Tree) -> Costs:
+    """The costs of commands in this tree."""
+    costs = CommandCosts(tree)
+    return Costs(costs.of, assumed_cost, costs.are_light)
 
 
 class ReconfigPlanner:

@@ -27,6 +27,8 @@ def log_metrics(replica: Replica) -> Iterator[Metric]:
     yield gauge("backpressure", int(replica.has_backpressure), "", "1 while writes wait for a checkpoint", PARENT)
     yield gauge("log_backlog_bytes", replica.backlog_bytes, "bytes", "The log after the checkpoint", PARENT)
     yield gauge("log_backlog_limit_bytes", replica.backlog_limit_bytes, "bytes", "At which writes stop", PARENT)
+    yield gauge("unstored_bytes", replica.unstored_bytes, "bytes", "Memory that waits for a checkpoint", PARENT)
+    yield gauge("unstored_limit_bytes", replica.unstored_limit_bytes, "bytes", "At which writes stop", PARENT)
     yield counter("commit_count", replica.applied_index, "entries", "Log entries applied", PARENT)
     yield counter("proposal_count", replica.last_index, "entries", "Log entries appended", PARENT)
     timings = replica.timings

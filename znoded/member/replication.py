@@ -9,7 +9,7 @@ from twisted.logger import Logger
 
 from znoded.access.peer_credentials import cluster_secret, is_unprotected, peer_tls, proxy_door
 from znoded.config import Config
-from znoded.config.memory import buffer_bytes
+from znoded.config.memory import buffer_bytes, unstored_limit_bytes
 from znoded.member.membership import configured_membership
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.peers.identity import Identity
@@ -32,6 +32,7 @@ def storage_options(config: Config) -> StorageOptions:
         checkpoint_interval_ms=config.log.checkpoint_interval_ms,
         checkpoint_bytes=config.log.checkpoint_bytes,
         log_dir=config.log.dir,
+        unstored_limit_bytes=unstored_limit_bytes(config),
     )
 
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from znoded.config import Config
-from znoded.config.memory import process_count, tree_room_bytes
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree import memory
 from znoded.tree.history.segment import LOOSE_TABLES, find_damage
@@ -26,14 +24,11 @@ class TreeMachine:
         apply_batch: Callable[[int, list[bytes]], None],
         load: Callable[[ReadTable], None],
         standalone: bool,
-        config: Config,
     ) -> None:
         self._tree = tree
         self._apply_batch = apply_batch
         self._load = load
         self._standalone = standalone
-        memory_bytes = (config.limits.memory_bytes or memory.NO_LIMIT) // process_count(config)
-        self._room_bytes = tree_room_bytes(config, memory_bytes)
 
     @property
     def level(self) -> int:
@@ -41,7 +36,11 @@ class TreeMachine:
 
     @property
     def dirty_bytes(self) -> int:
-        return max(self._tree.dirty_bytes, self._tree.history.log.unstored_bytes // 2)  # it has each znode twice
+        return max(self._tree.dirty_bytes, self._tree.unstored_bytes // 2)  # the history has each znode twice
+
+    @property
+    def unstored_bytes(self) -> int:
+        return self._tree.unstored_bytes
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         self._apply_batch(first_index, commands)
@@ -54,7 +53,7 @@ class TreeMachine:
     def read_ahead(self, read_table: ReadTable) -> ReadTable:
         """Of all tables that of the znodes is the one that takes long. It is left to `load` if both do not fit."""
         nodes: Any = {}  # which a dict is made of faster than of its items
-        spare_bytes = self._room_bytes - memory.estimate(self._tree)
+        spare_bytes = memory.spare_bytes(self._tree)
         for path, node in read_table(NODES):
             spare_bytes -= len(path) + len(node) + memory.ZNODE_BYTES
             if spare_bytes < 0:
@@ -70,6 +69,9 @@ class TreeMachine:
 
     def take_everything(self) -> Any:
         return take_everything(self._tree)
+
+    def changes_stored(self) -> None:
+        self._tree.history.log.stored()
 
     def restore_changes(self, changes: Any) -> None:
         self._tree.restore_changes(changes)

@@ -22,6 +22,7 @@ from znoded.proxy.feed.wire import UNKNOWN, Position
 from znoded.tree import tables
 from znoded.tree.differences import State, differences
 from znoded.tree.history.segment import LOOSE_TABLES
+from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.tables import NODES, ReadTable
 from znoded.tree.tree import Tree
 from znoded.zab_raft.storage.checkpoint import digest_as_stored
@@ -32,21 +33,30 @@ class CopyDigest:
     """The compared tables as of the last `follow`, and the sum of their checksums.
 
     The cost follows the changes, not the size of the tree. Paths and znodes are the tree's own objects, not copies.
+    Of a large znode only the checksum is kept, so that it is freed when the tree lets go of it.
     """
 
     def __init__(self) -> None:
         self.tables: dict[bytes, dict[bytes, bytes]] = {table: {} for table in tables.COMPARED}
         self._sum = 0
+        self._large: dict[bytes, int] = {}
 
     def change(self, table: bytes, changes: Mapping[bytes, bytes | None]) -> None:
         """None deletes a key."""
-        rows = self.tables[table]
+        rows, large = self.tables[table], self._large
+        self._sum -= digest_as_stored([(key, rows[key]) for key in changes if key in rows])
         added = [(key, value) for key, value in changes.items() if value is not None]
-        self._sum += digest_as_stored(added) - digest_as_stored([(key, rows[key]) for key in changes if key in rows])
-        rows.update(added)
+        if table == NODES:
+            self._sum -= sum(map(large.pop, large.keys() & changes.keys()))
+            sums = {path: digest_as_stored([(path, node)]) for path, node in added if len(node) > LARGE_BYTES}
+            self._sum += sum(sums.values())
+            large.update(sums)
+            added = [item for item in added if item[0] not in sums] if sums else added
+        self._sum += digest_as_stored(added)
         if len(added) < len(changes):
-            for key in [key for key, value in changes.items() if value is None]:
+            for key in changes:
                 rows.pop(key, None)
+        rows.update(added)
 
     def follow(self, tree: Tree) -> None:
         """Take over what has changed in the tree."""
@@ -98,7 +108,7 @@ class _Arriving:
         self.cluster = cluster
         self.checksum = checksum
         self.digest = CopyDigest()
-        self.tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict, self.digest.tables)
+        self.tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict)
         self.later: list[Batch] = []
         self.later_bytes = 0
 
@@ -178,8 +188,7 @@ class Copy:
         for table, rows in tables.items():
             if table in self._arriving.digest.tables:
                 self._arriving.digest.change(table, rows)
-            else:
-                self._arriving.tables[table].update(rows)
+            self._arriving.tables[table].update(rows)
 
     def abandon_snapshot(self) -> None:
         """The old state stays."""
@@ -201,7 +210,7 @@ class Copy:
         except JuteError as error:  # not just a bad frame: the old state is gone
             raise RuntimeError(f"the snapshot of the upstream is invalid: {error}") from error
         if diverged:
-            _log_differences(diverged, State(tree.zxid, self._digest.tables))
+            _log_differences(diverged, State(tree.zxid, {**self._digest.tables, NODES: tree.nodes}))
         self._listener.feed.backlog.reset(self.position)
         for first_index, commands in arriving.later:
             self.committed(first_index, commands)
@@ -216,6 +225,7 @@ class Copy:
                     stored.pop(key, None)
                 else:
                     stored[key] = value
+        self._tree.history.log.stored()
 
 
 def _log_differences(diverged: State, loaded: State) -> None:

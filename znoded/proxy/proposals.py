@@ -16,6 +16,7 @@ from znoded.jute.primitives import LONG
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind
 from znoded.tree.commands import FLOW_KEY, TIME_BYTES
+from znoded.tree.cost import assumed_cost
 
 #: An upstream has at most about so much that is not applied yet. On a slow link the window shrinks, so that reads and
 #: reports do not wait long behind proposals.
@@ -43,11 +44,12 @@ class _Opening(NamedTuple):
 class Proposals:
     """Commands, and requests for new sessions, whose ids only a member can assign."""
 
-    def __init__(self) -> None:
+    def __init__(self, cost_of: Callable[[bytes], int]) -> None:
+        self._cost_of: Callable[[tuple[Kind, bytes]], int] = lambda proposal: cost_of(proposal[1])
         self._attaches: deque[tuple[Kind, bytes]] = deque()
         self._waiting: deque[tuple[Kind, bytes]] = deque()
         #: Behind `_waiting`: what came while the window was full.
-        self._overflow: FairQueue[tuple[Kind, bytes]] = FairQueue()
+        self._overflow: FairQueue[tuple[Kind, bytes]] = FairQueue(self._cost_of)
         self._given: dict[bytes, tuple[Kind, bytes]] = {}
         self._given_bytes = 0
         self._window_bytes = min(2 * MIN_WINDOW_BYTES, WINDOW_BYTES)
@@ -86,7 +88,7 @@ class Proposals:
             (self._attaches if kind is Kind.ATTACH else self._waiting).extend([(kind, each) for each in commands])
         else:
             for command in commands:
-                self._overflow.add(command[FLOW_KEY], (kind, command), len(command))
+                self._overflow.add(command[FLOW_KEY], (kind, command), assumed_cost(command))
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> None:
         """See `OpenSession`."""
@@ -148,7 +150,7 @@ class Proposals:
         """The state was replaced, and the connections that waited are closed. What no session proposed stays open."""
         proposals = *self._given.values(), *self._waiting, *self._overflow
         kept = [each for each in proposals if each[1][_SESSION_KEY] == _NO_SESSION]
-        self._overflow = FairQueue()
+        self._overflow = FairQueue(self._cost_of)
         for each in self._attaches, self._waiting, self._given, self._openings, self._unasked, self._assigned:
             each.clear()
         self._waiting += kept

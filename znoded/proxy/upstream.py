@@ -29,6 +29,7 @@ from znoded.proxy.report_link import ReportLink, either
 from znoded.proxy.search import SPARE_S, Addresses, Search
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
+from znoded.tree.cost import CommandCosts
 from znoded.zab_raft.replica.waiters import Waiters
 
 log = Logger()
@@ -92,7 +93,7 @@ class Upstream:
         self._shuffle = shuffle
         self._search = Search(reactor, route, self._shuffled_addresses(), self._choose, self._lost)
         self._copy = Copy(state.tree, history)
-        self._proposals = Proposals()
+        self._proposals = Proposals(CommandCosts(state.tree).of)
         self._reads = Reads(reactor.seconds())
         self._reports = ReportLink(reactor, route, self._leader_reached)
         self._waiters = Waiters(reactor)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from random import Random
 
 from znoded.config import Config
-from znoded.config.memory import buffer_bytes
+from znoded.config.memory import buffer_bytes, process_bytes, tree_room_bytes, unstored_limit_bytes
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.admission import Admission, Occupancy
@@ -28,7 +28,8 @@ def tree_options(config: Config) -> TreeOptions:
     """The part of the configuration that decides what commands do."""
     return TreeOptions(
         history_bytes=buffer_bytes(config, config.history.bytes) if config.is_proxy else config.history.bytes,
-        history_memory_bytes=buffer_bytes(config, TreeOptions().history_memory_bytes),
+        history_memory_bytes=unstored_limit_bytes(config) * 3 // 2,  # with the writes that are under way
+        room_bytes=tree_room_bytes(config, process_bytes(config)),
         history_retention_ms=config.history.retention_ms,
         child_lists_bytes=buffer_bytes(config, TreeOptions().child_lists_bytes),
         keyspace_bytes=config.limits.keyspace_bytes,

@@ -37,6 +37,8 @@ READ, WRITE, CREATE, DELETE, ADMIN = (
 
 #: With more entries, a stored ACL is a `LongAcl`.
 SHORT_ACL_ENTRIES = 4
+#: A client with more has `ManyIdentities`.
+FEW_IDENTITIES = 4
 
 # What `allowed` needs of the table of schemes, in the form that is quickest to ask.
 _FOR_ANYONE = frozenset(name for name, scheme in SCHEMES.items() if scheme.match is Match.ANYONE)
@@ -72,13 +74,36 @@ class LongAcl(tuple[Acl, ...]):
         return _Rights(self)
 
 
+class ManyIdentities(tuple[Identity, ...]):
+    """Identities with an index, so that a check takes no pass over them: one request can have tens of thousands."""
+
+    def __init__(self, identities: Identities) -> None:
+        self._set = frozenset(identities)
+        self._hash = hash(identities)
+        self.addresses = tuple(identity for identity in identities if identity[0] in _BY_NETWORK)
+        #: Stands for them in a cache, which then does not keep them in memory.
+        self.token = object()
+
+    def __hash__(self) -> int:
+        return self._hash
+
+    def __contains__(self, identity: object) -> bool:
+        return identity in self._set
+
+
+def indexed_identities(identities: Identities) -> Identities:
+    """The same identities, in the form to keep them in."""
+    return ManyIdentities(identities) if len(identities) > FEW_IDENTITIES else identities
+
+
 class _Rights:
     """What an ACL grants, by identity. It has to agree with `allowed`."""
 
-    __slots__ = ("_by_id", "_by_network", "_of_anyone")
+    __slots__ = ("_by_id", "_by_network", "_last", "_of_anyone")
 
     def __init__(self, acl: Acls) -> None:
         self._of_anyone = 0
+        self._last: tuple[object, int] = None, 0  # a token of `ManyIdentities`, and their rights
         self._by_id: dict[bytes | None, dict[bytes | None, int]] = {}
         #: By the width of an address and its bits that do not count, then by those that do.
         self._by_network: dict[tuple[int, int], dict[int, int]] = {}
@@ -97,6 +122,24 @@ class _Rights:
 
     def of(self, identities: Iterable[Identity]) -> int:
         """The rights of these identities together."""
+        if type(identities) is not ManyIdentities:
+            return self._of_each(identities)
+        if self._last[0] is not identities.token:
+            self._last = identities.token, self._of_many(identities)
+        return self._last[1]
+
+    def _of_many(self, identities: ManyIdentities) -> int:
+        """Goes through the entries or through the identities, whichever are fewer."""
+        if len(identities) <= sum(map(len, self._by_id.values())):
+            return self._of_each(identities)
+        perms = self._of_each(identities.addresses)
+        for scheme, ids in self._by_id.items():
+            for acl_id, granted in ids.items():
+                if (scheme, acl_id) in identities:
+                    perms |= granted
+        return perms
+
+    def _of_each(self, identities: Iterable[Identity]) -> int:
         perms = self._of_anyone
         for scheme, identity_id in identities:
             ids = self._by_id.get(scheme)
@@ -138,7 +181,7 @@ def allowed(acl: Acls | None, perms: int, identities: Collection[Identity]) -> b
         if (scheme, acl_id) in identities or scheme in _FOR_ANYONE:
             return True
         if scheme in _BY_NETWORK:
-            for identity_scheme, address in identities:
+            for identity_scheme, address in identities.addresses if type(identities) is ManyIdentities else identities:
                 if identity_scheme == scheme and _address_matches(address, acl_id or b""):
                     return True
         elif scheme in _WILDCARDS and _WILDCARDS[scheme] in identities:

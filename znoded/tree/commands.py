@@ -13,12 +13,14 @@ of ZooKeeper's are also proposed by the server, with these records:
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from enum import IntEnum, unique
+from functools import lru_cache
+from typing import TypeVar
 
 from znoded.feature_level import Level
 from znoded.jute.primitives import LONG, Reader, encode_ustring, encode_vector
-from znoded.tree.acl import Identity
+from znoded.tree.acl import Identity, indexed_identities
 
 #: Time in ms since the epoch, session id, attach, sequence, op, length of the identities in bytes.
 HEAD = struct.Struct(">qqqqii")
@@ -103,7 +105,11 @@ ATTACH, TXN = int(Command.ATTACH), int(Command.TXN)
 #: The sequence of a closeSession that its client did not ask for.
 EXPIRY_SEQUENCE = -1
 
-_CACHED_IDENTITIES = 4096
+#: Connections send the same identities over and over. So many short ones are cached, and so many of any length.
+CACHED_SHORT_IDENTITIES, CACHED_LONG_IDENTITIES = 4096, 64
+SHORT_IDENTITIES_BYTES = 256
+
+T = TypeVar("T")
 
 
 def encode_command(
@@ -130,21 +136,14 @@ def _read_identity(reader: Reader) -> Identity:
 
 def decode_identities(identities: bytes) -> tuple[Identity, ...]:
     """The opposite of `encode_identities`; no bytes are no identities. Raises JuteError."""
-    return tuple(Reader(identities).vector(_read_identity, least_item_bytes=8) or ()) if identities else ()
+    decoded = Reader(identities).vector(_read_identity, least_item_bytes=8) if identities else None
+    return indexed_identities(tuple(decoded or ()))
 
 
-class IdentityCache:
-    """Decodes the identities of commands; connections send the same ones over and over."""
+def cached_by_identities(function: Callable[[bytes], T]) -> Callable[[bytes], T]:
+    """Cache a function of encoded identities, in bounded memory however long they are."""
+    short, long = lru_cache(CACHED_SHORT_IDENTITIES)(function), lru_cache(CACHED_LONG_IDENTITIES)(function)
+    return lambda identities: short(identities) if len(identities) <= SHORT_IDENTITIES_BYTES else long(identities)
 
-    def __init__(self) -> None:
-        self._known: dict[bytes, tuple[Identity, ...]] = {}
 
-    def decode(self, identities: bytes) -> tuple[Identity, ...]:
-        """The identities of a command. Raises JuteError."""
-        known = self._known.get(identities)
-        if known is None:
-            known = decode_identities(identities)
-            if len(self._known) >= _CACHED_IDENTITIES:
-                self._known.clear()
-            self._known[identities] = known
-        return known
+cached_identities = cached_by_identities(decode_identities)

@@ -11,6 +11,7 @@ from znoded.jute.stat import STAT
 from znoded.tree import keyspace, memory, quota
 from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
+from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import NUL, check_name, is_plain_name
 from znoded.tree.request_fields import create_fields, create_ttl_fields
 from znoded.tree.sequence import numbered
@@ -104,7 +105,8 @@ def create_node(
     is_below_root_twice = len(above) == 1  # as //a, whose parent would be / all the same
     if is_below_root_twice or not (is_plain_name(name) or check_name(name)):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    parent_end = parent_node[PARENT_END]
+    has_large_parent = len(parent_node) > LARGE_BYTES
+    parent_end = tree.large.end_of(parent) if has_large_parent else parent_node[PARENT_END]
     cversion, aversion, parent_owner, parent_bytes, siblings, _ = _unpack_child_fields(parent_end)
     if parent_owner:
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
@@ -132,13 +134,19 @@ def create_node(
     zxid, time_ms, dirty = tree.zxid, tree.time_ms, tree.dirty
     if undo := tree.undo:
         undo.nodes.setdefault(path, None)
-        undo.nodes.setdefault(parent, parent_node)
         undo.created.setdefault(parent, tree.created.get(parent))
     stat = _pack_stat(zxid, zxid, time_ms, time_ms, 0, 0, 0, owner, data_bytes, 0, zxid)
     nodes[path] = dirty.nodes[path] = node = data + stat
     cversion = cversion + 1 if cversion != INT32_MAX else next_count(cversion)
     new_end = _pack_child_fields(cversion, aversion, NO_OWNER, parent_bytes, siblings + 1, zxid)
-    nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
+    if has_large_parent:
+        tree.large.set_end(parent, new_end)
+    else:
+        if undo:
+            undo.nodes.setdefault(parent, parent_node)
+        nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
+    if added_bytes > tree.largest_bytes:
+        tree.largest_bytes = added_bytes
     tree.keyspace_bytes = total_bytes
     tree.created[parent] = created = created + 1 if created != INT32_MAX else next_count(created)
     dirty.created[parent] = _pack_int(created)

@@ -10,6 +10,7 @@ from znoded.jute.primitives import JuteError
 from znoded.tree import quota
 from znoded.tree.acl import DELETE
 from znoded.tree.history.block import PARENT_END
+from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import NUL, parent_of
 from znoded.tree.request_fields import path_and_version
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
@@ -72,19 +73,26 @@ def remove_node(tree: Tree, path: bytes) -> None:
     """Take a childless znode out of the tree, whoever asks for it: a client, the end of its session, a sweep."""
     parent = parent_of(path)
     zxid, nodes, dirty = tree.zxid, tree.nodes, tree.dirty
+    if len(nodes[path]) > LARGE_BYTES:
+        tree.large.current(path)
     node, parent_node, acl = nodes.pop(path), nodes[parent], tree.acls.get(path)
     if undo := tree.undo:
         undo.nodes.setdefault(path, node)
-        undo.nodes.setdefault(parent, parent_node)
     tree.keyspace_bytes -= len(path) + len(node)
     dirty.nodes[path] = None
     if tree.indexes.credit:
         tree.indexes.changed(path, -1, -data_bytes_of(node))
-    parent_end = parent_node[PARENT_END]
+    has_large_parent = len(parent_node) > LARGE_BYTES
+    parent_end = tree.large.end_of(parent) if has_large_parent else parent_node[PARENT_END]
     cversion, aversion, parent_owner, parent_bytes, siblings, _ = _unpack_child_fields(parent_end)
     cversion = cversion + 1 if cversion != INT32_MAX else next_count(cversion)
     new_end = _pack_child_fields(cversion, aversion, parent_owner, parent_bytes, siblings - 1, zxid)
-    nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
+    if has_large_parent:
+        tree.large.set_end(parent, new_end)
+    else:
+        if undo:
+            undo.nodes.setdefault(parent, parent_node)
+        nodes[parent] = dirty.nodes[parent] = parent_node[BEFORE_CHILD_FIELDS] + new_end
     tree.unlink(path, parent, NO_OWNER if node[OWNER_SLICE] == NO_OWNER_BYTES else owner_of(node))
     if acl is not None:
         tree.replace_acl(path, None)

@@ -17,18 +17,17 @@ from typing import TYPE_CHECKING
 from znoded.jute.ops import EventType
 from znoded.tree import quota
 from znoded.tree.delete import remove_node
-from znoded.tree.history.block import PARENT_END
 from znoded.tree.moves.state import Phase
 from znoded.tree.paths import parent_of
 from znoded.tree.sequence import distance, is_shared, sequence_of
 from znoded.tree.znode import (
+    CHILD_FIELDS,
     STAT_BYTES,
     data_bytes_of,
     data_of,
     mzxid_of,
     next_count,
     owner_of,
-    parsed_stat,
     pzxid_of,
     with_child_created,
     with_data,
@@ -76,22 +75,22 @@ def to_keep(tree: Tree, session: Session) -> set[bytes]:
 def keep(tree: Tree, path: bytes) -> None:
     """Keep this ephemeral, whose session is gone with the command that is being applied, under its other name."""
     zxid, parent = tree.zxid, parent_of(path)
-    node, acl, before = tree.nodes[path], tree.acls.get(path), tree.nodes[parent]
+    node, acl, before = tree.nodes[path], tree.acls.get(path), tree.large.end_of(parent)
     remove_node(tree, path)
     kept = parent + b"/" + KEPT + path[len(parent) + 1 :]
     if kept in tree.nodes:
         return  # somebody made it, to have no delay
-    parent_node, node = tree.nodes[parent], with_data(node, node[:-STAT_BYTES], zxid, tree.time_ms)
+    parent_end, node = tree.large.end_of(parent), with_data(node, node[:-STAT_BYTES], zxid, tree.time_ms)
     tree.replace(kept, node)
     if tree.moves.at(path).phase is Phase.SETTLED:
-        tree.replace(parent, with_child_created(parent_node, zxid))
+        tree.large.set_end(parent, with_child_created(parent_end, zxid))
         tree.replace_created(parent, next_count(tree.created.get(parent, 0)))
     else:  # the parent's counters are being copied, so they stay as they were
-        tree.replace(parent, before[:-STAT_BYTES] + parsed_stat(before)._replace(pzxid=zxid).encode())
+        tree.large.set_end(parent, CHILD_FIELDS.pack(*CHILD_FIELDS.unpack(before)[:-1], zxid))
     tree.link(kept, parent, owner_of(node))
     if acl is not None:
         tree.replace_acl(kept, acl)
-    tree.history.record(_NODE_CREATED, kept, b"", node, acl, parent_node[PARENT_END])
+    tree.history.record(_NODE_CREATED, kept, b"", node, acl, parent_end)
     tree.events.append((_NODE_CREATED, kept, acl))
     tree.events.append((_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if tree.quotas:

@@ -37,6 +37,11 @@ def estimate(tree: Tree) -> int:
     return tree.keyspace_bytes + tree.overhead_bytes
 
 
+def spare_bytes(tree: Tree) -> int:
+    """What the tree does not use of its room in this process."""
+    return max(0, tree.options.room_bytes - estimate(tree))
+
+
 def smallest_voter(tree: Tree) -> int:
     """The number of the member that sets the limit, the lowest among equals; -1 without a limit."""
     return next((number for number, size in tree.voter_memory.items() if size == tree.memory_limit_bytes), -1)

@@ -58,10 +58,12 @@ class TreeOptions:
     #: Whether ACLs may have these schemes.
     sasl_ids: bool = _replicated(False, SASL.enabled_by)
     x509_ids: bool = _replicated(False, X509.enabled_by)
-    #: Each process' own choice: how much of the history it keeps, and how much of that may wait for a checkpoint.
+    #: Each process' own choice: how much of the history it keeps.
     history_bytes: int = 256 * 1024 * 1024
     history_retention_ms: int = 3_600_000
-    history_memory_bytes: int = 64 * 1024 * 1024
+    #: History that waits for a checkpoint has this much memory, and what the tree does not use of `room_bytes`.
+    history_memory_bytes: int = 192 * 1024 * 1024
+    room_bytes: int = 0
     #: Its own choice too: the cache of encoded child lists.
     child_lists_bytes: int = 32 * 1024 * 1024
     #: What it proposes as the leader, 0 for none and None for the default. `Tree.keyspace_limit_bytes` is in force.

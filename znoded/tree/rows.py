@@ -12,7 +12,8 @@ from znoded.jute.primitives import INT, LONG
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree import tables
 from znoded.tree.history.log import TAIL
-from znoded.tree.history.segment import BLOCKS, DIRECTORIES, SEGMENTS
+from znoded.tree.history.segment import BLOCKS, DIRECTORIES, SEGMENTS, Segment
+from znoded.tree.history.tail import TailBlock
 from znoded.tree.tree import Tree
 
 #: Table, key, value. A later row replaces an earlier one.
@@ -48,19 +49,27 @@ def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
 
     def rows() -> Iterator[Row]:
         room_bytes = limit_bytes
-        for key, data in blocks:
-            room_bytes -= len(data)
-            yield TAIL, key, bytes(data)
+        while blocks:
+            block = blocks.pop()
+            if room_bytes < 0:
+                yield from _history_begins_after(block)
+                return
+            room_bytes -= block.size_bytes
+            yield TAIL, block.key, block.data
         for segment in reversed(segments):
             room_bytes -= segment.size_bytes
             stored = history.log.read_stored(BLOCKS, segment.key, _WHOLE) if room_bytes >= 0 else None
             directory = stored and history.log.read_stored(DIRECTORIES, segment.key, _WHOLE)
             if not stored or not directory:
-                yield tables.META, tables.HISTORY_OLDEST, LONG.pack(segment.last_revision)
-                yield tables.META, tables.HISTORY_TIME, LONG.pack(segment.last_time_ms)
+                yield from _history_begins_after(segment)
                 return
             yield BLOCKS, segment.key, stored
             yield DIRECTORIES, segment.key, directory
             yield SEGMENTS, segment.key, segment.encode()
 
     return rows()
+
+
+def _history_begins_after(last: Segment | TailBlock) -> Iterator[Row]:
+    yield tables.META, tables.HISTORY_OLDEST, LONG.pack(last.last_revision)
+    yield tables.META, tables.HISTORY_TIME, LONG.pack(last.last_time_ms)

@@ -55,7 +55,7 @@ class Session:
     `timeout_ms` is what was granted last; `password` is the 16 bytes that open it.
     """
 
-    __slots__ = ("attach", "ephemerals", "id", "password", "sequence", "timeout_ms")
+    __slots__ = ("attach", "ephemeral_bytes", "ephemerals", "id", "password", "sequence", "timeout_ms")
 
     def __init__(self, id: int, timeout_ms: int, password: bytes, attach: int, sequence: int = 0) -> None:
         self.id = id
@@ -65,17 +65,21 @@ class Session:
         self.sequence = sequence
         #: The paths of its ephemerals; None until it has had one, to keep idle sessions small.
         self.ephemerals: set[bytes] | None = None
+        #: The length of those paths together.
+        self.ephemeral_bytes = 0
 
     def own(self, path: bytes) -> None:
         """It has an ephemeral more."""
         if self.ephemerals is None:
             self.ephemerals = set()
         self.ephemerals.add(path)
+        self.ephemeral_bytes += len(path)
 
     def disown(self, path: bytes) -> None:
         """One of its ephemerals is gone."""
         assert self.ephemerals is not None, "what it disowns, it owned"
         self.ephemerals.discard(path)
+        self.ephemeral_bytes -= len(path)
 
 
 def as_long(number: int) -> int:
@@ -195,9 +199,17 @@ def end_session(tree: Tree, session: Session, kept: Set[bytes] = frozenset()) ->
     tree.receipts.pop(session.id, None)
     tree.moves.ending.discard(session.id)
     tree.dirty.sessions.add(session.id)
-    for path in sorted(session.ephemerals or ()):
+    paths, events = sorted(session.ephemerals or ()), tree.events
+    session.ephemerals = None
+    tree.large.defer()
+    for path in paths:
         tree.pulse()
         if path in kept:
             lock_delay.keep(tree, path)
         else:
             remove_node(tree, path)
+        # They may be the whole tree, so what is noted of each has to take less memory than it frees.
+        tree.history.log.pack_if_long()
+        if len(events) > 2 and events[-1] == events[-3]:
+            events[-1] = events[-3]
+    tree.large.commit()

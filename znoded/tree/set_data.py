@@ -10,6 +10,7 @@ from znoded.jute.primitives import INT, JuteError
 from znoded.tree import keyspace, quota
 from znoded.tree.acl import WRITE
 from znoded.tree.history.block import DATA_CHANGED
+from znoded.tree.large_znodes import LARGE_BYTES
 from znoded.tree.paths import check_path
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT, SETTING_BYTES
@@ -61,6 +62,8 @@ def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     acl = tree.acls.get(path)
     if acl is not None:
         tree.require(WRITE, path)
+    if tree.undo is not None and len(before) > LARGE_BYTES:
+        before = tree.large.current(path)
     added_bytes = data_bytes + EMPTY_NODE_BYTES - len(before)
     if added_bytes > 0 and tree.quotas:
         quota.check(tree, path, 0, added_bytes)
@@ -85,6 +88,8 @@ def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     tree.events.append((DATA_CHANGED, path, acl))
     if added_bytes:
         tree.keyspace_bytes += added_bytes
+        if len(node) > tree.largest_bytes:
+            tree.largest_bytes = len(node)
         if tree.indexes.credit:
             tree.indexes.changed(path, 0, added_bytes)
     if tree.quotas:

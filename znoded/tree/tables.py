@@ -26,7 +26,7 @@ from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.primitives import INT, LONG, Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree import alarms, keyspace, memory, quota, receipts
-from znoded.tree.acl import Acls, SharedAcls, encode_acl
+from znoded.tree.acl import Acls, SharedAcls, encode_acl, size_bytes
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration.state import Migration
 from znoded.tree.moves.state import Moves
@@ -65,7 +65,7 @@ class Dirty:
     So it costs nothing to take it, however much it is. Sessions change with each write, and are encoded when taken.
     """
 
-    __slots__ = ("_last_acl", "_last_encoded", "acls", "created", "kinds", "nodes", "sessions")
+    __slots__ = ("_last_acl", "_last_encoded", "acls", "created", "kinds", "nodes", "parent_bytes", "sessions")
 
     def __init__(self) -> None:
         self.nodes: Changed = {}
@@ -73,6 +73,8 @@ class Dirty:
         self.acls: Changed = {}
         self.kinds: Changed = {}
         self.sessions: set[int] = set()
+        #: The size of the large znodes that are in `nodes` for a change of their children.
+        self.parent_bytes = 0
         self._last_acl: Acls | None = None
         self._last_encoded = b""
 
@@ -94,12 +96,12 @@ def mark_all_dirty(tree: Tree) -> None:
     dirty.sessions.update(tree.sessions)
 
 
-def take_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
+def take_changes(tree: Tree, dirty: Dirty) -> Changes:
     """The new values of everything in `dirty`, the history that is not stored yet, and `meta`."""
     return {**_state_changes(tree, dirty), **tree.history.log.take(tree.time_ms), META: meta_of(tree)}
 
 
-def take_everything(tree: Tree) -> dict[bytes, Changed]:
+def take_everything(tree: Tree) -> Changes:
     """All tables, for an empty checkpoint. The history begins anew, since most of it was in the old one only."""
     mark_all_dirty(tree)
     tree.history.log.reset(tree.zxid)
@@ -199,8 +201,9 @@ def restore_changes(tree: Tree, changes: Changes) -> None:
     dirty.acls = {**changes[ACLS], **dirty.acls}
     dirty.kinds = {**changes[KINDS], **dirty.kinds}
     dirty.sessions.update(LONG.unpack(key)[0] for key in changes[SESSIONS])
+    dirty.parent_bytes += sum(len(node or b"") for path, node in changes[NODES].items() if path in tree.children)
     tree.history.log.restore()
-    items = chain.from_iterable(values.items() for values in changes.values())
+    items = chain.from_iterable(changes[table].items() for table in COMPARED)
     tree.dirty_bytes += sum(len(key) + len(value or b"") for key, value in items)
 
 
@@ -244,6 +247,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.dirty_bytes = 0
     _find_children_and_owners(tree)
     tree.keyspace_bytes = keyspace.measure(tree)
+    tree.largest_bytes = max(chain(map(len, tree.nodes.values()), map(size_bytes, set(tree.acls.values()))))
     tree.overhead_bytes = memory.measure_overhead(tree)
     memory.load(tree, meta.get(b"voter_memory", b""))
     quota.find_quotas(tree)

@@ -32,7 +32,7 @@ from znoded.tree.acl import (
     allowed,
 )
 from znoded.tree.child_lists import ChildLists
-from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, TXN, Command, IdentityCache
+from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, TXN, Command, cached_identities
 from znoded.tree.create import create, create2, create_container, create_ttl
 from znoded.tree.delete import delete
 from znoded.tree.history.authors import UNKNOWN, Cause, encode_author, without_secrets
@@ -41,6 +41,7 @@ from znoded.tree.history.log import nothing_stored
 from znoded.tree.history.segment import ReadStored
 from znoded.tree.indexes import Indexes
 from znoded.tree.jumps import Jumps
+from znoded.tree.large_znodes import LargeZnodes
 from znoded.tree.migration import phases
 from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.moves import commands as move_commands
@@ -89,6 +90,9 @@ class Tree:
         self.options = options
         #: Path -> the znode, in the form that getData answers.
         self.nodes: dict[bytes, bytes] = {}
+        self.large = LargeZnodes(self)
+        #: No znode and no ACL has been larger since the tree was loaded; not replicated.
+        self.largest_bytes = 0
         #: Path -> the full paths of its children; no entry for those without.
         self.children: dict[bytes, dict[bytes, None]] = {}
         #: Path -> the bytes of the names of its children; no entry for those without.
@@ -160,7 +164,6 @@ class Tree:
         self.dirty_bytes = 0
         #: What a multi under way has to put back if it fails.
         self.undo: Undo | None = None
-        self._identities = IdentityCache()
         #: Who the history names for the command that is being applied (see `authors`).
         self.author = UNKNOWN
         #: The identities of the client's command that is being applied, encoded until `sender` is asked for them.
@@ -273,13 +276,13 @@ class Tree:
 
     def identities(self, encoded: bytes) -> tuple[Identity, ...]:
         """The identities that a command carries. Raises JuteError."""
-        return self._identities.decode(encoded)
+        return cached_identities(encoded)
 
     def sender(self) -> Identities:
         """The identities of the client's command that is being applied. Most commands never ask. Raises JuteError."""
         sender = self._sender
         if isinstance(sender, bytes):
-            self._sender = sender = self._identities.decode(sender)
+            self._sender = sender = cached_identities(sender)
         return sender
 
     def require(self, perm: int, path: bytes) -> None:
@@ -346,6 +349,7 @@ class Tree:
             self.undo.nodes.setdefault(path, before)
         self.keyspace_bytes += len(path) + len(node) if before is None else len(node) - len(before)
         self.nodes[path] = self.dirty.nodes[path] = node
+        self.largest_bytes = max(self.largest_bytes, len(node))
         if self.indexes.credit:
             self.indexes.changed(path, before is None, len(node) - len(before) if before else data_bytes_of(node))
 
@@ -354,7 +358,9 @@ class Tree:
         before = self.acls.pop(path, None)
         if self.undo is not None:
             self.undo.acls.setdefault(path, before)
-        added_bytes = keyspace.acl_bytes(acl) - keyspace.acl_bytes(before)
+        acl_bytes = keyspace.acl_bytes(acl)
+        added_bytes = acl_bytes - keyspace.acl_bytes(before)
+        self.largest_bytes = max(self.largest_bytes, acl_bytes)
         if before is not None:
             self.overhead_bytes -= memory.acl_overhead(self, path, before, has_it=True)
             self.shared_acls.remove(before)
@@ -425,13 +431,18 @@ class Tree:
 
     # ---- the checkpoint
 
-    def take_changes(self) -> dict[bytes, tables.Changed]:
+    @property
+    def unstored_bytes(self) -> int:
+        """The memory that the next checkpoint holds until it is stored: the history, and large parents."""
+        return self.history.log.unstored_bytes + self.dirty.parent_bytes
+
+    def take_changes(self) -> tables.Changes:
         """Everything that changed since the last time, by table (see `tables`); a value of None is a deletion."""
         dirty, self.dirty = self.dirty, tables.Dirty()
         self.dirty_bytes = 0
         return tables.take_changes(self, dirty)
 
-    def take_history(self) -> dict[bytes, tables.Changed]:
+    def take_history(self) -> tables.Changes:
         """For a tree without a checkpoint: what `take_changes` gives of the history. Other changes are forgotten."""
         self.dirty = tables.Dirty()
         self.dirty_bytes = 0

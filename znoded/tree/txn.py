@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import CreateFlags
-from znoded.jute.primitives import JuteError, Reader, encode_buffer
+from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import SetDataRequest
 from znoded.tree.acl import READ, Acls
 from znoded.tree.create import create_node
@@ -34,7 +34,7 @@ from znoded.tree.txn_records import (
     TxnRequest,
 )
 from znoded.tree.undo import Undo
-from znoded.tree.znode import czxid_of, data_of, mzxid_of, version_of
+from znoded.tree.znode import STAT_BYTES, czxid_of, mzxid_of, version_of
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
@@ -99,7 +99,9 @@ def _holds(tree: Tree, compare: Compare) -> bool:
     if compare.target == Target.VALUE:
         if node is None:
             return compare.relation == Relation.NOT_EQUAL
-        return _stands(data_of(node), compare.relation, compare.value or b"")
+        value = compare.value or b""
+        deciding = memoryview(node)[INT.size : -STAT_BYTES][: len(value) + 1]
+        return _stands(bytes(deciding), compare.relation, value)
     if compare.target == Target.VERSION:
         number = NO_VERSION if node is None else version_of(node)
     elif compare.target == Target.CREATE_REVISION:
@@ -122,9 +124,10 @@ def _carry_out(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -
     """Carry out one op: its result. Raises Refused or JuteError."""
     path = op.path or b""
     if op.kind == Kind.GET:
-        if path in tree.nodes:
-            tree.require(READ, path)
-        return OpResult(path, tree.nodes.get(path))
+        if path not in tree.nodes:
+            return OpResult(path, None)
+        tree.require(READ, path)
+        return OpResult(path, tree.large.current(path))
     if op.kind == Kind.SET or (op.kind == Kind.PUT and path in tree.nodes):
         set_data(tree, session, SetDataRequest(path, op.data, op.version).encode(), 0)
         return OpResult(path, tree.nodes[path])

@@ -39,6 +39,7 @@ class Undo:
 
     def __enter__(self) -> Self:
         self._tree.undo = self
+        self._tree.large.defer()
         return self
 
     def __exit__(
@@ -46,11 +47,15 @@ class Undo:
     ) -> None:
         tree = self._tree
         tree.undo = None
-        if kind is not None:
-            self._roll_back(tree)
-            tree.keyspace_bytes = self.keyspace_bytes
-            del tree.events[self._first_event :]
-            tree.history.log.forget(tree.zxid)
+        if kind is None:
+            tree.large.commit()
+            return
+        self._roll_back(tree)
+        tree.keyspace_bytes = self.keyspace_bytes
+        del tree.events[self._first_event :]
+        tree.history.log.forget(tree.zxid)
+        self.nodes.clear()  # so that a znode is freed when it is copied
+        tree.large.roll_back()
 
     def _roll_back(self, tree: Tree) -> None:
         """Put everything back. That it changed since the last checkpoint may stay noted."""

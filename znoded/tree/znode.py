@@ -145,17 +145,17 @@ def with_version(node: bytes, version: int) -> bytes:
 
 def with_next_aversion(node: bytes) -> bytes:
     """The znode after a setACL."""
-    return node[:-_AVERSION_AT] + INT.pack(next_version(aversion_of(node))) + node[-_OWNER_AT:]
+    return b"".join((memoryview(node)[:-_AVERSION_AT], INT.pack(next_version(aversion_of(node))), node[-_OWNER_AT:]))
 
 
 def with_child_created(node: bytes, zxid: int) -> bytes:
-    """The znode after the creation of a child at `zxid`."""
+    """The znode, or its `CHILD_FIELDS`, after the creation of a child at `zxid`."""
     # On the wire, cversion is twice the creations less the children: it goes up by one either way.
     cversion, *middle, count, _ = CHILD_FIELDS.unpack_from(node, -_CHILD_FIELDS_AT)
     return node[BEFORE_CHILD_FIELDS] + CHILD_FIELDS.pack(next_count(cversion), *middle, count + 1, zxid)
 
 
 def with_creates(node: bytes, creates: int, pzxid: int) -> bytes:
-    """The znode with another count of its children's creations, and another pzxid."""
+    """The znode, or its `CHILD_FIELDS`, with another count of its children's creations, and another pzxid."""
     _, *middle, count, _ = CHILD_FIELDS.unpack_from(node, -_CHILD_FIELDS_AT)
     return node[BEFORE_CHILD_FIELDS] + CHILD_FIELDS.pack(lead(2 * creates, count), *middle, count, pzxid)

@@ -1,6 +1,7 @@
 """How a process divides its memory, and what it logs and exports about it."""
 
 import errno
+from dataclasses import replace
 
 import pytest
 from twisted.internet.task import Clock
@@ -29,8 +30,9 @@ def test_buffers_shrink_with_the_memory_unless_they_are_set():
     config = parse({"limits": {"outstanding_bytes": 50 * MIB}})
     small, large = fitted(config, 256 * MIB), fitted(config, 2048 * MIB)
     assert (small.limits.outstanding_bytes, small.log.checkpoint_bytes) == (50 * MIB, 2 * MIB)
-    assert (replica_options(small).log_backlog_bytes, tree_options(small).history_memory_bytes) == (4 * MIB, 8 * MIB)
-    assert (replica_options(large), tree_options(large)) == (replica_options(config), tree_options(config))
+    assert (replica_options(small).log_backlog_bytes, tree_options(small).history_memory_bytes) == (4 * MIB, 24 * MIB)
+    assert replica_options(large) == replica_options(config)
+    assert tree_options(large) == replace(tree_options(config), room_bytes=1184 * MIB)
 
 
 def test_the_writes_that_wait_under_backpressure_fit_into_the_reserve():
@@ -40,14 +42,15 @@ def test_the_writes_that_wait_under_backpressure_fit_into_the_reserve():
 
 def test_a_worker_sizes_its_history_by_its_own_share_of_the_memory():
     options = tree_options(_as_worker(fitted(parse({"client": {"workers": 3}}), 256 * MIB)))
-    assert (options.history_bytes, options.history_memory_bytes) == (8 * MIB, 8 * MIB)
+    assert (options.history_bytes, options.history_memory_bytes) == (8 * MIB, 24 * MIB)
 
 
 @pytest.mark.parametrize(("used_mib", "is_read"), [(10, True), (60, False)])
 def test_a_snapshot_is_read_ahead_only_if_it_fits_beside_the_tree(used_mib, is_read):
     tree = Tree()
     tree.keyspace_bytes = used_mib * MIB
-    machine = TreeMachine(tree, None, None, False, fitted(parse({}), 256 * MIB))
+    tree.options = tree_options(fitted(parse({}), 256 * MIB))
+    machine = TreeMachine(tree, None, None, False)
     rows = [(b"/%d" % n, bytes(MIB)) for n in range(5)]
     assert machine.read_ahead(lambda _table: rows)(NODES) == (dict(rows) if is_read else rows)
 

@@ -105,6 +105,11 @@ class CellJournal:
     def check_loose(self, read_table: ReadTable, read_part: object) -> str:
         return ""
 
+    unstored_bytes = 0
+
+    def changes_stored(self) -> None:
+        """It keeps nothing for the checkpoint."""
+
     def restore_changes(self, changes: Changes) -> None:
         self._changed = {**changes[b"effects"], **self._changed}
 

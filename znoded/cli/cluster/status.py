@@ -165,12 +165,13 @@ def _memory_warning(source: MemberView) -> str:
 
 
 def _backpressure_warning(view: ClusterView) -> str:
-    """Members slow writes down from half of their limit on."""
+    """Members slow writes down from half of either limit on."""
     behind = ", ".join(
         f"{member.name} ({decimal(backlog)} of {decimal(limit)})"
         for member in view.members
-        if (backlog := member.count("log_backlog_bytes"))
-        and (limit := member.count("log_backlog_limit_bytes"))
+        for kind in ("log_backlog", "unstored")
+        if (backlog := member.count(f"{kind}_bytes"))
+        and (limit := member.count(f"{kind}_limit_bytes"))
         and 2 * backlog >= limit
     )
     return "backpressure: writes are slowed down because a checkpoint is behind" + (behind and f" at {behind}")

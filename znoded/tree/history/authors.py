@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import struct
 from enum import IntEnum
-from functools import lru_cache
 from typing import NamedTuple
 
 from znoded.jute.primitives import JuteError
 from znoded.login_schemes import IP, scheme_of
 from znoded.tree.acl import login_texts, public_id
-from znoded.tree.commands import decode_identities, encode_identities
+from znoded.tree.commands import cached_by_identities, decode_identities, encode_identities
 
 UNKNOWN = b""
 #: Beside its address, so many identities of a client are kept, and so many bytes of each.
@@ -60,7 +59,7 @@ def with_cause(author: bytes, cause: Cause, session_id: int) -> bytes:
     return _HEAD.pack(cause, session_id) + author[_HEAD.size :]
 
 
-@lru_cache(maxsize=4096)
+@cached_by_identities
 def without_secrets(identities: bytes) -> bytes:
     """What follows `encode_author` for a command with these encoded identities."""
     try:

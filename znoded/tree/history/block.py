@@ -20,7 +20,7 @@ from itertools import accumulate, compress, starmap
 from typing import NamedTuple, TypeAlias
 
 from znoded.jute.ops import EventType
-from znoded.jute.primitives import Reader, encode_buffer
+from znoded.jute.primitives import Reader, encode_buffer, encode_int
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree.acl import Acls, encode_acl, indexed, size_bytes
 from znoded.tree.history.authors import UNKNOWN
@@ -67,11 +67,12 @@ def kept_acl(acl: Acls | None) -> Acls | None:
     return NOBODY
 
 
-def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, bytes]:
+def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, list[bytes]]:
     distinct = [acl for acl in dict.fromkeys(acls) if acl is not None]
     places = {acl: place for place, acl in enumerate((None, *distinct))}
     numbers = struct.pack(f">{len(acls)}H", *map(places.__getitem__, acls))
-    return numbers, b"".join(encode_buffer(encode_acl(kept_acl(acl))) for acl in distinct)
+    encoded = [encode_acl(kept_acl(acl)) for acl in distinct]
+    return numbers, [piece for each in encoded for piece in (encode_int(len(each)), each)]
 
 
 def _pack_authors(authors: Sequence[bytes], lifetimes: Sequence[int | None]) -> bytes:
@@ -101,18 +102,18 @@ class Block:
         self._block_acls, self._parent_ends, self._authors, self._lifetimes = others
         self.kinds = bytes(kinds)
 
-    def pack(self, with_authors: bool = True) -> bytes:
-        """The packed form. Lifetimes are kept together with the authors."""
+    def pack(self, with_authors: bool = True) -> list[bytes]:
+        """The packed form in pieces, which copy no znode. Lifetimes are kept together with the authors."""
         count = len(self.kinds)
         paths, acls = SEPARATOR.join(self.paths), self._block_acls
-        numbers, acl_list = (b"", b"") if acls.count(None) == count else _pack_acls(acls)
+        numbers, acl_list = (b"", []) if acls.count(None) == count else _pack_acls(acls)
         nodes = self._befores + self._kept_afters(changes_quotas=ROOT_SLASH in paths)
         longs = struct.Struct(f">{count}q").pack
         columns = longs(*self.revisions), longs(*self._times), struct.Struct(f">{2 * count}I").pack(*map(len, nodes))
-        head = _HEAD.pack(count, len(paths), len(acl_list))
-        parent_ends = filter(None, self._parent_ends)
+        head = _HEAD.pack(count, len(paths), sum(map(len, acl_list)))
+        parent_ends = b"".join(self._parent_ends)
         authors = _pack_authors(self._authors, self._lifetimes) if with_authors else b""
-        return b"".join([head, *columns, self.kinds, numbers, paths, acl_list, *parent_ends, *nodes, authors])
+        return [head, *columns, self.kinds, numbers, paths, *acl_list, parent_ends, *nodes, authors]
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
         """The znodes after the changes. Those that a later change has are left out, if they are many.
@@ -315,7 +316,7 @@ class PackedBlock(Block):
 
 def with_end(node: bytes, end: bytes) -> bytes:
     """The znode with another end of its Stat, if there are both."""
-    return node[: PARENT_END.start] + end if node and end else node
+    return b"".join((memoryview(node)[: PARENT_END.start], end)) if node and end else node
 
 
 def _places_of(column: Sequence[bytes]) -> dict[bytes, list[int]]:

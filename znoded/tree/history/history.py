@@ -20,6 +20,7 @@ from znoded.tree.acl import Acls, Identities, allowed
 from znoded.tree.history.block import DELETED, NOBODY, Block, ChangeKind, with_end
 from znoded.tree.history.log import HistoryLog
 from znoded.tree.history.segment import ABSENT, CHANGED, OF_CHILDREN, ReadStored, Touch, Unreadable, first_revision
+from znoded.tree.memory import spare_bytes
 from znoded.tree.paths import parent_of
 from znoded.tree.znode import mzxid_of, pzxid_of
 
@@ -126,6 +127,7 @@ class History:
             tree.pulse,
             read_stored,
             lambda: tree.level >= Level.HEALING,
+            lambda: spare_bytes(tree),
         )
         self.log.memory_bytes = options.history_memory_bytes
         #: No ACL has changed after this revision.

@@ -1,6 +1,6 @@
 """The history's storage: changes are packed into blocks, gathered into segments, searched, and dropped when old.
 
-What is newer than the last checkpoint but one is in memory, older segments are in the checkpoint only:
+What is newer than the last checkpoint is in memory, older segments are in the checkpoint only:
 
     segments in the checkpoint        segments not there yet        blocks of no segment yet        newest, not packed
     `_stored`                         `_sealed`                     the others of `_tail`           `_newest`
@@ -11,10 +11,10 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator
-from itertools import chain, islice, pairwise, takewhile
+from itertools import accumulate, chain, islice, takewhile
 from operator import attrgetter
-from typing import NamedTuple
 
+from znoded.tree.acl import Acls
 from znoded.tree.history.block import SEPARATOR, Block, PackedBlock, Record
 from znoded.tree.history.segment import (
     ABSENT,
@@ -31,15 +31,15 @@ from znoded.tree.history.segment import (
     Unreadable,
     block_key,
     decode_segment,
-    ends_of,
     first_revision,
     make_directory,
     mark,
     tops_of,
     with_checksum,
-    without_checksum,
 )
-from znoded.tree.tables import Changed
+from znoded.tree.history.tail import BlockChanges, SealedSegment, TailBlock
+from znoded.tree.keyspace import acl_bytes
+from znoded.tree.tables import Changed, Changes
 
 #: The blocks of no segment, which a start reads into memory.
 TAIL = b"history_tail"
@@ -47,9 +47,13 @@ TAIL = b"history_tail"
 #: So many changes are kept as they are, to be cheap to append to, before they are packed; or so many bytes of them.
 BLOCK_CHANGES = 512
 BLOCK_BYTES = 128 * 1024
+#: A longer ACL takes this much of a block, however long it is: the changes that share it there store it once.
+LONG_ACL_BYTES = 4096
 #: So much of a block is worth packing when there is time to spare. The rest is room for the next large batch, so that
 #: `pack_ahead` mostly comes first.
 AHEAD_SHARE = 2 / 3
+#: Small blocks are joined, which frees their many znodes early, until they take this share of the history's memory.
+JOINED_SHARE = 1 / 4
 #: A segment is about so large, unless so much of history is kept that there would be only few of them.
 SEGMENT_BYTES = 1024 * 1024
 SEGMENTS_LEAST = 8
@@ -61,36 +65,6 @@ MAX_UNPACKED_BYTES = 4 * BLOCK_BYTES
 SEARCHED_PATHS = 16
 #: Stands for the key of the changes that are in no block yet.
 NEWEST = b""
-
-
-class TailBlock(NamedTuple):
-    """A block in memory. `touched` are the paths of its znodes, each between two NULs.
-
-    It is `checksummed` as its segment's blocks are in the checkpoint. Once there is a segment, it is a part of that
-    one's value: a copy would take as much again.
-    """
-
-    key: bytes
-    checksummed: bytes | memoryview
-    touched: bytes
-    last_revision: int
-    last_time_ms: int
-
-    @property
-    def data(self) -> bytes:
-        """The packed form."""
-        return without_checksum(self.checksummed)
-
-
-class SealedSegment(NamedTuple):
-    """A segment that the checkpoint does not have for sure. Its blocks are the first ones of the tail.
-
-    `blocks` and `directory` are its values in the checkpoint.
-    """
-
-    segment: Segment
-    blocks: bytes
-    directory: bytes
 
 
 def nothing_stored(table: bytes, key: bytes, part: slice) -> bytes | None:
@@ -108,6 +82,7 @@ class HistoryLog:
         pulse: Callable[[], None],
         read_stored: ReadStored,
         keeps_authors: Callable[[], bool],
+        spare_bytes: Callable[[], int],
     ) -> None:
         #: Called for each block that is packed: one revision can have very many.
         self.pulse = pulse
@@ -115,8 +90,9 @@ class HistoryLog:
         self.keeps_authors = keeps_authors
         self._limit_bytes = limit_bytes
         self._retention_ms = retention_ms
-        #: The blocks in memory take so much at most, however far the checkpoint is behind: then the oldest changes go.
+        #: Backpressure keeps the blocks in memory below this. Should they also use up `spare_bytes()`, the oldest go.
         self.memory_bytes = limit_bytes
+        self._spare_bytes = spare_bytes
         #: Later revisions are not dropped for their age, whatever their times say: a leader's clock may be wrong.
         self.aged_revision = LAST_REVISION
         #: When a block and a segment are full.
@@ -129,10 +105,13 @@ class HistoryLog:
         self.oldest = oldest
         #: No change that is dropped was made later than this; 0 while that is unknown.
         self.dropped_time_ms = 0
-        #: What the blocks and directories take, wherever they are; `unstored_bytes` those of no checkpoint.
-        self.size_bytes = self.unstored_bytes = 0
+        #: What the blocks and directories take, wherever they are.
+        self.size_bytes = 0
+        self._untaken_bytes = 0  # of the blocks that no checkpoint has taken
         self._newest: list[Record] = []
         self._newest_bytes = 0
+        self._newest_acls: set[int] = set()  # the ids of those that `_newest_bytes` counts
+        self._last_key = b""
         self._tail: deque[TailBlock] = deque()
         self._tail_bytes = 0
         self._sealed: deque[SealedSegment] = deque()
@@ -145,7 +124,8 @@ class HistoryLog:
         self._newest_stored = 0  # up to which revision that table has those that are not packed
         self._dropped: list[Segment] = []  # which the checkpoint may still have
         # What was taken the last time, and is stored if it is not restored.
-        self._sealed_in_flight = self._unstored_in_flight = 0
+        self._sealed_in_flight = self._bytes_in_flight = 0
+        self._pinned_bytes = 0  # of segments that were dropped since, but are not freed yet
         self._dropped_in_flight: list[Segment] = []
         self._deleted_in_flight: list[bytes] = []
         # For the next search.
@@ -161,6 +141,9 @@ class HistoryLog:
             self._close_newest()  # all changes of a revision are together until they are packed
         newest.append(record)
         self._newest_bytes += len(record[3]) + len(record[4]) + len(record[5])
+        if (acl := record[6]) and id(acl) not in self._newest_acls:
+            self._newest_acls.add(id(acl))
+            self._newest_bytes += _room_for(acl)
 
     def forget(self, revision: int) -> None:
         """Take back the changes of `revision`, which are the last."""
@@ -168,57 +151,71 @@ class HistoryLog:
         while newest and newest[-1][0] == revision:
             path, before, node = newest.pop()[3:6]
             self._newest_bytes -= len(path) + len(before) + len(node)
+        if not newest:
+            self._clear_newest()
 
     def pack_ahead(self) -> None:
         """Pack the newest changes now, unless they are few, so that `add` need not soon.
 
-        Only between two revisions: `forget` cannot take back what is packed.
+        Not within a multi: `forget` cannot take back what is packed.
         """
         if self._newest_bytes >= BLOCK_BYTES * AHEAD_SHARE or len(self._newest) >= self.block_changes * AHEAD_SHARE:
             self._close_newest()
 
+    def pack_if_long(self) -> None:
+        """Pack the newest changes if they need several blocks. Not within a multi either."""
+        if self._has_long_revision:
+            self._close_newest()
+
     def _close_newest(self) -> None:
-        """Pack the newest changes."""
-        for key, block in self._newest_blocks():
+        """Pack the newest changes. The records of each block are freed before the next one is packed."""
+        blocks = deque(self._newest_blocks())
+        self._clear_newest()
+        while blocks:
+            key, block = blocks.popleft()
             self._append(key, block.pack(self.keeps_authors()), block)
+            self.compact()
+
+    def _clear_newest(self) -> None:
         self._newest.clear()
+        self._newest_acls.clear()
         self._newest_bytes, self._newest_block = 0, None
-        self.compact()
 
     def _newest_blocks(self) -> Iterator[tuple[bytes, Block]]:
         """The newest changes as one block, but for a revision of very many or large ones, with the keys."""
-        key = b""
-        for records in _runs(self._newest, self._newest_bytes):
+        key = self._last_key
+        for records in _runs(self._newest) if self._has_long_revision else [self._newest]:
             revision = records[0][0]
             part = 1 + int.from_bytes(key[8:]) if key and first_revision(key) == revision else 0
             key = block_key(revision, part)
             yield key, Block(records)
 
-    def _append(self, key: bytes, data: bytes, block: Block) -> None:
+    @property
+    def _has_long_revision(self) -> bool:
+        """Whether the newest changes are too many or too large for one block."""
+        return self._newest_bytes >= 2 * BLOCK_BYTES or len(self._newest) >= 2 * BLOCK_CHANGES
+
+    def _append(self, key: bytes, pieces: list[bytes], block: Block) -> None:
         self.pulse()
-        absent, changed, of_children = block.touched()
-        last_time_ms = block.time_ms(len(block.paths) - 1)
-        touched = SEPARATOR.join((b"", *absent, *changed, *of_children, b""))
-        checksummed = with_checksum(data)
-        self._tail.append(TailBlock(key, checksummed, touched, block.revisions[-1], last_time_ms))
-        self._tail_bytes += len(checksummed)
-        for paths, how in ((absent, ABSENT), (changed, CHANGED), (of_children, OF_CHILDREN)):
+        touched = block.touched()
+        added = TailBlock.of(key, pieces, block, touched)
+        if added.size_bytes < 2 * BLOCK_BYTES and self._tail_bytes < self.memory_bytes * JOINED_SHARE:
+            added = added._replace(pieces=[added.data])
+        self._tail.append(added)
+        self._tail_bytes += added.memory_bytes
+        self._untaken_bytes += added.memory_bytes
+        for paths, how in zip(touched, (ABSENT, CHANGED, OF_CHILDREN), strict=True):
             mark(self._marks, paths, len(self._unsealed), how)
+        self._last_key = key
         self._unsealed.append(key)
-        self._unsealed_bytes += len(data)
-        self.size_bytes += len(data)
-        self.unstored_bytes += len(data)
+        self._unsealed_bytes += added.size_bytes
+        self.size_bytes += added.size_bytes
         if self._unsealed_bytes >= self.segment_bytes or len(self._unsealed) >= BLOCKS_MOST:
             self._seal()
 
     def _seal(self) -> None:
-        tail = self._tail
-        blocks = [tail.pop() for _ in self._unsealed][::-1]
-        value = b"".join([block.checksummed for block in blocks])
-        block_ends = ends_of(block.checksummed for block in blocks)
-        parts = [memoryview(value)[start:end] for start, end in pairwise(chain((0,), block_ends))]
-        tail.extend(block._replace(checksummed=part) for block, part in zip(blocks, parts, strict=True))
-
+        blocks = list(islice(reversed(self._tail), len(self._unsealed)))[::-1]
+        block_ends = list(accumulate(CHECKSUM_BYTES + block.size_bytes for block in blocks))
         pages = make_directory(self._marks)
         directory_bytes = sum(map(len, pages))
         directory = list(map(with_checksum, pages))
@@ -231,9 +228,9 @@ class HistoryLog:
                     blocks[-1].last_time_ms,
                     self._unsealed_bytes + directory_bytes,
                     tops_of(pages),
-                    ends_of(directory),
+                    list(accumulate(map(len, directory))),
                 ),
-                value,
+                blocks,
                 b"".join(directory),
             )
         )
@@ -246,7 +243,8 @@ class HistoryLog:
         """Drop the oldest segments while there is too much; given the time, also those beyond the retention."""
         while (last := self._oldest_end()) is not None and (
             self.size_bytes > self._limit_bytes
-            or self._tail_bytes > self.memory_bytes
+            or last.last_revision <= self.oldest  # the rest of a revision whose beginning is dropped
+            or self._tail_bytes > self.memory_bytes + max(0, self._spare_bytes() - self._pinned_bytes)
             or (
                 now_ms is not None
                 and last.last_time_ms < now_ms - self._retention_ms
@@ -278,51 +276,61 @@ class HistoryLog:
             if not self._sealed:
                 self._seal()
             segment = self._take_from_memory()
-            self._sealed_in_flight = max(0, self._sealed_in_flight - 1)
+            if self._sealed_in_flight:
+                self._sealed_in_flight -= 1
+                self._pinned_bytes += segment.size_bytes
         self._dropped.append(segment)
         self.size_bytes -= segment.size_bytes
-        self.oldest, self.dropped_time_ms = segment.last_revision, segment.last_time_ms
+        self.oldest, self.dropped_time_ms = max(self.oldest, segment.last_revision), segment.last_time_ms
 
     def _take_from_memory(self) -> Segment:
         """The first of the segments that are in memory, which is there no longer."""
         segment = self._sealed.popleft().segment
         for _ in segment.keys:
-            self._tail_bytes -= len(self._tail.popleft().checksummed)
+            self._tail_bytes -= self._tail.popleft().memory_bytes
         return segment
 
     # ---- the checkpoint
 
-    def take(self, now_ms: int) -> dict[bytes, Changed]:
+    @property
+    def unstored_bytes(self) -> int:
+        """The memory of what the next `take` gives."""
+        return min(self._untaken_bytes, self._tail_bytes) + (self._newest_bytes if self._has_long_revision else 0)
+
+    def take(self, now_ms: int) -> Changes:
         """What the checkpoint does not have, by table. What was taken before is stored, unless it was `restore`d."""
-        for _ in range(self._sealed_in_flight):
-            self._stored.append(self._take_from_memory())
+        self.stored()
+        self.pack_if_long()
         self.compact(now_ms)
         self.dropped_time_ms = self.dropped_time_ms or now_ms
         self._sealed_in_flight = len(self._sealed)
         self._dropped_in_flight, self._dropped = self._dropped, []
-        self._unstored_in_flight, self.unstored_bytes = self.unstored_bytes, 0
+        self._bytes_in_flight, self._untaken_bytes = self._untaken_bytes, 0
         dropped: Changed = {segment.key: None for segment in self._dropped_in_flight}
         return {
             TAIL: self._take_tail(),
-            BLOCKS: {sealed.segment.key: sealed.blocks for sealed in self._sealed} | dropped,
+            BLOCKS: BlockChanges(self._sealed, dropped),
             DIRECTORIES: {sealed.segment.key: sealed.directory for sealed in self._sealed} | dropped,
             SEGMENTS: {sealed.segment.key: sealed.segment.encode() for sealed in self._sealed} | dropped,
         }
 
-    def kept(self) -> tuple[list[Segment], list[tuple[bytes, bytes | memoryview]]]:
-        """The stored segments, and the later blocks as the tail's table would hold them. Nothing counts as taken."""
-        blocks: list[tuple[bytes, bytes | memoryview]] = [
-            (block.key, memoryview(block.checksummed)[CHECKSUM_BYTES:]) for block in self._tail
-        ]
-        if self._newest:
-            blocks += [(key, block.pack(self.keeps_authors())) for key, block in self._newest_blocks()]
-        return list(self._stored), blocks
+    def stored(self) -> None:
+        """Free the segments that were taken the last time: the checkpoint has them."""
+        for _ in range(self._sealed_in_flight):
+            self._stored.append(self._take_from_memory())
+        self._sealed_in_flight = self._pinned_bytes = 0
+
+    def kept(self) -> tuple[list[Segment], list[TailBlock]]:
+        """The stored segments, and the later blocks. Nothing counts as taken."""
+        newest = self._newest_blocks() if self._newest else ()
+        packed = [TailBlock.of(key, block.pack(self.keeps_authors()), block, block.touched()) for key, block in newest]
+        return list(self._stored), [*self._tail, *packed]
 
     def restore(self) -> None:
         """What was taken the last time could not be stored, or not all of it."""
-        self._sealed_in_flight = self._newest_stored = 0
+        self._sealed_in_flight = self._pinned_bytes = self._newest_stored = 0
         self._dropped[:0] = self._dropped_in_flight
-        self.unstored_bytes += self._unstored_in_flight
+        self._untaken_bytes += self._bytes_in_flight
         self._tail_keys = dict.fromkeys((*self._tail_keys, *self._deleted_in_flight), False)
 
     def load(self, read_table: Callable[[bytes], Iterable[tuple[bytes, bytes]]], oldest: int) -> None:
@@ -331,9 +339,9 @@ class HistoryLog:
         self._stored = [decode_segment(value) for _, value in sorted(read_table(SEGMENTS))]
         self.size_bytes = sum(segment.size_bytes for segment in self._stored)
         for key, data in sorted(read_table(TAIL)):
-            self._append(key, data, PackedBlock(data))
+            self._append(key, [data], PackedBlock(data))
             self._tail_keys[key] = True
-        self.unstored_bytes = 0
+        self._untaken_bytes = sum(block.memory_bytes for sealed in self._sealed for block in sealed.blocks)
         self.compact()
 
     def _take_tail(self) -> Changed:
@@ -346,7 +354,7 @@ class HistoryLog:
             for key, block in self._newest_blocks():
                 self._tail_keys[key] = False  # it may be another block when there are more
                 if self._newest_stored > before:
-                    taken[key] = block.pack(self.keeps_authors())
+                    taken[key] = b"".join(block.pack(self.keeps_authors()))
         self._deleted_in_flight = [key for key in keys if key not in self._tail_keys]
         return taken | dict.fromkeys(self._deleted_in_flight)
 
@@ -394,7 +402,7 @@ class HistoryLog:
         for block in self._tail_after(revision):
             if any(needle in block.touched for needle in needles):
                 found.append(block.key)
-                size_bytes += len(block.checksummed)
+                size_bytes += block.size_bytes
         if self._newest:
             found.append(NEWEST)
         return found if size_bytes <= max_bytes else None
@@ -484,18 +492,24 @@ def _touches(paths: Iterable[bytes], key: bytes, low: bytes, high: bytes) -> Ite
     return (Touch(path, key, CHANGED) for path in sorted([path for path in paths if low <= path < high]))
 
 
-def _runs(records: list[Record], size_bytes: int) -> Iterator[list[Record]]:
+def _room_for(acl: Acls) -> int:
+    """What an ACL takes of `BLOCK_BYTES`."""
+    return LONG_ACL_BYTES if acl_bytes(acl) > LONG_ACL_BYTES else 0
+
+
+def _runs(records: list[Record]) -> Iterator[list[Record]]:
     """Records in pieces for a block each."""
-    if size_bytes < 2 * BLOCK_BYTES and len(records) < 2 * BLOCK_CHANGES:
-        yield records
-        return
     run: list[Record] = []
+    acls: set[int] = set()
     run_bytes = 0
     for record in records:
         record_bytes = len(record[3]) + len(record[4]) + len(record[5])
+        if (acl := record[6]) and id(acl) not in acls:
+            record_bytes += _room_for(acl)
         if run and (run_bytes + record_bytes > BLOCK_BYTES or len(run) >= BLOCK_CHANGES):
             yield run
-            run, run_bytes = [], 0
+            run, acls, run_bytes = [], set(), 0
+        acls.add(id(acl))
         run.append(record)
         run_bytes += record_bytes
     yield run

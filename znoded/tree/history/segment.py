@@ -13,7 +13,6 @@ from __future__ import annotations
 import struct
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import accumulate
 from typing import NamedTuple, TypeAlias
 
 from znoded.jute.checksum import crc32c
@@ -52,14 +51,9 @@ def with_checksum(data: bytes) -> bytes:
     return _CHECKSUM.pack(crc32c(data)) + data
 
 
-def without_checksum(stored: bytes | memoryview) -> bytes:
+def without_checksum(stored: bytes) -> bytes:
     """What `with_checksum` was given."""
-    return bytes(stored[_CHECKSUM.size :])
-
-
-def ends_of(parts: Iterable[bytes | memoryview]) -> list[int]:
-    """Where the parts end when they are joined."""
-    return list(accumulate(map(len, parts)))
+    return stored[_CHECKSUM.size :]
 
 
 def block_key(revision: int, part: int) -> bytes:

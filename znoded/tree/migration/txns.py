@@ -17,7 +17,7 @@ from znoded.tree.acl import Acls
 from znoded.tree.create import CONTAINER
 from znoded.tree.delete import RESERVED, remove_node
 from znoded.tree.history.authors import Cause, encode_author
-from znoded.tree.history.block import PARENT_END, ChangeKind, kept_acl
+from znoded.tree.history.block import ChangeKind, kept_acl
 from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.state import ELSEWHERE
 from znoded.tree.paths import parent_of
@@ -129,38 +129,42 @@ def _change(tree: Tree, txn: Txn, change: Change, wants_stat: bool) -> bytes:
     if type(change) is SetAcl:
         return _set_acl(tree, txn, change)
     if type(change) is Delete:
-        _existing(tree, change.path)
+        _require(tree, change.path)
         if change.path in tree.children or change.path in RESERVED:
             raise Mismatch(change.path, "was deleted there and cannot be deleted here")
         remove_node(tree, change.path)
     return b""
 
 
-def _existing(tree: Tree, path: bytes) -> bytes:
-    node = tree.nodes.get(path)
-    if node is None:
+def _require(tree: Tree, path: bytes) -> None:
+    if path not in tree.nodes:
         raise Mismatch(path, "exists there and is missing here")
-    return node
+
+
+def _existing(tree: Tree, path: bytes) -> bytes:
+    _require(tree, path)
+    return tree.large.current(path)
 
 
 def _create(tree: Tree, txn: Txn, create: Create) -> bytes:
     path, parent = create.path, parent_of(create.path)
     if path in tree.nodes or not path.startswith(b"/"):
         raise Mismatch(path, "was created there and cannot be created here")
-    parent_node = _existing(tree, parent)
+    _require(tree, parent)
+    parent_end = tree.large.end_of(parent)
     owner, data_bytes = txn.session if create.is_ephemeral else NO_OWNER, len(create.data or b"")
     stat = new_stat(txn.zxid, txn.time_ms, owner, data_bytes)
     node = encode_buffer(create.data) + stat
     creates = _creates_after(tree, parent, create)
     tree.replace(path, node)
-    parent_after = with_child_created(parent_node, txn.zxid)
-    tree.replace(parent, with_creates(parent_after, creates, txn.zxid) if tree.level >= Level.SAFETY else parent_after)
+    new_end = with_child_created(parent_end, txn.zxid)
+    tree.large.set_end(parent, with_creates(new_end, creates, txn.zxid) if tree.level >= Level.SAFETY else new_end)
     tree.replace_created(parent, creates)
     tree.link(path, parent, owner)
     acl = put_acl(tree, path, create.acl)
     if create.op in (Op.CREATE_CONTAINER, Op.CREATE_TTL):
         tree.replace_kind(path, CONTAINER if create.op == Op.CREATE_CONTAINER else max(1, create.ttl_ms))
-    tree.history.record(_CREATED, path, b"", node, acl, parent_node[PARENT_END])
+    tree.history.record(_CREATED, path, b"", node, acl, parent_end)
     tree.events += ((_CREATED, path, acl), (_CHILDREN_CHANGED, parent, tree.acls.get(parent)))
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes)

@@ -55,11 +55,13 @@ def load(tree: Tree, item: Item) -> None:
 def purge(tree: Tree, name: bytes, paths: list[bytes]) -> None:
     """Remove those of these znodes of a tenant that are there and have no children."""
     roots, first_event = roots_of(name), len(tree.events)
+    tree.large.defer()
     for path in paths:
         tree.pulse()
         if path not in roots and path in tree.nodes and path not in tree.children:
             remove_node(tree, path)
-    tree.history.log.forget(tree.zxid)
+            tree.history.log.forget(tree.zxid)
+    tree.large.commit()
     del tree.events[first_event:]
     for path in paths:
         if path in roots and path in tree.nodes and path not in tree.children:

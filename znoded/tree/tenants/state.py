@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.login_schemes import IP
-from znoded.tree.acl import ADMIN, READ, SUPER, WRITE, Identities, allowed
+from znoded.tree.acl import ADMIN, READ, SUPER, WRITE, Identities, ManyIdentities, allowed
 from znoded.tree.moves.state import is_above_tenants, roots_of, tenant_of
 from znoded.tree.tenants.policy import InvalidPolicy, Policy, Roles, parse_policy
 from znoded.tree.znode import STAT_BYTES, data_of, mzxid_of, owner_of
@@ -89,7 +89,7 @@ class Tenants:
         self.frozen, self.hidden = tree.moves.frozen, tree.moves.hidden
         #: For the server to log and clear; not replicated.
         self.findings: deque[Finding] = deque(maxlen=_FINDINGS_KEPT)
-        self._verdicts: dict[tuple[Roles, int, Identities], bool] = {}
+        self._verdicts: dict[tuple[Roles, int, object], bool] = {}
         self.reload()
 
     def of(self, path: bytes) -> Tenant | None:
@@ -130,7 +130,7 @@ class Tenants:
         roles = policy.roles_at(path) if policy.prefixes else policy.roles
         if roles is None:
             return True
-        key = roles, perm, identities
+        key = roles, perm, identities.token if type(identities) is ManyIdentities else identities
         verdict = self._verdicts.get(key)
         if verdict is None:
             if len(self._verdicts) >= _CACHED_VERDICTS:

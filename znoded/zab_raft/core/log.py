@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import accumulate
 
 from znoded.zab_raft.core.errors import InvariantBroken, LostTail
@@ -158,8 +158,8 @@ class RaftLog:
         if self.unstable.snapshot_stable(snapshot.index):
             self.applied = self.handed_out = snapshot.index
 
-    def take_committed(self, most_bytes: int) -> list[Entry]:
-        """Entries to apply next, each once: committed, and durable here."""
+    def take_committed(self, most_bytes: int, admit: Callable[[Sequence[Entry]], int] = len) -> list[Entry]:
+        """Entries to apply next, each once: committed, and durable here. `admit` says how many of them."""
         last = min(self.committed, self.stable_index)
         if self.unstable.snapshot is not None or last <= self.handed_out:
             return []
@@ -168,6 +168,7 @@ class RaftLog:
             del entries[max(1, _count_within(entries, most_bytes)) :]
         else:
             entries = self.slice(self.handed_out + 1, last + 1, most_bytes)
+        entries = entries[: admit(entries)]
         self.handed_out += len(entries)
         return entries
 

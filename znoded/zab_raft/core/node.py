@@ -314,8 +314,11 @@ class Node:
     # What it wants done
 
     @_unless_failed
-    def ready(self) -> Ready | None:
-        """What is to be done next, each thing once; None if there is nothing."""
+    def ready(self, admit: Callable[[Sequence[Entry]], int] = len) -> Ready | None:
+        """What is to be done next, each thing once; None if there is nothing.
+
+        `admit` says how many of the next committed entries the machine has room for.
+        """
         raft = self.raft
         log, unstable = raft.log, raft.log.unstable
         if raft.leadership:
@@ -331,7 +334,7 @@ class Node:
         if after_sync and not writes and self._numbers_taken == self._numbers_stored:
             messages, after_sync = messages + after_sync, []  # all they depend on is durable
         must_store = writes or bool(after_sync)
-        committed = self._take_committed() if log.committed > log.handed_out else []
+        committed = self._take_committed(admit) if log.committed > log.handed_out else []
         reads = self._take_reads() if raft.confirmed_reads or self._reads else []
         failed_reads, raft.failed_reads = raft.failed_reads, []
         if not (must_store or committed or reads or failed_reads or messages):
@@ -397,13 +400,13 @@ class Node:
     def _evict(self) -> None:
         self.raft.log.stored.evict(self.raft.options.applied_bytes)
 
-    def _take_committed(self) -> list[Entry]:
+    def _take_committed(self, admit: Callable[[Sequence[Entry]], int]) -> list[Entry]:
         if self.holds_committed:
             return []
         if self._applying.full:
             return []
         room_bytes = self.raft.options.applying_bytes - self._applying.bytes
-        committed = self.raft.log.take_committed(room_bytes)
+        committed = self.raft.log.take_committed(room_bytes, admit)
         if committed:
             self._applying.add(committed[-1].index, size_bytes(committed))
             self._changes += changes_among(committed)

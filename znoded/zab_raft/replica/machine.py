@@ -41,6 +41,17 @@ class Flow(NamedTuple):
     is_write: bool
 
 
+class Costs(NamedTuple):
+    """Estimates from the machine's present state, which decide when a command runs."""
+
+    #: The bytes that a command brings, touches, records and returns.
+    of: Callable[[bytes], int]
+    #: The same by its size alone, which takes no time.
+    assumed: Callable[[bytes], int]
+    #: Whether each of these costs so little that it waits only under backpressure. It has to be quick.
+    are_light: Callable[[Sequence[bytes]], bool]
+
+
 class OfflineMachine(Protocol):
     """A state machine that serves nobody; its other calls are those of `StateMachine` and `MembershipPlanner`."""
 
@@ -192,5 +203,4 @@ class Application(NamedTuple):
     membership_command: MembershipCommand | None = None
     #: The flow of a command; None for one that never waits.
     flow_of: Callable[[bytes], Flow | None] = lambda _command: Flow(b"", is_write=True)
-    #: How long these take to replicate and apply, as bytes of one large value; 0 for those that never wait for that.
-    weight_of: Callable[[Sequence[bytes]], int] = lambda _commands: 0
+    costs: Costs = Costs(len, len, lambda _commands: True)

@@ -52,6 +52,7 @@ class Replica:
         self.writable = False
         self.standalone = options.standalone
         self.backlog_limit_bytes = options.storage.backlog_limit_bytes
+        self.unstored_limit_bytes = options.storage.unstored_limit_bytes
         self.timings = Timings(reactor.seconds)
         self.sync_counts = SyncCounts()
         self.digests = DigestStatus()
@@ -204,6 +205,11 @@ class Replica:
     def backlog_bytes(self) -> int:
         """The size of the log after the checkpoint."""
         return self._running.node.raft.log.stored.backlog_bytes if self._running else 0
+
+    @property
+    def unstored_bytes(self) -> int:
+        """What waits in memory for a checkpoint."""
+        return self._running.checkpointer.unstored_bytes if self._running else 0
 
     @property
     def has_backpressure(self) -> bool:

@@ -131,7 +131,7 @@ class RunningReplica:
         self._log_reads = LogReads(node, driver, directory.log_path, environment.make_pool(), events)
         applier = Applier(
             driver,
-            machine,
+            application,
             proposals,
             members=members,
             elections=elections,

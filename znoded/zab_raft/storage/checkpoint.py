@@ -67,6 +67,9 @@ READER_GROWTH_BYTES = 16 << 20
 #: All of a value.
 WHOLE = slice(None)
 _READERS_LIMIT = 16
+#: Items that are read at once, to be checksummed while they are in the processor's cache. Those with long keys are
+#: copied once more, so they come a few at a time.
+_CHUNK_ITEMS, _LONG_CHUNK_ITEMS = 1024, 8
 
 _KEY_LENGTH = Struct(">I")
 _LONG_KEYS = b"long keys of "
@@ -180,7 +183,7 @@ class Checkpoint:
             if self._environment is None or self.damage or self.index != index or os.path.exists(self._increment_path):
                 return None
             try:
-                with self._environment.begin() as transaction:
+                with self._environment.begin(buffers=True) as transaction:
                     stored = self._sealed_digests(transaction)
                     total = sum(stored.get(table, 0) + stored.get(_LONG_KEYS + table, 0) for table in changes)
                     for table, items, _ in _stored(Portions(changes)):
@@ -349,23 +352,28 @@ class Checkpoint:
         """
         noted = self._noted()
         deleted: dict[bytes, dict[bytes, bytes | None]] = {table: {} for table, _ in noted}
-        ahead: dict[bytes, dict[bytes, bytes]] = {}
-        for table in self._loose_tables:
-            for key, value in changes.get(table, {}).items():
-                if value is None:
-                    deleted.setdefault(table, {})[key] = None
-                else:
-                    ahead.setdefault(table, {})[key] = value
+        ahead: set[tuple[bytes, bytes]] = set()
+
+        def new_items() -> Iterator[Portion]:
+            """Each value is read once, and only when its turn comes: the machine may build it then."""
+            for table in self._loose_tables:
+                for key, value in changes.get(table, {}).items():
+                    if value is None:
+                        deleted.setdefault(table, {})[key] = None
+                    else:
+                        yield Portion(table, [(key, value)], len(key) + len(value))
+
         # An increment that failed may be stored all the same: its position stays, and its items get no notes again.
         with self._environment.begin() as transaction:
             position = self._position(transaction)
-        for group in _transactions(Portions(ahead)):
+        for group in _transactions(new_items()):
             keys = [(table, key) for table, items, _ in group for key, _ in items]
             notes = [(table, key) for table, key in keys if self.get(table, key, slice(0)) is None]
             self._commit([*group, _notes(notes, b"")], position.index, position.term)
             noted += notes
+            ahead.update(keys)
         for table, key in noted:
-            if key not in ahead.get(table, ()):
+            if (table, key) not in ahead:
                 deleted[table][key] = None
         rest = {table: items for table, items in changes.items() if table not in self._loose_tables}
         return {**rest, **deleted, _AHEAD: dict(_notes(noted, None).items)}
@@ -411,7 +419,7 @@ class Checkpoint:
             try:
                 puts = [(portion.table, self._table(portion.table), portion.items) for portion in group]
                 position_table, digests_table = self._table(POSITION_TABLE), self._table(DIGESTS_TABLE)
-                with self._environment.begin(write=True) as transaction:
+                with self._environment.begin(write=True, buffers=True) as transaction:
                     digests = TableDigests(transaction, digests_table)
                     for name, table, items in puts:
                         if name not in self._loose_tables and name != _AHEAD:
@@ -450,7 +458,8 @@ class Checkpoint:
     def _checked_chunks(self, transaction: Any, digest: int, table: bytes) -> Iterator[Sequence[tuple[bytes, bytes]]]:
         try:
             handle = self._existing(transaction, table)
-            yield from checked(() if handle is None else transaction.cursor(handle), digest)
+            chunk_items = _LONG_CHUNK_ITEMS if table.startswith(_LONG_KEYS) else _CHUNK_ITEMS
+            yield from checked(() if handle is None else transaction.cursor(handle), digest, chunk_items)
         except (DigestDiffers, lmdb.Error) as error:
             raise self._damaged(table, error) from error
 
@@ -467,7 +476,7 @@ class Checkpoint:
         handle = self._existing(transaction, POSITION_TABLE)
         stored = None if handle is None else transaction.get(POSITION_KEY, db=handle)
         try:
-            return Position.decode(stored)
+            return Position.decode(None if stored is None else bytes(stored))
         except DigestDiffers as error:
             raise self._damaged(POSITION_TABLE, error) from error
 
@@ -668,9 +677,9 @@ def _stored(parts: Iterable[Portion]) -> Iterator[Portion]:
             yield part
 
 
-def digest_as_stored(items: Sequence[tuple[bytes, bytes]]) -> int:
+def digest_as_stored(items: Iterable[tuple[bytes, bytes]]) -> int:
     """What these items of a table would add to `Checkpoint.digest`."""
-    return digest_of([item if len(item[0]) <= KEY_BYTES_LIMIT else _long_item(*item) for item in items])
+    return digest_of(item if len(item[0]) <= KEY_BYTES_LIMIT else _long_item(*item) for item in items)
 
 
 def _hashed(item: Item) -> Item:

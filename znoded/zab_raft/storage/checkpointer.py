@@ -55,6 +55,10 @@ class CheckpointedMachine(Protocol):
     def dirty_bytes(self) -> int:
         """About how many bytes `take_changes` would return."""
 
+    @property
+    def unstored_bytes(self) -> int:
+        """The memory that those changes hold, beside that of the state, until they are stored."""
+
     def load(self, read_table: ReadTable) -> None:
         """Become the state that these tables hold."""
 
@@ -69,6 +73,9 @@ class CheckpointedMachine(Protocol):
 
     def take_everything(self) -> Changes:
         """As `take_changes`, but for an empty checkpoint: the stored one is damaged, and nothing of it is kept."""
+
+    def changes_stored(self) -> None:
+        """The changes that were taken last are durable."""
 
     def restore_changes(self, changes: Changes) -> None:
         """Take back changes that could not be stored; newer ones win."""
@@ -121,6 +128,9 @@ class Checkpointer:
         self._busy: Deferred[None] = succeed(None)
         self._begun_calls = self._ended_calls = 0
         self._taken_index = 0  # the machine's unstored changes lead on from here, or from a later snapshot
+        # Of the machine's `unstored_bytes`: what the checkpoint under way has taken, what waits for the next one, and
+        # what did so after the first very large batch.
+        self._storing_bytes = self._waiting_bytes = self._burst_bytes = 0
         self._untrimmed_items = 0  # stored since the last malloc_trim
         self._scrubbed_s = reactor.seconds()
         self._may_compact = True  # not after a failure, until the next scrub
@@ -183,18 +193,48 @@ class Checkpointer:
 
     def grown(self) -> None:
         """More was applied."""
+        before_bytes, self._waiting_bytes = self._waiting_bytes, self._machine.unstored_bytes
+        if not self._burst_bytes and 2 * (self._waiting_bytes - before_bytes) > self._options.unstored_limit_bytes:
+            self._burst_bytes = self._waiting_bytes
         if self._is_due and not self.is_stuck:
             self.begin()
 
     @property
     def _is_due(self) -> bool:
-        return self._machine.dirty_bytes >= self._options.checkpoint_bytes
+        machine, options = self._machine, self._options
+        is_holding_much = 4 * machine.unstored_bytes >= options.unstored_limit_bytes
+        return is_holding_much or machine.dirty_bytes >= options.checkpoint_bytes
+
+    @property
+    def unstored_bytes(self) -> int:
+        """What waits in memory for a checkpoint, as backpressure counts it.
+
+        One deletion can exceed the limit many times. Until it is stored, a quarter stays for other writes.
+        """
+        waiting_bytes = self._machine.unstored_bytes
+        if self.has_failed:
+            return self._storing_bytes + waiting_bytes
+        burst_bytes = min(self._burst_bytes, waiting_bytes)
+        max_bytes = self._options.unstored_limit_bytes * 3 // 4
+        return min(self._storing_bytes + burst_bytes, max_bytes) + waiting_bytes - burst_bytes
+
+    @property
+    def is_behind(self) -> bool:
+        """Half of the limit waits in memory, so that writes have to slow down."""
+        return 2 * (self._storing_bytes + self._machine.unstored_bytes) >= self._options.unstored_limit_bytes
+
+    @property
+    def room_bytes(self) -> int | None:
+        """What may be added while a checkpoint holds more than the limit by itself; None at other times."""
+        limit_bytes = self._options.unstored_limit_bytes
+        return limit_bytes - self._machine.unstored_bytes if self._storing_bytes > limit_bytes else None
 
     def begin(self) -> Deferred[None]:
         """Begin a checkpoint, unless one is under way or there is nothing to store; fires when the last one ended."""
         if self._busy.called and (increment := self._listener.next_increment()):
             snapshot = increment.snapshot
             self._taken_index = snapshot.index
+            self._storing_bytes, self._waiting_bytes, self._burst_bytes = self._machine.unstored_bytes, 0, 0
             damage = self.store.damage
             try:
                 changes = self._machine.take_everything() if damage else self._machine.take_changes()
@@ -236,11 +276,14 @@ class Checkpointer:
 
     def _stored(self, snapshot: Snapshot) -> None:
         self.is_stuck = self.has_failed = False
+        self._storing_bytes = 0
+        self._machine.changes_stored()
         self._listener.checkpoint_stored(snapshot)
         if self._is_due and self._timer.active():
             self._timer.reset(0)  # so much was applied meanwhile, and maybe nothing will be soon
 
     def _failed(self, failure: Failure, changes: Changes) -> None:
+        self._storing_bytes = 0
         self._machine.restore_changes(changes)
         self.is_stuck = self.has_failed = True
         if failure.check(CheckpointFailed):

@@ -22,6 +22,8 @@ class StorageOptions:
     #: None: the log is in the data directory, or where that says.
     log_dir: str | None = None
     min_backlog_limit_bytes: int = 128 << 20
+    #: Writes stop when so much waits in memory for a checkpoint. One begins at a quarter of it.
+    unstored_limit_bytes: int = 128 << 20
 
     @property
     def backlog_limit_bytes(self) -> int:

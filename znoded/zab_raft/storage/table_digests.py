@@ -35,15 +35,13 @@ DIGESTS_TABLE = b"digests"
 
 _DIGEST = Struct(">Q")
 _WRAP = 1 << 64
-#: Items that are read at once, to be checksummed while they are in the processor's cache.
-_CHUNK_ITEMS = 1024
 
 
 class DigestDiffers(Exception):
     """A table does not hold what was stored in it."""
 
 
-def digest_of(items: Sequence[tuple[bytes, bytes]]) -> int:
+def digest_of(items: Iterable[tuple[bytes, bytes]]) -> int:
     """What these items add to the digest of their table. All of it runs at C speed, since a start waits for it."""
     return sum(map(crc32c, map(b"".join, items)))
 
@@ -54,7 +52,10 @@ def state_digest(tables_sum: int, rest: bytes) -> int:
 
 
 def digest_change(transaction: Any, handle: Any | None, items: Sequence[Item]) -> int:
-    """What these changes would add to the digest of a table; `handle` is None if it does not exist yet."""
+    """What these changes would add to the digest of a table; `handle` is None if it does not exist yet.
+
+    The transaction has to give buffers: copies of the old values may take far more memory than the changes.
+    """
     added = digest_of([(key, value) for key, value in items if value is not None])
     if handle is None:
         return added
@@ -70,7 +71,7 @@ class TableDigests:
         self._transaction = transaction
         stored = [] if handle is None else list(transaction.cursor(handle))
         self._handle = handle
-        self.by_table = {table: int(_DIGEST.unpack(digest)[0]) for table, digest in stored}
+        self.by_table = {bytes(table): int(_DIGEST.unpack(digest)[0]) for table, digest in stored}
 
     @property
     def seal(self) -> int:
@@ -89,26 +90,23 @@ class TableDigests:
         self._transaction.put(table, _DIGEST.pack(digest), db=self._handle)
 
 
-def checked(items: Iterable[tuple[bytes, bytes]], digest: int) -> Iterator[Sequence[tuple[bytes, bytes]]]:
+def checked(
+    items: Iterable[tuple[bytes, bytes]], digest: int, chunk_items: int
+) -> Iterator[Sequence[tuple[bytes, bytes]]]:
     """All items of a table, many at a time. Raises DigestDiffers before the last of them.
 
     So nobody comes to see the items of a damaged table if they are few.
     """
     found = 0
     last: Sequence[tuple[bytes, bytes]] = ()
-    for chunk in _chunks(items):
+    rest = iter(items)
+    while chunk := list(islice(rest, chunk_items)):
         yield last
         found += digest_of(chunk)
         last = chunk
     if found % _WRAP != digest:
         raise DigestDiffers("its digest does not match")
     yield last
-
-
-def _chunks(items: Iterable[tuple[bytes, bytes]]) -> Iterator[Sequence[tuple[bytes, bytes]]]:
-    rest = iter(items)
-    while chunk := list(islice(rest, _CHUNK_ITEMS)):
-        yield chunk
 
 
 class Tables(Protocol):

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+from znoded.fair_queue import MAX_TURN_COST, FairQueue
 from znoded.zab_raft.replica.loop.backpressure import UNLIMITED, write_rate
 from znoded.zab_raft.replica.loop.own_proposals import OwnProposals
-from znoded.zab_raft.replica.loop.throttle import WINDOW_WEIGHT, Throttle
-from znoded.zab_raft.replica.machine import Flow
+from znoded.zab_raft.replica.loop.throttle import WINDOW_COST_BYTES, Throttle
+from znoded.zab_raft.replica.machine import Costs, Flow
 from znoded.zab_raft.replica.options import WAITING_BYTES
 
 LIMIT_BYTES = 80_000
@@ -22,9 +23,12 @@ def weight_of(commands):
     return sum(len(command) for command in commands if command[2:3] == b"M")
 
 
+COSTS = Costs(len, len, lambda commands: not weight_of(commands))
+
+
 def limited(allowed_bytes=0, waiting_bytes=WAITING_BYTES):
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES, waiting_bytes)
+    throttle = Throttle(own, flow_of, COSTS, LIMIT_BYTES, waiting_bytes)
     throttle.tick(allowed_bytes, is_limited=True)
     return throttle, own
 
@@ -86,14 +90,14 @@ def test_what_waited_leaves_no_faster_than_the_log_takes_it():
 
 def test_a_flood_of_multis_is_under_way_a_window_at_a_time_and_others_pass_it():
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES, WAITING_BYTES)
+    throttle = Throttle(own, flow_of, COSTS, LIMIT_BYTES, WAITING_BYTES)
     flood = [b"aWM%03d" % number + bytes(100_000) for number in range(100)]
     throttle.add([*flood, b"aW"])
     throttle.tick(LIMIT_BYTES / 10, is_limited=False)
     throttle.add([b"bW" + bytes(500_000), b"cWM"])
     batches = []
     while batch := own.take():
-        assert weight_of(batch) < WINDOW_WEIGHT + 100_006
+        assert weight_of(batch) < WINDOW_COST_BYTES + 100_006
         batches.append(batch)
         own.applied(batch)
         throttle.release()
@@ -104,10 +108,62 @@ def test_a_flood_of_multis_is_under_way_a_window_at_a_time_and_others_pass_it():
 
 def test_multis_that_are_applied_in_time_never_wait():
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, weight_of, LIMIT_BYTES, WAITING_BYTES)
+    throttle = Throttle(own, flow_of, COSTS, LIMIT_BYTES, WAITING_BYTES)
     for _ in range(100):
         batch = [b"aWM" + bytes(100_000), b"bWM" + bytes(100_000)]
         throttle.add(batch)
         assert own.take() == batch
         own.applied(batch)
         throttle.release()
+
+
+def costly(cost_bytes):
+    """Each command with an M costs so much, however short it is."""
+    own = OwnProposals(bytes)
+    costs = COSTS._replace(of=lambda command: cost_bytes if weight_of([command]) else len(command))
+    return Throttle(own, flow_of, costs, LIMIT_BYTES, WAITING_BYTES), own
+
+
+def test_the_window_counts_what_commands_cost_and_not_their_length():
+    throttle, own = costly(WINDOW_COST_BYTES // 2)
+    throttle.add([b"aWM"] * 1000 + [b"bW"])
+    assert sorted(own.take()) == [b"aWM", b"aWM", b"bW"]
+
+
+def test_under_backpressure_a_small_write_does_not_wait_for_one_write_of_each_flood():
+    throttle, own = costly(100_000)
+    throttle.tick(150_000, is_limited=True)
+    throttle.add([bytes([flow]) + b"WM" for flow in range(50)] * 2)
+    assert len(own.take()) == 1
+    throttle.add([b"zW"])
+    assert own.take() == [b"zW"]
+
+
+def test_a_command_that_costs_more_than_any_limit_leaves_while_small_writes_go_on():
+    throttle, own = costly(100 * LIMIT_BYTES)
+    throttle.tick(0, is_limited=True)
+    throttle.add([b"aWM"])
+    for _ in range(101):
+        throttle.tick(LIMIT_BYTES, is_limited=True)
+        own.applied(own.take())
+        throttle.add([b"bW"])
+        assert own.take() == [b"bW"]
+        own.applied([b"bW"])
+    assert not throttle.count
+
+
+def test_it_leaves_at_once_when_the_backpressure_ends():
+    throttle, own = costly(100 * LIMIT_BYTES)
+    throttle.tick(LIMIT_BYTES, is_limited=True)
+    throttle.add([b"aWM"])
+    assert not own
+    throttle.tick(LIMIT_BYTES, is_limited=False)
+    assert own.take() == [b"aWM"]
+
+
+def test_a_flood_delays_the_deletion_of_a_whole_tree_only_so_long():
+    queue = FairQueue(int)
+    for _ in range(1000):
+        queue.add(b"flood", 1 << 20, 50)
+    queue.add(b"operator", 1 << 30, 50)
+    assert [queue.pop() for _ in range(1001)].index(1 << 30) == MAX_TURN_COST >> 20

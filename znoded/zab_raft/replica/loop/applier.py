@@ -10,10 +10,13 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.leadership.elections import Elections
 from znoded.zab_raft.replica.loop.proposals import Proposals
-from znoded.zab_raft.replica.machine import StateMachine
+from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.recovery.digests import Digests
 from znoded.zab_raft.storage.checkpointer import Checkpointer
+
+#: A command that costs no more is applied whatever the checkpoint does, so that sessions and reads go on.
+NEVER_HELD_BYTES = 64 << 10
 
 
 class Applier:
@@ -22,7 +25,7 @@ class Applier:
     def __init__(
         self,
         driver: Driver,
-        machine: StateMachine,
+        application: Application,
         proposals: Proposals,
         *,
         members: MembershipTracker,
@@ -31,12 +34,33 @@ class Applier:
         checkpointer: Checkpointer,
     ) -> None:
         self._driver = driver
-        self._machine = machine
+        self._machine, self._costs = application.machine, application.costs
         self._proposals = proposals
         self._members = members
         self._elections = elections
         self._digests = digests
         self._checkpointer = checkpointer
+        self._held_index = 0
+
+    def admit(self, committed: Sequence[Entry]) -> int:
+        """How many of these to apply now. The others wait until a very large checkpoint is stored or has failed.
+
+        That one holds the old copy of all that they change. The throttle delays such commands earlier, but it does not
+        see a start, a member that catches up, or the end of a session.
+        """
+        room_bytes = self._checkpointer.room_bytes
+        if room_bytes is None:
+            self._held_index = 0
+            return len(committed)
+        for count, entry in enumerate(committed):
+            if entry.index == self._held_index:
+                return count
+            cost_bytes = self._costs.of(entry.data) if entry.kind is EntryKind.COMMAND else 0
+            room_bytes -= cost_bytes
+            if room_bytes < 0 and cost_bytes > NEVER_HELD_BYTES:
+                self._held_index = entry.index
+                return count
+        return len(committed)
 
     def apply(self, node: Node, committed: Sequence[Entry]) -> None:
         for entries in self._digests.split(committed):
@@ -75,6 +99,8 @@ class Applier:
         if commands:
             self._machine.apply_batch(first_index, commands)
             node.applied(first_index + len(commands) - 1)
+            if self._checkpointer.is_behind:
+                self._proposals.throttle.pace()
             self._proposals.applied(commands)
 
     def _apply_change(self, node: Node, entry: Entry) -> None:

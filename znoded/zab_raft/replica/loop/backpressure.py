@@ -1,7 +1,7 @@
-"""Bounds each member's backlog, the log after its checkpoint, and with it the dirty set and the time to start.
+"""Bounds what each member's checkpoint is behind: the log after it, and what waits for it in memory.
 
-From half of its limit on, a member names a write rate that falls to 0 at the limit. The cluster's rate is the lower of
-the leader's and the best quorum's, and each member's `Throttle` keeps to it. A follower at its limit takes no entries
+From half of either limit on, a member names a write rate that falls to 0 at the limit. The cluster's rate is the lower
+of the leader's and the best quorum's, and each member's `Throttle` keeps to it. A follower at a limit takes no entries
 unless the quorum needs it: it lags, and slows nobody down.
 """
 
@@ -56,6 +56,8 @@ class Backpressure:
     ) -> None:
         self._node = node
         self._limit_bytes = options.storage.backlog_limit_bytes
+        self._unstored_limit_bytes = options.storage.unstored_limit_bytes
+        self._max_rate = min(self._limit_bytes, 4 * self._unstored_limit_bytes)
         self._tick_s = options.heartbeat_ms / 1000
         self._election_ticks = options.core.election_ticks
         self._throttle = throttle
@@ -82,7 +84,10 @@ class Backpressure:
         node = self._node
         stored = node.raft.log.stored
         return (
-            stored.backlog_bytes >= self._limit_bytes
+            (
+                stored.backlog_bytes >= self._limit_bytes
+                or self._checkpointer.unstored_bytes >= self._unstored_limit_bytes
+            )
             and node.committed_index > stored.snapshot.index
             and node.leader not in (NOBODY, node.id)
             and self._peers.level_of(node.leader) >= Level.HEALING
@@ -103,8 +108,10 @@ class Backpressure:
         """On a full disk nothing leaves the throttle: it would stand in the log's queue before the reconnects."""
         node = self._node
         self._ticks += 1
-        backlog_bytes = node.raft.log.stored.backlog_bytes
-        self._own_rate = write_rate(backlog_bytes, self._limit_bytes)
+        backlog_bytes, unstored_bytes = node.raft.log.stored.backlog_bytes, self._checkpointer.unstored_bytes
+        self._own_rate = min(
+            write_rate(backlog_bytes, self._limit_bytes), write_rate(unstored_bytes, self._unstored_limit_bytes)
+        )
         self._reports = {raft_id: each for raft_id, each in self._reports.items() if each[1] > self._ticks}
         if node.leading_term:
             self._leader_rate, self._quorum_rate = self._own_rate, self._best_quorum_rate()
@@ -117,9 +124,9 @@ class Backpressure:
             self._needed_from_index = EVERYTHING
         self._report()
         self._hasten_checkpoint()
-        rate = min(self._leader_rate, self._quorum_rate, self._limit_bytes)
-        self._throttle.tick(rate * self._tick_s if is_writable else 0, self.is_limited)
-        self._log_changes(backlog_bytes)
+        rate = min(self._leader_rate, self._quorum_rate, self._max_rate)
+        self._throttle.tick(rate * self._tick_s if is_writable else 0, self.is_limited or self._checkpointer.is_behind)
+        self._log_changes(max(backlog_bytes, unstored_bytes))
 
     def _best_quorum_rate(self) -> int:
         """A voter that stores nothing cannot take the place of one that is behind."""

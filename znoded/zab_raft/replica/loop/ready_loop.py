@@ -79,7 +79,7 @@ class ReadyLoop:
     def _take_readies(self, node: Node) -> None:
         end_s = self._seconds() + TURN_S
         for _ in range(READIES_IN_TURN):
-            if self._driver.failed or not (ready := node.ready()):
+            if self._driver.failed or not (ready := node.ready(self._applier.admit)):
                 return
             self._take(node, ready)
             if not ready.committed and not ready.snapshot:

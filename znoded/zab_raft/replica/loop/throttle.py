@@ -1,24 +1,26 @@
 """Where writes wait before they are proposed, at the member that took them. Sessions share the way out equally.
 
 Under backpressure all writes wait for their share of a rate. Heavy ones also wait while a window of them is under way,
-because every read and every session report waits until all that is committed is applied.
+because every read and every session report waits until all that is committed is applied. The shares,
+the rate and the window all count a command's cost, as the application estimates it.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from math import inf
 
 from znoded.fair_queue import FairQueue
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES
 from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposals, Proposal
-from znoded.zab_raft.replica.machine import Flow
+from znoded.zab_raft.replica.machine import Costs, Flow
 
 #: Parts of the backlog's limit: what session commands may add once writes have stopped, and what may be under way.
 RESERVE_PARTS = 4
 WINDOW_PARTS = 8
-#: The weight of the commands that may be under way from one member.
-WINDOW_WEIGHT = 4 << 20
+#: The cost of the commands that may be under way from one member.
+WINDOW_COST_BYTES = 4 << 20
 
 
 class Throttle:
@@ -31,7 +33,7 @@ class Throttle:
         self,
         own: OwnProposals,
         flow_of: Callable[[bytes], Flow | None],
-        weight_of: Callable[[Sequence[bytes]], int],
+        costs: Costs,
         limit_bytes: int,
         waiting_limit_bytes: int,
     ) -> None:
@@ -39,22 +41,21 @@ class Throttle:
         self.count = self.size_bytes = 0
         self._own = own
         self._flow_of = flow_of
-        self._weight_of = weight_of
+        self._costs = costs
         self._waiting_limit_bytes = waiting_limit_bytes
         self._window_bytes = limit_bytes // WINDOW_PARTS
         self._full_reserve_bytes = self._reserve_bytes = limit_bytes // RESERVE_PARTS
-        self._passed = self._weight = 0
-        self._heavy: deque[tuple[int, int]] = deque()  # under way: `_passed` behind them, and their weight
+        self._passed = self._heavy_bytes = 0
+        self._heavy: deque[tuple[int, int]] = deque()  # under way: `_passed` behind them, and their cost
         self._is_paced = False
         self._credit_bytes = 0.0
-        self._queue: FairQueue[tuple[Proposal, int]] = FairQueue()  # each with its weight
+        self._max_charge_bytes = inf  # without backpressure, no command waits for more than one tick's credit
+        self._queue: FairQueue[Proposal] = FairQueue(self._cost_of)
 
     def add(self, commands: Sequence[bytes]) -> None:
-        if not self._is_paced and not self.count:
-            weight = self._weight_of(commands)
-            if not weight or self._weight_under_way() + weight <= WINDOW_WEIGHT:
-                self._pass(commands, weight)
-                return
+        if not self._is_paced and not self.count and self._costs.are_light(commands):
+            self._pass(commands)
+            return
         for command in commands:
             self._admit(command, command)
         self.release()
@@ -63,12 +64,17 @@ class Throttle:
         self._admit(change, change.command)
         self.release()
 
+    def pace(self) -> None:
+        """Keep to what the last tick allowed: the checkpoint has fallen behind, and the next tick may be too late."""
+        self._is_paced, self._max_charge_bytes = True, inf
+
     def tick(self, allowed_bytes: float, is_limited: bool) -> None:
         """So much may be written until the next tick. After backpressure, what waits still leaves at that pace."""
         self._is_paced |= is_limited
+        self._max_charge_bytes = allowed_bytes if allowed_bytes and not is_limited else inf
         if allowed_bytes:
             self._reserve_bytes = self._full_reserve_bytes
-            next_bytes = _cost_bytes(self._queue.first[0]) if self.count else 0
+            next_bytes = self._queue.next_cost() if self.count else 0
             self._credit_bytes = min(self._credit_bytes, next_bytes) + allowed_bytes
             self.release()
         else:
@@ -78,45 +84,46 @@ class Throttle:
     def release(self) -> bool:
         """Pass on what there is room for, as after something was applied. True if there was any."""
         count = self.count
-        while self.count and not (self._is_paced and self._own.size_bytes >= self._window_bytes):
-            proposal, weight = self._queue.first
-            cost_bytes = _cost_bytes(proposal) if self._is_paced else 0
-            if cost_bytes > self._credit_bytes or (weight and self._weight_under_way() >= WINDOW_WEIGHT):
-                break
-            self._queue.pop()
-            self._credit_bytes -= cost_bytes
+        while self.count and self._has_window():
+            cost_bytes = self._queue.next_cost()
+            if self._is_paced:
+                if min(cost_bytes, self._max_charge_bytes) > self._credit_bytes:
+                    break
+                self._credit_bytes = max(0, self._credit_bytes - cost_bytes)
+            proposal = self._queue.pop()
             self.count -= 1
             self.size_bytes -= len(proposal)
-            self._pass([proposal], weight)
+            self._pass([proposal])
+            self._heavy.append((self._passed, cost_bytes))
+            self._heavy_bytes += cost_bytes
         return self.count < count
 
     def _admit(self, proposal: Proposal, command: bytes) -> None:
-        flow, weight = self._flow_of(command), self._weight_of([command])
-        if flow is not None and (weight or self._queue.has_flow(flow.key) or self._waits_for_rate(flow)):
-            self._queue.add(flow.key, (proposal, weight), max(weight, _cost_bytes(proposal)))
+        flow = self._flow_of(command)
+        if flow is not None and (
+            self._queue.has_flow(flow.key) or self._waits_for_rate(flow) or not self._costs.are_light([command])
+        ):
+            self._queue.add(flow.key, proposal, self._costs.assumed(command))
             self.count += 1
             self.size_bytes += len(proposal)
             return
         if flow is not None and self._is_paced:
-            self._reserve_bytes -= _cost_bytes(proposal)
-        self._pass([proposal], weight)
+            self._reserve_bytes -= len(proposal) + ENTRY_OVERHEAD_BYTES
+        self._pass([proposal])
 
     def _waits_for_rate(self, flow: Flow) -> bool:
         has_reserve = self._reserve_bytes > 0 and self.size_bytes < self._waiting_limit_bytes
         return self._is_paced and (flow.is_write or not has_reserve)
 
-    def _pass(self, proposals: Sequence[Proposal], weight: int) -> None:
+    def _pass(self, proposals: Sequence[Proposal]) -> None:
         self._own.add(proposals)
         self._passed += len(proposals)
-        if weight:
-            self._heavy.append((self._passed, weight))
-            self._weight += weight
 
-    def _weight_under_way(self) -> int:
+    def _has_window(self) -> bool:
         while self._heavy and self._heavy[0][0] <= self._passed - len(self._own):
-            self._weight -= self._heavy.popleft()[1]
-        return self._weight
+            self._heavy_bytes -= self._heavy.popleft()[1]
+        is_log_behind = self._is_paced and self._own.size_bytes >= self._window_bytes
+        return self._heavy_bytes < WINDOW_COST_BYTES and not is_log_behind
 
-
-def _cost_bytes(proposal: Proposal) -> int:
-    return len(proposal) + ENTRY_OVERHEAD_BYTES
+    def _cost_of(self, proposal: Proposal) -> int:
+        return self._costs.of(proposal if isinstance(proposal, bytes) else proposal.command) + ENTRY_OVERHEAD_BYTES

@@ -1,0 +1,24 @@
+"""The rules that keep small requests from buying large work or memory."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+LOG = "tree/history/log.py"
+
+MUTANTS = [
+    Mutant("parent-is-copied-for-each-child", "tree/undo.py", "self._tree.large.defer()", "pass"),
+    Mutant("checkpoint-copies-old-values", "zab_raft/storage/checkpoint.py", "write=True, buffers=True", "write=True"),
+    Mutant("history-has-no-freed-memory", LOG, "self._spare_bytes() - self._pinned_bytes", "0"),
+    Mutant("logins-are-walked", "tree/acl.py", "len(identities) > FEW_IDENTITIES", "False"),
+    Mutant("value-under-way-is-free", "tree/cost.py", "written_bytes > SMALL_BYTES", "False"),
+]
+SIMULATED = [
+    Mutant(
+        "history-causes-no-backpressure",
+        "zab_raft/replica/loop/backpressure.py",
+        "write_rate(unstored_bytes, self._unstored_limit_bytes)",
+        "UNLIMITED",
+    ),
+    Mutant("large-command-is-never-held", "zab_raft/replica/loop/applier.py", "if room_bytes is None:", "if True:"),
+]
