@@ -409,3 +409,13 @@ def test_a_count_that_takes_long_is_not_made_for_everyone_who_asks() -> None:
     house.member.tree.nodes[b"/x"] = bytes(172)
     assert [metrics.data_bytes for _ in range(2)] == [before] * 2
     assert [metrics.data_bytes for _ in range(2)] == [before + 102] * 2
+
+
+def test_the_identities_in_its_writes_count_as_outstanding_bytes() -> None:
+    house = House(**{"limits.outstanding_bytes_per_connection": 65_536})
+    client = house.client()
+    client.send(auth(b"u" * 8000), *[set_data(1, b"/")] * 100)
+    assert 65_536 <= house.replica.outstanding_bytes < 75_000
+    while house.replica.outstanding:
+        house.replica.commit()
+    assert client.replies() == [(-4, 0)] + [(1, 0)] * 100

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.server.harness import House, create, get_data, ping
+from tests.server.harness import House, create, get_data, narrow, ping, set_data
 from znoded.net.sender import Sender
 from znoded.server.unread_output import LOOK_S, MAX_LOOKS
 
@@ -66,3 +66,13 @@ def test_a_client_that_reads_slowly_has_longer_but_not_for_ever(house, monkeypat
     assert not any(each.is_closed for each in slow)
     house.clock.advance(LOOK_S)
     assert all(each.is_closed for each in slow)
+
+
+@pytest.mark.parametrize(("pairs", "is_closed"), [(1, False), (3, True)])
+def test_replies_between_writes_count_from_the_time_that_they_are_built(house, pairs, is_closed):
+    client, other = house.client(), house.client()
+    narrow(client)
+    client.send(*[set_data(1, b"/small"), get_data(2, b"/big")] * (1 + pairs), set_data(3, b"/small"))
+    house.replica.commit()
+    other.send(get_data(1, b"/big"))
+    assert (client.is_closed, other.replies()) == (is_closed, [(1, 0)] if is_closed else [])

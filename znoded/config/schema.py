@@ -152,6 +152,7 @@ class Limits:
     )
     #: None: what the system says.
     memory_bytes: int | None = key(values.integer(MIB, 1 << 50, "bytes", zero="no limit"), None)
+    client_memory_bytes: int = key(values.integer(MIB, 1 << 50, "bytes", zero="a part of the memory"), 0)
     acl_entries: int = key(values.integer(1, INT32_MAX, "entries"), 1_000, proxy=OnProxy.IGNORED)
     unread_bytes: int = key(values.integer(MIB, 1024 * 1024 * MIB, "bytes"), 256 * MIB)
     api_connections: int = key(values.integer(1, INT32_MAX, "connections"), 12_000)

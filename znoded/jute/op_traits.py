@@ -75,7 +75,7 @@ OPS: Mapping[Op, tuple[str, Trait]] = {
     Op.GET_ALL_CHILDREN_NUMBER: ("GETACN", _READ | Trait.WAITS_ALONE),
     Op.SET_WATCHES2: ("STW2", _SET_WATCHES),
     Op.ADD_WATCH: ("ADDW", Trait.TENANT_PATH),
-    Op.WHO_AM_I: ("HOMI", _NONE),
+    Op.WHO_AM_I: ("HOMI", Trait.WAITS_ALONE),
 }
 
 

@@ -278,9 +278,11 @@ class ClientConnection(Protocol):
         self.state = ENDED
         self.kept = None
         if self.out:
-            self._sender.send(b"".join(self.out))
+            self._sender.send(data := b"".join(self.out))
             self.out.clear()
             self.out_bytes = 0
+            if self._sender.blocked:
+                self.server.unread.add(self, len(data))
         self._sender.finish()
         self.server.admission.linger(self, self.server.monotonic_ms())
 

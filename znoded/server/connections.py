@@ -37,6 +37,7 @@ class Connections:
         self._expiry_log = expiry_log
         self._handshake = handshake
         self._delivery = delivery
+        self._client_memory = limiter.client_memory
         self.stats = state.stats
         self.admission = state.admission
         self.flusher = pipeline.flusher
@@ -76,7 +77,7 @@ class Connections:
             self._delivery.auditor.connection_lost(connection)
         self.admission.leave(connection)
         self._handshake.forget(connection)
-        self._state.watches.drop(connection)
+        self._client_memory.release(connection)
         if self.flusher.lagging.get(connection.session_id) is connection:
             del self.flusher.lagging[connection.session_id]
         live = connection.live

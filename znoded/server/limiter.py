@@ -9,9 +9,12 @@ from twisted.logger import Logger
 
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
+from znoded.server.client_memory import ClientMemory, login_bytes
 from znoded.server.connection import ClientConnection, State
 from znoded.server.state import ServerState
 from znoded.tree import memory
+from znoded.tree.acl import Identities
+from znoded.watches.table import WATCH_BYTES
 
 log = Logger()
 
@@ -35,6 +38,7 @@ class Limiter:
         self._availability = availability
         self._backend = backend
         self._quota_allows = quota_allows
+        self.client_memory = ClientMemory(state)
         #: How often each limit was hit.
         self.hits: Counter[str] = Counter()
         self._throttled: dict[str, str] = {}  # since the last report: the limit, and an address that it stopped
@@ -88,10 +92,32 @@ class Limiter:
             limit = "watches_per_session"
         elif size_bytes > state.limits.watch_bytes_per_session:
             limit = "watch_bytes_per_session"
+        elif added and not self._has_memory(connection, WATCH_BYTES * len(added) + 2 * sum(map(len, added))):
+            limit = "client_memory_bytes"
         else:
             return state.tree.tenants is None or self._quota_allows(added, are_restored)
         self.hit(limit, connection.host, "a watch is refused")
         return False
+
+    def admit_login(self, connection: ClientConnection, gained: Identities) -> bool:
+        """Count the memory of a login, or close the connection: AuthFailed would keep it from trying other servers."""
+        added_bytes = login_bytes(tuple(each for each in gained if each not in connection.identities))
+        if added_bytes and not self._has_memory(connection, added_bytes):
+            self.cut_off(connection, "no memory for its logins (limits.client_memory_bytes)", "client_memory_bytes")
+            return False
+        self.client_memory.add_login(connection, added_bytes)
+        return True
+
+    def _has_memory(self, connection: ClientConnection, added_bytes: int) -> bool:
+        if self.client_memory.has_room(added_bytes):
+            return True
+        self._free_memory()
+        return not connection.has_ended and self.client_memory.is_within_share(connection, added_bytes)
+
+    def _free_memory(self) -> None:
+        for connection in self.client_memory.evict():
+            why = "its watches and logins take the most memory (limits.client_memory_bytes)"
+            self.cut_off(connection, why, "client_memory_bytes")
 
     def hit(self, limit: str, host: str, effect: str, count: int = 1) -> None:
         """Count that a client reached the limit with this key, and log it, rate-limited for each limit."""
@@ -101,6 +127,7 @@ class Limiter:
 
     def report(self) -> None:
         """Once a second: the limits that are hit too often to report each time, and those of the tree."""
+        self._free_memory()  # the tree may have grown into it
         throttled, self._throttled = self._throttled, {}
         for limit, host in throttled.items():
             self.hit(limit, host, "its requests are read more slowly")

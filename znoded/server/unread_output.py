@@ -19,6 +19,8 @@ LOOK_S = 0.5
 IDLE_LOOKS = 2
 #: It has so many to read all that waits for it.
 MAX_LOOKS = 20
+#: Replies that cannot wait, such as those between two writes, may take all together this far above the limit.
+MAX_EXCESS = 1.5
 
 
 @dataclass(slots=True)
@@ -43,9 +45,12 @@ class UnreadOutput:
         self._is_looking = False
 
     def add(self, connection: ClientConnection, size_bytes: int) -> None:
-        """Its socket has filled up, and about so much is left over."""
+        """Count what was left over when its socket filled up, or a reply that was built since."""
+        was_blocked = connection in self._blocked
         self._blocked.setdefault(connection, _Unread(0)).size_bytes += size_bytes
         self._count(size_bytes)
+        if was_blocked and self._size_bytes > self._state.limits.unread_bytes * MAX_EXCESS:
+            self._cut_off(connection)
         self._look_later()
 
     def remove(self, connection: ClientConnection) -> None:
@@ -81,7 +86,12 @@ class UnreadOutput:
             unread.looks += 1
             unread.idle_looks = unread.idle_looks + 1 if before == unread.position else 0
             if unread.idle_looks >= IDLE_LOOKS or unread.looks > MAX_LOOKS:
-                self._limiter.cut_off(connection, "does not read its replies (limits.unread_bytes)", "unread_bytes")
-                connection.abort()  # also one that has ended, and lingers
-                self.remove(connection)
+                self._cut_off(connection)
         self._look_later()
+
+    def _cut_off(self, connection: ClientConnection) -> None:
+        self._limiter.cut_off(connection, "does not read its replies (limits.unread_bytes)", "unread_bytes")
+        connection.abort()  # also one that has ended, and lingers
+        connection.out.clear()
+        connection.out_bytes = 0
+        self.remove(connection)

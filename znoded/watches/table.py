@@ -38,6 +38,10 @@ _WAYS_OF_TYPE: dict[int, int] = {
 _DELETED = int(EventType.NODE_DELETED)
 _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
 
+#: The memory of a watched path, and of one in the index of recursive watches. Each comes with twice its length.
+WATCH_BYTES = 260
+RECURSIVE_BYTES = 300
+
 #: Path to its one watcher, bare, or to a dict of its several watchers. A dict is never a watcher itself, for it is not
 #: hashable; and it keeps the order in which they came, so that a run can be repeated.
 _Table = dict[bytes, Any]
@@ -57,6 +61,8 @@ class Watches(Generic[W]):
         self._ways: dict[W, dict[bytes, int]] = {}
         self.watchers: Mapping[W, object] = self._ways
         self._path_bytes: dict[W, int] = {}
+        #: About the memory of all watches.
+        self.memory_bytes = 0
         self._data: _Table = {}
         self._children: _Table = {}
         self._recursive: _Table = {}  # the part of the data table that also matches below its paths
@@ -96,6 +102,7 @@ class Watches(Generic[W]):
 
     def drop(self, watcher: W) -> None:
         """Forget all watches of a connection that ended."""
+        self.memory_bytes -= self.memory_of(watcher)
         self._path_bytes.pop(watcher, None)
         for path, ways in self._ways.pop(watcher, {}).items():
             self.pulse()
@@ -111,6 +118,7 @@ class Watches(Generic[W]):
         before = ways_of_path.get(path, 0)
         if not before:
             self._path_bytes[watcher] += len(path)
+            self.memory_bytes += WATCH_BYTES + 2 * len(path)
             if self._counts_by_top is not None:
                 _count(self._counts_by_top, path, 1)
         ways_of_path[path] = before | way
@@ -123,6 +131,7 @@ class Watches(Generic[W]):
         if way & _RECURSIVE & ~before:
             if path not in self._recursive:
                 self._recursive_paths.add(path)
+                self.memory_bytes += RECURSIVE_BYTES + 2 * len(path)
             _hold(self._recursive, path, watcher)
 
     def _clear(self, ways: int, path: bytes, watcher: W) -> None:
@@ -138,6 +147,7 @@ class Watches(Generic[W]):
 
     def _forget_path(self, path: bytes, watcher: W, ways_of_path: dict[bytes, int]) -> None:
         """`watcher` watches `path` in no way any more; `ways_of_path` are all its ways."""
+        self.memory_bytes -= WATCH_BYTES + 2 * len(path)
         if self._counts_by_top is not None:
             _count(self._counts_by_top, path, -1)
         if len(ways_of_path) > 1:
@@ -159,6 +169,7 @@ class Watches(Generic[W]):
             _release(self._recursive, path, watcher)
             if path not in self._recursive:
                 self._recursive_paths.discard(path)
+                self.memory_bytes -= RECURSIVE_BYTES + 2 * len(path)
 
     # ---- firing
 
@@ -263,6 +274,10 @@ class Watches(Generic[W]):
     def bytes_of(self, watcher: W) -> int:
         """How long the paths that `watcher` watches are together."""
         return self._path_bytes.get(watcher, 0)
+
+    def memory_of(self, watcher: W) -> int:
+        """Its part of `memory_bytes`, without the index that recursive watches share."""
+        return WATCH_BYTES * self.count_of(watcher) + 2 * self.bytes_of(watcher)
 
     @property
     def data_count(self) -> int:

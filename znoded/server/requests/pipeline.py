@@ -40,8 +40,9 @@ from znoded.server.requests.read_gate import HELD_BYTES_LIMIT, ReadGate
 from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput
-from znoded.tree.acl import Identity, size_bytes
+from znoded.tree.acl import Identity
 from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
+from znoded.tree.cost import reply_bytes
 from znoded.tree.reads import GET_DATA, read
 from znoded.tree.znode import STAT_BYTES
 
@@ -274,6 +275,7 @@ class Pipeline:
                         commands.append(head + identities + data[position + 12 : frame_end])
                         pending.append((xid, None, started))
                         position = frame_end
+                        length += len(identities)
                         connection.waiting_bytes += length
                         if length > connection.largest_write_bytes:
                             connection.largest_write_bytes = length
@@ -323,6 +325,7 @@ class Pipeline:
                             continue
                         if connection.is_blocked:
                             connection.waiting_bytes += made_bytes  # what it has asked for may wait for it
+                            self.unread.add(connection, made_bytes)
                     elif op == PING and path_reads and not pending and connection.listener is None:
                         connection.put(pack(REPLY_HEADER_BYTES, PING_XID, zxid, 0))
                         position = frame_end
@@ -415,7 +418,7 @@ class Pipeline:
     def _cost_of(self, connection: ClientConnection, op: int, record: bytes) -> int:
         """About how many small reads take as long as one of `LARGE_READS`, if nothing of its answer is cached."""
         bytes_per_read = LIST_BYTES_PER_READ if op in LISTS else DATA_BYTES_PER_READ
-        return 1 + self._answer_bytes(connection, op, record) // bytes_per_read
+        return 1 + reply_bytes(self._tree, op, record, connection.session_id) // bytes_per_read
 
     def _share_to_encode(self, op: int, record: bytes) -> float:
         """How much of the answer to one of `LARGE_READS` is made entry by entry, as things are."""
@@ -519,7 +522,7 @@ class Pipeline:
         elif send is not None and not (op == SYNC and (connection.is_read_only or op in connection.writes)):
             self._other_reads += op in GATED and not connection.pending
             if op in LARGE_READS and (connection.pending or connection.is_blocked):
-                answer_bytes = self._answer_bytes(connection, op, record)
+                answer_bytes = reply_bytes(self._tree, op, record, connection.session_id)
                 connection.waiting_bytes += max(answer_bytes, connection.largest_write_bytes)
                 if op in LISTS and connection.pending:
                     send = partial(self._send_queued_list, op, 2 * answer_bytes + LONG_COST * LIST_BYTES_PER_READ)
@@ -546,26 +549,12 @@ class Pipeline:
     def _send_queued_list(self, op: int, max_bytes: int, connection: ClientConnection, xid: int, record: bytes) -> None:
         """It cannot wait for a later turn, because it must not see its session's next write."""
         scheduler = self._scheduler
-        if scheduler.left_s < -MAX_OVERRUN_S and self._answer_bytes(connection, op, record) > max_bytes:
+        if scheduler.left_s < -MAX_OVERRUN_S and reply_bytes(self._tree, op, record, connection.session_id) > max_bytes:
             self._limiter.cut_off(connection, "server overloaded by large lists that were pipelined behind writes")
             return
         ends_s = scheduler.clock() + scheduler.left_s
         self._senders[op](connection, xid, record)
         scheduler.spent(ends_s)
-
-    def _answer_bytes(self, connection: ClientConnection, op: int, record: bytes) -> int:
-        """About how much one of `LARGE_READS` is answered with, as things are."""
-        tree = self._tree
-        path = record[INT.size : -1] or b"/"
-        if op == GET_DATA:
-            return len(tree.nodes.get(path, b""))
-        if op in CHILD_READS:
-            return tree.children_bytes.get(path, 0) + INT.size * len(tree.children.get(path, ())) + STAT_BYTES
-        if op == Op.GET_ACL:
-            return size_bytes(tree.acls.get(record[INT.size :], ()))
-        session = tree.sessions.get(connection.session_id)
-        paths = (session.ephemerals if session else None) or ()
-        return len(paths) * (INT.size + len(next(iter(paths), b"")))
 
     def _in_turn(self, connection: ClientConnection, xid: int, send: Send, record: bytes) -> None:
         """Answer now, or behind the session's own writes that are not applied yet."""
@@ -593,6 +582,8 @@ class Pipeline:
             connection.put(REPLY.pack(REPLY_HEADER_BYTES + body_bytes, xid, self._tree.zxid, reply[0]))
             connection.out += body, stat  # not joined here: it may be large
             connection.out_bytes += body_bytes
+            if body_bytes > STAT_BYTES and connection.is_blocked:
+                self.unread.add(connection, body_bytes)
 
         return send
 
@@ -642,6 +633,8 @@ class Pipeline:
             self._stats.auth_failures += 1
             self._state.client_log.add(connection.host, connection.port, f"authentication failed: {error}")
             self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, ErrorCode.AUTH_FAILED))
+            return
+        if not self._limiter.admit_login(connection, gained):
             return
         connection.add_identities(gained)
         is_serializable = auth.reads_serializable(request)

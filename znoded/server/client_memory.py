@@ -1,0 +1,77 @@
+"""Bounds the memory of the watches and logins of all connections together (`limits.client_memory_bytes`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from znoded.config.memory import client_bytes
+from znoded.server.connection import ClientConnection
+from znoded.server.state import ServerState
+from znoded.tree import memory
+from znoded.tree.acl import Identities
+
+#: What an identity takes, beside twice its length.
+IDENTITY_BYTES = 256
+#: At the limit, a connection may still have so much, or else half of its equal share.
+MIN_SHARE_BYTES = 4096
+#: Those shares, or a tree that grows, may take all together this far above the limit.
+MAX_EXCESS = 1.25
+
+
+def login_bytes(identities: Identities) -> int:
+    """About the memory that these take."""
+    return sum(IDENTITY_BYTES + 2 * len(name) for _, name in identities)
+
+
+class ClientMemory:
+    """At the limit, the connections that hold much get no more, and make room for those that hold little."""
+
+    def __init__(self, state: ServerState) -> None:
+        self._state = state
+        self._watches = state.watches
+        self._reserved_bytes = client_bytes(state.config)
+        self._logins: dict[ClientConnection, int] = {}
+        self._logins_bytes = 0
+
+    @property
+    def used_bytes(self) -> int:
+        return self._watches.memory_bytes + self._logins_bytes
+
+    @property
+    def limit_bytes(self) -> int:
+        """By default the clients' part of the process, and half of the room that the tree does not use."""
+        state = self._state
+        return state.limits.client_memory_bytes or self._reserved_bytes + memory.spare_bytes(state.tree) // 2
+
+    def has_room(self, added_bytes: int) -> bool:
+        """Whether so much more is within the limit."""
+        total_bytes = self._watches.memory_bytes + self._logins_bytes + added_bytes
+        sure_bytes = self._state.limits.client_memory_bytes or self._reserved_bytes
+        return total_bytes <= sure_bytes or total_bytes <= self.limit_bytes
+
+    def is_within_share(self, connection: ClientConnection, added_bytes: int) -> bool:
+        """Whether a connection may have so much more although there is no room."""
+        share_bytes = self.limit_bytes // (2 * len(self._state.admission) or 1)
+        return self._bytes_of(connection) + added_bytes <= max(share_bytes, MIN_SHARE_BYTES)
+
+    def add_login(self, connection: ClientConnection, added_bytes: int) -> None:
+        self._logins[connection] = self._logins.get(connection, 0) + added_bytes
+        self._logins_bytes += added_bytes
+
+    def release(self, connection: ClientConnection) -> None:
+        """Forget the watches and logins of a connection that ends."""
+        self._watches.drop(connection)
+        self._logins_bytes -= self._logins.pop(connection, 0)
+
+    def evict(self) -> Iterator[ClientConnection]:
+        """Far above the limit, release the connections that hold most, down to the limit. The caller closes them."""
+        if self.used_bytes <= self.limit_bytes * MAX_EXCESS:
+            return
+        for connection in sorted({**self._watches.watchers, **self._logins}, key=self._bytes_of, reverse=True):
+            if self.has_room(0):
+                return
+            self.release(connection)
+            yield connection
+
+    def _bytes_of(self, connection: ClientConnection) -> int:
+        return self._watches.memory_of(connection) + self._logins.get(connection, 0)
