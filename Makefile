@@ -43,7 +43,8 @@ QUICK := $(COVERED:%=tests/%) tests/zab_raft/core tests/zab_raft/replica tests/s
 	-k 'not very_many and not seeds_keep'
 AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/net/tls/test_contexts.py tests/net/tls/test_sockets.py \
-	tests/migrate/files/test_data_dir.py tests/net/tls/test_transport.py tests/access/test_tls_tables.py
+	tests/migrate/files/test_data_dir.py tests/net/tls/test_transport.py tests/access/test_tls_tables.py \
+	tests/zab_raft/storage/test_lmdb_engines.py
 # The libraries and the client commands.
 SERVER_ONLY := migrate/console.py backup/recover.py backup/restore.py
 ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py forks.py platforms.py) \

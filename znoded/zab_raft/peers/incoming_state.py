@@ -16,9 +16,10 @@ import lmdb
 from znoded.jute.primitives import JuteError
 from znoded.volume import contents_of
 from znoded.zab_raft.peers.snapshot_wire import decode_chunk
-from znoded.zab_raft.storage.checkpoint import FIRST_MAP_BYTES, TABLES_LIMIT, CheckpointSource
-from znoded.zab_raft.storage.files import FILE_MODE, Files
+from znoded.zab_raft.storage.checkpoint import DATA_FILE, FIRST_MAP_BYTES, CheckpointSource
+from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.increment import give_way
+from znoded.zab_raft.storage.lmdb_engines import open_environment
 from znoded.zab_raft.storage.table_digests import DigestDiffers, verify_tables
 
 _STAMP = Struct(">QQ16s")
@@ -116,7 +117,7 @@ class IncomingState:
         return ""
 
     def _open(self) -> None:
-        self._environment = lmdb.open(self._path, map_size=FIRST_MAP_BYTES, max_dbs=TABLES_LIMIT, mode=FILE_MODE)
+        self._environment = open_environment(os.path.join(self._path, DATA_FILE), map_size=FIRST_MAP_BYTES)
 
     def _discard(self) -> None:
         with suppress(AttributeError):  # it may not even have been opened

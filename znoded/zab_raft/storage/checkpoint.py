@@ -30,6 +30,7 @@ from znoded.zab_raft.storage.increment import (
     give_way,
     write_increment,
 )
+from znoded.zab_raft.storage.lmdb_engines import DAMAGE_ERRORS, open_environment, table_names
 from znoded.zab_raft.storage.table_digests import (
     DIGESTS_TABLE,
     POSITION_KEY,
@@ -61,7 +62,6 @@ DATA_FILE = "data.mdb"
 INCREMENT_FILE = "increment"
 #: The directory in which a replacement of the data file is built.
 SCRATCH = "next"
-TABLES_LIMIT = 64
 #: LMDB reuses no page that an open source can see. Once the file has grown by this much, its reader is asked to let go.
 READER_GROWTH_BYTES = 16 << 20
 #: All of a value.
@@ -78,19 +78,7 @@ _LONG_KEYS = b"long keys of "
 _AHEAD = b"stored ahead"
 _SEPARATOR = b"\0"
 #: Errors that the content of the file causes, not the system.
-_DAMAGE = (
-    DigestDiffers,
-    StructError,
-    lmdb.BadTxnError,
-    lmdb.BadValsizeError,
-    lmdb.CorruptedError,
-    lmdb.CursorFullError,
-    lmdb.IncompatibleError,
-    lmdb.InvalidError,
-    lmdb.PageFullError,
-    lmdb.PageNotFoundError,
-    lmdb.VersionMismatchError,
-)
+_DAMAGE: tuple[type[Exception], ...] = (DigestDiffers, StructError, *DAMAGE_ERRORS)
 
 
 class Checkpoint:
@@ -506,15 +494,11 @@ class Checkpoint:
             return
         with suppress(FileExistsError):  # LMDB would give it FILE_MODE, and only root could enter it
             os.mkdir(self.path, DIRECTORY_MODE)
-        self._environment = lmdb.open(
-            self.path,
-            map_size=FIRST_MAP_BYTES,
-            max_dbs=TABLES_LIMIT,
-            max_readers=_READERS_LIMIT,
-            mode=FILE_MODE,
+        self._environment = open_environment(
+            os.path.join(self.path, DATA_FILE), map_size=FIRST_MAP_BYTES, max_readers=_READERS_LIMIT
         )
         with self._environment.begin() as transaction:
-            names = list(transaction.cursor().iternext(values=False))
+            names = table_names(transaction)
         for name in names:
             self._table(name)
 
@@ -565,8 +549,8 @@ class CheckpointSource:
 
     def tables(self) -> list[bytes]:
         """The names of all tables."""
-        with self._turn, self._open().cursor() as cursor:
-            return list(cursor.iternext(values=False))
+        with self._turn:
+            return table_names(self._open())
 
     def used_bytes(self) -> int:
         """The size of the pages that it sees."""

@@ -1,0 +1,83 @@
+"""Hides the differences between LMDB 0.9 and 1.0. py-lmdb has one or both, and neither reads the other's files."""
+
+from __future__ import annotations
+
+import os
+import struct
+from contextlib import suppress
+from typing import Any
+
+import lmdb
+
+from znoded.zab_raft.storage.files import FILE_MODE
+
+TABLES_LIMIT = 64
+#: Errors that the content of the file causes, not the system. Only a py-lmdb with LMDB 1.0 has the last ones.
+DAMAGE_ERRORS: tuple[type[Exception], ...] = (
+    lmdb.BadTxnError,
+    lmdb.BadValsizeError,
+    lmdb.CorruptedError,
+    lmdb.CursorFullError,
+    lmdb.IncompatibleError,
+    lmdb.InvalidError,
+    lmdb.PageFullError,
+    lmdb.PageNotFoundError,
+    lmdb.VersionMismatchError,
+    *(getattr(lmdb, name) for name in ("ProblemError", "EnvEncryptionError") if hasattr(lmdb, name)),
+)
+
+#: An engine is known by its major version.
+_VERSIONS = {0: "0.9", 1: "1.0"}
+#: The first page's header, which is one word longer in 1.0, and the magic number behind it.
+_HEADERS = {0: struct.Struct("N8xI"), 1: struct.Struct("2N8xI")}
+_MAGIC = 0xBEEFC0DE
+
+
+def installed_engines() -> dict[int, dict[str, int]]:
+    """Find py-lmdb's engines, each with the arguments of `lmdb.open` that select it."""
+    engines: dict[int, dict[str, int]] = {lmdb.version()[0]: {}}
+    for engine in _VERSIONS:
+        with suppress(TypeError, lmdb.Error):  # before py-lmdb 3, there is no such argument
+            lmdb.version(lib_version=engine)
+            engines[engine] = {"lib_version": engine}
+    return engines
+
+
+def open_environment(data_file: str, **options: Any) -> Any:
+    """Open the environment of a data file with the engine that wrote it. Raises lmdb.Error.
+
+    A new one gets the oldest engine, whatever py-lmdb's default is: znoded 0.5 and py-lmdb 2 need 0.9's files.
+    The error for a missing engine is none of DAMAGE_ERRORS, whereas LMDB itself would call the file invalid.
+    """
+    engines = installed_engines()
+    try:
+        engine = engine_of(data_file)
+    except OSError as error:
+        raise lmdb.Error(f"{data_file}: {error.strerror}") from error
+    if engine is None:
+        engine = min(engines)
+    elif engine not in engines:
+        raise lmdb.Error(
+            f"it was written by LMDB {_VERSIONS[engine]}, which this build of py-lmdb {lmdb.__version__} "
+            "lacks; install one with both engines: pip install --force-reinstall --only-binary lmdb 'lmdb>=3'"
+        )
+    return lmdb.open(os.path.dirname(data_file), max_dbs=TABLES_LIMIT, mode=FILE_MODE, **options | engines[engine])
+
+
+def engine_of(data_file: str) -> int | None:
+    """Tell which engine wrote a data file. None if there is none, or its header is damaged.
+
+    The format's number is not used, because one flipped bit turns that of 0.9 into that of 1.0.
+    """
+    with suppress(FileNotFoundError, struct.error), open(data_file, "rb") as file:
+        start = file.read(max(header.size for header in _HEADERS.values()))
+        for engine, header in _HEADERS.items():
+            if header.unpack_from(start)[-1] == _MAGIC:
+                return engine
+    return None
+
+
+def table_names(transaction: Any) -> list[bytes]:
+    """List the tables. LMDB 1.0 stores each name with a NUL at its end."""
+    with transaction.cursor() as cursor:
+        return [name.removesuffix(b"\0") for name in cursor.iternext(values=False)]
