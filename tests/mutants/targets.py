@@ -5,7 +5,21 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.mutants import catch_up, core, costs, digests, healing, leases, log, memory, repair, timeouts, tree, voters
+from tests.mutants import (
+    catch_up,
+    core,
+    costs,
+    digests,
+    healing,
+    leases,
+    log,
+    memory,
+    repair,
+    restores,
+    timeouts,
+    tree,
+    voters,
+)
 from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).parents[2]
@@ -82,6 +96,7 @@ LEASES = Target(
 TIMEOUTS = Target("znoded", timeouts.MUTANTS, timeouts.TESTS)
 TARGETS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]
 TARGETS += [
+    Target("znoded", restores.MUTANTS, restores.TESTS),
     Target("znoded", costs.MUTANTS, ["tests/tree/test_cost_estimate.py", "tests/tree/test_cost_bytes.py"]),
     Target("znoded", costs.SIMULATED, ["tests/simulation/test_unstored_history.py"]),
     Target("znoded", memory.MUTANTS, ["tests/tree/test_memory.py"]),
