@@ -11,6 +11,7 @@ import pytest
 
 from tests.platforms.systems import MACOS, znoded
 from tests.support.server_process import ServerProcess
+from tests.support.waiting import WAIT_TIMEOUT_S
 from tests.testing.clients import connected
 from tests.testing.programs import run_program
 from znoded.client.asyncio_io import asyncio_client
@@ -86,7 +87,8 @@ def test_serve_runs_a_cluster_until_it_is_stopped(tmp_path):
         try:
             hosts = next(line.split()[-1] for line in serve.stdout if line.startswith("Clients connect"))
             assert any(line.startswith("Ctrl-C") for line in serve.stdout)
-            assert znoded(MACOS, "ls", "/", "--hosts", hosts).stdout == "zookeeper\n"
+            listed = znoded(MACOS, "ls", "/", "--hosts", hosts, "--timeout", WAIT_TIMEOUT_S)
+            assert listed.stdout == "zookeeper\n", listed.stderr
         finally:
             serve.send_signal(signal.SIGTERM)
     assert serve.returncode == 0

@@ -16,10 +16,10 @@ if "gevent-early" in case:
     from gevent import monkey; monkey.patch_all()
 if "gevent-late" in case:
     from gevent import monkey
-import atexit, ctypes, os, signal, subprocess, time
+import atexit, ctypes, os, signal, subprocess, time, types
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
-from znoded.recipes import CachedConfig
+from znoded.recipes import CachedConfig, cached_config
 
 def wait_until(condition):
     while not condition():
@@ -50,6 +50,15 @@ if "preexec" in case and sys.platform == "linux":
     count_threads = lambda: os.write(1, b"%d" % len(os.listdir("/proc/self/task")))
     assert subprocess.run(["true"], preexec_fn=count_threads, stdout=subprocess.PIPE).stdout == b"1"
 
+is_patched = False
+def sleep_until_patched(time_s, sleep=time.sleep):  # on a busy machine, patching outlasts the pause after a fork
+    assert time_s >= 1
+    while not is_patched:
+        sleep(0.01)
+    sleep(time_s)
+if "gevent-late" in case:
+    cached_config.time = types.SimpleNamespace(sleep=sleep_until_patched)
+
 first_pid = os.getpid()
 child = ctypes.PyDLL(None).fork() if "no-hooks" in case else os.fork()
 if not child:
@@ -63,6 +72,7 @@ if not child:
         signal.alarm(100)
     if "gevent-late" in case:
         monkey.patch_all()
+        is_patched = True
     if "start" in case:
         assert config.start().value == {"": b"1"}
     if "unasked" not in case:

@@ -53,8 +53,10 @@ def test_a_lease_outlasts_silence_at_each_step_of_a_connection(stack, port, path
     assert (lease.standing, states) == (Standing.SAFE, [KazooState.SUSPENDED, KazooState.CONNECTED])
 
 
-def test_a_lease_outlasts_silence_over_tls(tmp_path, path):
+def test_a_lease_outlasts_silence_over_tls(tmp_path, path, monkeypatch):
     made, port = make_certificates(tmp_path), free_port()
+    # Kazoo loads the system's CAs for each connection. On a busy machine that takes longer than a probe may.
+    monkeypatch.setenv("SSL_CERT_FILE", str(made.ca_certificate))
     config = (
         f'[client.tls]\nlisten = ["tcp:{port}:interface=127.0.0.1"]\n'
         f'certificate = "{made.server_certificate}"\nprivate_key = "{made.server_key}"\n'
