@@ -39,7 +39,7 @@ def api_cell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiCell]:
     timing = "[cell]\nheartbeat_ms = 50\nelection_ms = 400\n"
 
     def toml_of(number: int) -> str:
-        return f"tick_ms = 500\n{api_table(ports[number])}{LIMITS}{timing}"
+        return f"tick_ms = 500\n{api_table(ports[number])}{LIMITS}session_timeout_max_ms = 40000\n{timing}"
 
     with CellProcesses(tmp_path_factory.mktemp("cell"), toml_of) as cell:
         yield ApiCell(cell, [("127.0.0.1", port) for port in ports.values()])

@@ -44,6 +44,7 @@ async def wait_through_a_failover(client: Client, api_cell: ApiCell, waiters: in
     wanted = locks * 10 + ["/one"] * ON_ONE_LOCK
     taking = Tasks(client, (take(number, lock) for number, lock in enumerate(wanted)))
     while len((queue := await client.call("lock/info", {"lock": "/one"}))["waiters"]) < ON_ONE_LOCK:
+        assert not any(session.is_lost for session in sessions)
         await client.io.sleep(0.1)
     assert sum(map(len, client._connections._links.values())) <= 3 * len(api_cell.addresses)
     leader.kill()
