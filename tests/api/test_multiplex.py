@@ -236,8 +236,8 @@ def test_a_watch_catches_up_without_decoding_what_it_does_not_watch(
             house.done("txn", {"then": [{"op": "put", "key": f"/a{number}", "text": ""} for number in range(100)]})
         revisions.append(house.put("/a"))
     decoded = []
-    encoded = replay.EncodedRevision
-    monkeypatch.setattr(replay, "EncodedRevision", lambda *args: decoded.append(args[1]) or encoded(*args))
+    encode = replay.Past._events
+    monkeypatch.setattr(replay.Past, "_events", lambda *args: decoded.append(args) or encode(*args))
     client = house.dial()
     client.send(f"watch?key=/a&after={start}")
     house.settle()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import chain
+
 import pytest
 
 from tests.support.effort import no_more_work_than
@@ -13,8 +15,9 @@ from tests.tree.world import (
     world,
 )
 from znoded.jute.ops import Perm
-from znoded.tree.history.history import CHANGES_BYTES, WIDE
+from znoded.tree.history.history import CHANGES_BYTES, EXTRA_CHANGES, WIDE, Compacted, LargeRevision
 from znoded.tree.history.log import BLOCK_CHANGES
+from znoded.tree.history.segment import Unreadable
 from znoded.tree.znode import data_of, parsed_stat
 
 
@@ -26,11 +29,43 @@ def test_a_revision_of_very_many_changes_is_told_and_looked_into_quickly() -> No
     client.multi(*[create(b"/a/%05d" % number) for number in range(10_000)])
     history = house.tree.history
     with no_more_work_than(steps=20_000_000):
-        changes = history.changes(before, house.tree.zxid, 500)
+        changes = list(chain.from_iterable(history.changes_of(house.tree.zxid, b"/a")))
         found = history.range_slice(b"/a", before, b"", 200, {b"/a": sorted(house.tree.children[b"/a"])}).nodes
     assert len(changes) == 10_000
     assert all(change.current == house.tree.nodes[change.path] for change in changes)
     assert [past.path for past in found] == [b"/a"]
+
+
+def test_a_large_revision_is_read_in_steps_while_the_history_goes_on() -> None:
+    house, client, _ = kept(64 * MIB)
+    begin, history = house.tree.zxid, house.tree.history
+    client.create(b"/a")
+    paths = [b"/a/%d" % number for number in range(EXTRA_CHANGES + 11)]
+    client.multi(*map(create, paths))
+    assert [change.path for change in history.changes(begin, begin + 2, 10)] == [b"/a"]
+    with pytest.raises(LargeRevision):
+        history.changes(begin + 1, begin + 2, 10)
+    for _ in ("not packed", "packed"):
+        found = []
+        for step in history.changes_of(begin + 2, b"/a"):
+            found += [change.path for change in step]
+            client.set(b"/a", bytes(100_000))
+        assert found == paths[::-1]
+    assert not any(history.changes_of(begin + 2, b"/other"))
+
+
+@pytest.mark.parametrize("error", [Compacted, Unreadable])
+def test_steps_end_with_an_error_if_the_history_is_dropped_or_replaced(error: type[Exception]) -> None:
+    house, client, _ = kept()
+    client.create(b"/a")
+    steps = house.tree.history.changes_of(house.tree.zxid, b"/")
+    next(steps)
+    if error is Compacted:
+        house.tree.history.log.drop_all(house.tree.zxid)
+    else:
+        house.tree.nodes = dict(house.tree.nodes)
+    with pytest.raises(error):
+        list(steps)
 
 
 def test_changes_come_in_portions_of_a_bounded_size() -> None:

@@ -204,9 +204,9 @@ def disk_full() -> ApiError:
     )
 
 
-def compacted(oldest: int) -> ApiError:
-    """The history does not reach back so far."""
-    message = f"history begins at revision {oldest}"
+def compacted(oldest: int, message: str = "") -> ApiError:
+    """The history does not reach back so far, or cannot be sent."""
+    message = message or f"history begins at revision {oldest}"
     action = "Read the current state with range, then watch after the revision of that response."
     return ApiError("compacted", 410, message, action, oldest=oldest)
 

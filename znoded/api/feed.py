@@ -13,8 +13,8 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
-from itertools import groupby
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -31,7 +31,7 @@ from znoded.api.waiting import RETRY_S
 from znoded.net.reactor.interface import looping_call
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.path_index import PathIndex
-from znoded.tree.history.history import Change, Compacted
+from znoded.tree.history.history import Change, Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 
 if TYPE_CHECKING:
@@ -43,9 +43,17 @@ log = Logger()
 TURN_S = 0.005
 #: Changes read from the history at a time.
 CHANGES = 500
+#: The watched changes of one revision may take so much, and its lines as much again. The streams of further groups
+#: read it from the history, each in its own turn, unless what they watch of it is only `SMALL_BYTES`.
+REVISION_BYTES, SMALL_BYTES = 8 * 1024 * 1024, 1024
+#: What a watched change counts for beyond its size, and what it counts for at each group.
+CHANGE_BYTES, HIT_BYTES = 512, 64
 TICK_S = 1.0
 #: Ticks between progress lines.
 PROGRESS_TICKS = 10
+
+#: A path, and whether all below it is watched too.
+Watched = tuple[bytes, bool]
 
 
 class Feed:
@@ -54,14 +62,14 @@ class Feed:
     def __init__(self, backend: Backend, unread: Unread) -> None:
         self.backend = backend
         self.unread = unread
-        self.past = Past(backend.tree, unread)
+        self.past = Past(backend, unread)
         #: Up to this revision, all changes are in the queues of the groups.
         self.position = 0
         #: Up to this revision, the streams that a tenant's move concerns are ended.
         self._moves_seen = 0
         self._groups: dict[object, Group] = {}
-        self._by_path: dict[bytes, dict[Group, None]] = {}
-        self._paths = PathIndex()
+        self._by_path: dict[Watched, dict[Group, None]] = {}
+        self._prefixes = PathIndex()
         #: The groups with lines in their queues.
         self.unwritten: dict[Group, None] = {}
         self._ready: deque[Stream] = deque()
@@ -103,8 +111,9 @@ class Feed:
         if group is None:
             self.advance()
             group = self._groups[key] = make()
-            self._by_path.setdefault(group.path, {})[group] = None
-            self._paths.add(group.path)
+            self._by_path.setdefault((group.path, group.is_prefix), {})[group] = None
+            if group.is_prefix:
+                self._prefixes.add(group.path)
         group.streams[stream] = None
         return group
 
@@ -118,18 +127,20 @@ class Feed:
             group.forget_written()
             self.unwritten.pop(group, None)
             del self._groups[key]
-            del self._by_path[group.path][group]
-            if not self._by_path[group.path]:
-                del self._by_path[group.path]
-                self._paths.discard(group.path)
+            del self._by_path[group.path, group.is_prefix][group]
+            if not self._by_path[group.path, group.is_prefix]:
+                del self._by_path[group.path, group.is_prefix]
+                if group.is_prefix:
+                    self._prefixes.discard(group.path)
 
     def paths(self) -> list[bytes]:
         """The keys, prefixes and elections that streams follow."""
-        return list(self._by_path)
+        return [path for path, _ in self._by_path]
 
     def end_streams(self, path: bytes, error: errors.ApiError) -> None:
         """End those that follow this path."""
-        for stream in [stream for group in self._by_path.get(path, ()) for stream in group.streams]:
+        groups = [*self._by_path.get((path, False), ()), *self._by_path.get((path, True), ())]
+        for stream in [stream for group in groups for stream in group.streams]:
             stream.end(error)
 
     def write_later(self, stream: Stream) -> None:
@@ -185,9 +196,9 @@ class Feed:
         wait_s = 0.0
         while self.position < self.backend.revision:
             try:
-                changes = self.backend.history.changes(self.position, self.backend.revision, CHANGES)
+                self.position = self._queue_next(touched, end_s)
             except Compacted:
-                # The state was replaced by a newer one, with a shorter history.
+                # A snapshot has replaced the state, or a revision was larger than the history.
                 self.position = self.backend.revision
                 for group in list(self._groups.values()):  # some of whose streams may end
                     group.catch_up()
@@ -195,7 +206,6 @@ class Feed:
             except Unreadable:
                 wait_s = RETRY_S
                 break
-            self.position = self._queue(changes, touched, end_s) if changes else self.backend.revision
             if self._is_held_up or time.monotonic() > end_s:
                 break
         for group in touched:
@@ -222,27 +232,59 @@ class Feed:
         self._is_advancing_later = False
         self.advance()
 
-    def _queue(self, changes: list[Change], touched: dict[Group, None], end_s: float) -> int:
-        """Queue changes, as long as there is time: the last revision that was."""
-        revision = 0
+    def _queue_next(self, touched: dict[Group, None], end_s: float) -> int:
+        """Queue the next revisions, as long as there is time. Returns the last one. Raises Compacted, Unreadable."""
+        history, revision = self.backend.history, self.backend.revision
+        try:
+            changes = history.changes(self.position, revision, CHANGES)
+        except LargeRevision as large:
+            self._queue(large.revision, chain.from_iterable(history.changes_of(large.revision, b"/")), touched)
+            return large.revision
         for revision, of_revision in groupby(changes, attrgetter("revision")):
-            encoded = EncodedRevision(self.backend.tree, revision, of_revision)
-            hits: dict[Group, list[EncodedChange]] = {}
-            for change in encoded.changes:
-                for group in self._watching(change.path):
-                    hits.setdefault(group, []).append(change)
-            for group, encoded_changes in hits.items():
-                group.queue(encoded, encoded_changes)
-                touched[group] = None
-            self._is_held_up = bool(self._ready) and any(group.is_half_full for group in hits)
+            self._queue(revision, reversed(list(of_revision)), touched)
             if self._is_held_up or time.monotonic() > end_s:
                 break
         return revision
 
-    def _watching(self, path: bytes) -> Iterator[Group]:
-        """The groups that watch a path, or all below one above it."""
-        for top in reversed(self._paths.at_or_above(path)):
-            yield from [group for group in self._by_path.get(top, ()) if top == path or group.is_prefix]
+    def _queue(self, revision: int, last_first: Iterable[Change], touched: dict[Group, None]) -> None:
+        """Give each group its changes of one revision, or leave them to its streams if that takes too much."""
+        hits, sizes_bytes = self._hits(last_first)
+        encoded, spent_bytes = EncodedRevision(revision), 0
+        for watched, changes in hits.items():
+            changes.reverse()
+            for group in list(self._by_path[watched]):
+                spent_bytes += len(changes) * HIT_BYTES
+                has_room = spent_bytes + encoded.size_bytes <= REVISION_BYTES or sizes_bytes[watched] <= SMALL_BYTES
+                if changes and has_room:
+                    group.queue(encoded, changes)
+                    touched[group] = None
+                    self._is_held_up |= bool(self._ready) and group.is_half_full
+                else:
+                    group.catch_up()
+
+    def _hits(self, changes: Iterable[Change]) -> tuple[dict[Watched, list[EncodedChange]], dict[Watched, int]]:
+        """The changes of each watched path, and their size. A list is empty if there was no room for all of it."""
+        hits: dict[Watched, list[EncodedChange]] = {}
+        sizes_bytes: dict[Watched, int] = {}
+        held_bytes = 0
+        for change in changes:
+            encoded, size_bytes = None, change.size_bytes
+            for watched in self._watching(change.path):
+                sizes_bytes[watched] = sizes_bytes.get(watched, 0) + size_bytes
+                if held_bytes > REVISION_BYTES and sizes_bytes[watched] > SMALL_BYTES:
+                    hits[watched] = []
+                    continue
+                held_bytes += HIT_BYTES if encoded else CHANGE_BYTES + size_bytes
+                encoded = encoded or EncodedChange(self.backend.tree, change)
+                hits.setdefault(watched, []).append(encoded)
+        return hits, sizes_bytes
+
+    def _watching(self, path: bytes) -> Iterator[Watched]:
+        """The watched key and prefixes that a change of this path concerns."""
+        if (path, False) in self._by_path:
+            yield path, False
+        for top in reversed(self._prefixes.at_or_above(path)):
+            yield top, True
 
     # ---- the clock
 

@@ -31,6 +31,18 @@ def item_of(path: bytes, node: bytes, with_value: bool = True) -> Fields:
     }
 
 
+def contender_fields(path: bytes, node: bytes, with_value: bool) -> Fields:
+    """A contender for a lock: the schema Contender."""
+    stat = parsed_stat(node)
+    return {
+        "token": stat.czxid,
+        "key": text_of(path),
+        "value": value_of(node) if with_value else None,
+        "session": session_id_of(stat.ephemeral_owner),
+        "since_ms": stat.ctime,
+    }
+
+
 def value_of(node: bytes) -> str:
     """The data of a znode, in base64; null data is empty."""
     return base64.b64encode(data_of(node)).decode()

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 from znoded.api.items import Fields, text_of, value_of, with_text
 from znoded.http.reads import present_acl
 from znoded.login_schemes import IP
-from znoded.tree.acl import READ, Identities, allowed
+from znoded.tree.acl import READ, Acls, Identities, allowed
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change
 from znoded.tree.tree import Tree
@@ -43,6 +44,12 @@ class Form(NamedTuple):
         return b"0\r\n\r\n" if self.is_chunked else b""
 
 
+@lru_cache(maxsize=8)
+def _names_address(acl: Acls | None) -> bool:
+    """Whether an ACL has an `ip` entry. Cached, because thousands of changes in a row can have the same long one."""
+    return any(entry.scheme == IP.name for entry in acl or ())
+
+
 class EncodedChange:
     """A change, and its JSON, which is made once for all who are told of it."""
 
@@ -54,8 +61,10 @@ class EncodedChange:
         #: Whether all may read it.
         self.is_open = change.acl is None and present is None and tree.roles_let_read(change.path, ())
         #: Whether it depends on the address of who asks.
-        self.is_by_address = any(entry.scheme == IP.name for entry in (*(change.acl or ()), *(present or ()))) or (
-            tree.tenants is not None and tree.tenants.may_name_addresses(change.path)
+        self.is_by_address = (
+            _names_address(change.acl)
+            or _names_address(present)
+            or (tree.tenants is not None and tree.tenants.may_name_addresses(change.path))
         )
         self._change = change
         self._verdicts: dict[Identities, bool] = {}
@@ -97,11 +106,12 @@ class EncodedChange:
 
 
 class EncodedRevision:
-    """The changes of one revision, and its lines: each is made once for all who are told the same of it."""
+    """The lines of one revision: each is made once for all who are told the same of it."""
 
-    def __init__(self, tree: Tree, revision: int, changes: Iterable[Change]) -> None:
+    def __init__(self, revision: int) -> None:
         self.revision = revision
-        self.changes = tuple(EncodedChange(tree, change) for change in changes)
+        #: The size of the lines that were made.
+        self.size_bytes = 0
         self._lines: dict[tuple[Form, tuple[EncodedChange, ...]], bytes] = {}
 
     def line(self, form: Form, changes: Iterable[EncodedChange], identities: Identities) -> bytes | None:
@@ -111,10 +121,15 @@ class EncodedRevision:
             return None
         key = (form, told)
         if key not in self._lines:
-            events = b",".join(change.json(form.with_text) for change in told)
-            content = b'{"type":"events","revision":%d,"events":[%s]}' % (self.revision, events)
-            self._lines[key] = _line(form, "events", content, self.revision)
+            self._lines[key] = events_line(form, self.revision, [change.json(form.with_text) for change in told])
+            self.size_bytes += len(self._lines[key])
         return self._lines[key]
+
+
+def events_line(form: Form, revision: int, events: Sequence[bytes]) -> bytes:
+    """The line of a revision's events, which are JSON already."""
+    parts = [part for event in events for part in (b",", event)]
+    return _line(form, "events", [b'{"type":"events","revision":%d,"events":[' % revision, *parts[1:], b"]}"], revision)
 
 
 def line(form: Form, kind: str, fields: Fields) -> bytes:
@@ -122,13 +137,14 @@ def line(form: Form, kind: str, fields: Fields) -> bytes:
     if form.with_text:
         fields = with_text(fields)
     content = json.dumps({"type": kind, **fields}, separators=(",", ":")).encode()
-    return _line(form, kind, content, fields.get("revision"))
+    return _line(form, kind, [content], fields.get("revision"))
 
 
-def _line(form: Form, kind: str, content: bytes, revision: int | None) -> bytes:
+def _line(form: Form, kind: str, content: list[bytes], revision: int | None) -> bytes:
+    """Frame the parts of a line. They are copied only once."""
     if form.is_sse:
         head = b"" if revision is None else b"id: %d\n" % revision
-        text = b"%sevent: %s\ndata: %s\n\n" % (head, kind.encode(), content)
+        parts = [b"%sevent: %s\ndata: " % (head, kind.encode()), *content, b"\n\n"]
     else:
-        text = content + b"\n"
-    return b"%x\r\n%s\r\n" % (len(text), text) if form.is_chunked else text
+        parts = [*content, b"\n"]
+    return b"".join([b"%x\r\n" % sum(map(len, parts)), *parts, b"\r\n"] if form.is_chunked else parts)

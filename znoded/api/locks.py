@@ -17,7 +17,7 @@ from twisted.internet.defer import CancelledError
 from znoded.api import errors
 from znoded.api.attempts import Attempt, Held, Wish
 from znoded.api.backend import Backend, Committed
-from znoded.api.items import Fields, session_id_of, text_of, value_of
+from znoded.api.items import Fields, contender_fields, text_of
 from znoded.api.queues import SHORT, Contender, Queue, Queues, contender_of
 from znoded.api.waiting import Turns, shielded
 from znoded.jute.ops import CreateFlags
@@ -55,16 +55,8 @@ class Locks:
 
     def told(self, path: bytes, identities: Identities) -> Fields:
         """What may be told of a contender: the schema Contender."""
-        node = self._backend.tree.nodes[path]
-        stat = parsed_stat(node)
-        may_read = self._backend.tree.may_read(path, self._backend.tree.acls.get(path), identities)
-        return {
-            "token": stat.czxid,
-            "key": text_of(path),
-            "value": value_of(node) if may_read else None,
-            "session": session_id_of(stat.ephemeral_owner),
-            "since_ms": stat.ctime,
-        }
+        tree = self._backend.tree
+        return contender_fields(path, tree.nodes[path], tree.may_read(path, tree.acls.get(path), identities))
 
     # ---- taking one
 

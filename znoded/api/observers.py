@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from znoded.api import errors
-from znoded.api.feed import Feed
+from znoded.api.feed import SMALL_BYTES, Feed
 from znoded.api.groups import Group
+from znoded.api.items import contender_fields
 from znoded.api.lines import EncodedChange, EncodedRevision, Form, line
 from znoded.api.locks import Locks
 from znoded.api.queues import Contender
-from znoded.api.streams import Sink, Stream
+from znoded.api.replay import Portion
+from znoded.api.streams import Stream
 from znoded.api.waiting import RETRY_S
+from znoded.http.reads import has_same_value
 from znoded.tree.acl import Identities
 
 
@@ -19,9 +22,12 @@ class LeaderGroup(Group):
     def __init__(self, feed: Feed, locks: Locks, path: bytes, form: Form, identities: Identities) -> None:
         super().__init__(feed, path, True, form, identities)
         self._locks = locks
-        self._told: object = None
+        #: The leader and whether its value may be read, its znode, and since when. The tree has the same bytes.
+        self._leader: tuple[Contender, bool] | None = None
+        self._node = b""
+        self._revision = feed.position
         self._is_looking = False
-        self.current = self._line(locks.queues.first_now(path), feed.position)
+        self._tell(locks.queues.first_now(path), feed.position)
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
         """What has changed is seen when all is applied."""
@@ -57,19 +63,31 @@ class LeaderGroup(Group):
         self.changed(self._feed.position)
 
     def _tell(self, first: Contender | None, position: int) -> None:
-        before = self._told
-        encoded = self._line(first, position)
-        if self._told != before:
-            self.current = encoded
-            self.append(position, encoded)
+        """Queue a line if the leader has changed. A long one is left to the streams, each in its own turn."""
+        tree, leader, node = self._feed.backend.tree, None, b""
+        if first is not None and self._locks.is_held(first):
+            leader = first, tree.may_read(first.path, tree.acls.get(first.path), self.identities)
+            node = tree.nodes[first.path]
+        before, self._node = self._node, node
+        has_new_value = leader is not None and leader[1] and not has_same_value(node, before)
+        if leader == self._leader and not has_new_value:
+            return
+        self._leader, self._revision = leader, position
+        if leader is None or len(leader[0].path) + len(node) <= SMALL_BYTES:
+            self.append(position, self._line().data)
+        else:
+            for stream in self.streams:
+                stream.fall_behind()
+        if self.streams:
             self.count_events([self.path])
 
-    def _line(self, first: Contender | None, position: int) -> bytes:
-        leader = None
-        if first is not None and self._locks.is_held(first):
-            leader = self._locks.told(first.path, self.identities)
-        self._told = leader
-        return line(self.form, "leader", {"revision": position, "leader": leader})
+    def current(self) -> bytes:
+        """The line that names the present leader. Groups that are told the same share it."""
+        return self._feed.past.shared((self.form, self._revision, self._leader, self._node), self._line).data
+
+    def _line(self) -> Portion:
+        leader = self._leader and contender_fields(self._leader[0].path, self._node, self._leader[1])
+        return Portion(line(self.form, "leader", {"revision": self._revision, "leader": leader}), self._revision)
 
 
 class LeaderStream(Stream):
@@ -78,12 +96,11 @@ class LeaderStream(Stream):
     def __init__(self, feed: Feed, locks: Locks, form: Form, path: bytes, identities: Identities) -> None:
         super().__init__(feed, form)
         self._key = ("leader", path, form, identities)
-        group = feed.join(self, self._key, lambda: LeaderGroup(feed, locks, path, form, identities))
-        assert isinstance(group, LeaderGroup)
-        self._group = group
-        self.next_line = group.end
-        self._first_line = group.current
+        self._group = feed.join(self, self._key, lambda: LeaderGroup(feed, locks, path, form, identities))
+        self.is_live = False
 
-    def open(self, sink: Sink) -> None:
-        sink.send(self._first_line)
-        super().open(sink)
+    def _catch_up(self, group: Group) -> None:
+        """Send the present leader, and go on with the others."""
+        assert isinstance(group, LeaderGroup)
+        self.is_live, self.next_line, self.position = True, group.end, self._feed.position
+        self._sink.send(group.current())

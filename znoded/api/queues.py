@@ -17,7 +17,7 @@ from twisted.internet.defer import DeferredLock
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.tree.history.block import ChangeKind
-from znoded.tree.history.history import Change, Compacted
+from znoded.tree.history.history import Change, Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
 from znoded.tree.sequence import sequence_of
@@ -193,8 +193,8 @@ class Queues:
             return []
         try:
             return self._backend.history.changes(queue.revision, tree.zxid, CHANGES)
-        except Compacted:
-            return []  # the state was replaced by another member's
+        except (Compacted, LargeRevision):
+            return []
 
     def _keep(self, queue: Queue) -> None:
         self._kept[queue.lock] = queue

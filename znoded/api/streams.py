@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Generator
 from typing import Any, Protocol
 
 from znoded.api import errors
@@ -9,6 +10,7 @@ from znoded.api.feed import Feed
 from znoded.api.groups import ChangeGroup, Group
 from znoded.api.lines import Form, line
 from znoded.api.load import Caller
+from znoded.api.replay import Portion
 from znoded.api.waiting import RETRY_S
 from znoded.login_schemes import IP
 from znoded.tree.acl import Identities
@@ -119,8 +121,9 @@ class Stream:
         return len(cut)
 
     def fall_behind(self) -> None:
-        """What comes next is not in the group's queue: look for it in the history."""
-        raise NotImplementedError
+        """What comes next is not in the group's queue: look for it in the history, or in the tree."""
+        self.is_live = False
+        self._feed.write_later(self)
 
     def _catch_up(self, group: Group) -> None:
         raise NotImplementedError
@@ -143,24 +146,40 @@ class WatchStream(Stream):
         self.position = feed.position if after is None else after
         self.next_line = group.end
         self.is_live = False
+        self._making: Generator[None, None, Portion] | None = None
 
-    def fall_behind(self) -> None:
-        """Read on in the history, as who it is."""
-        self.is_live = False
+    def write(self) -> None:
+        """Send what there is. A portion that is begun is finished even for a blocked client: others wait for it."""
+        if self._making is None:
+            super().write()
+        else:
+            self._step(self._making)
+
+    def end(self, error: errors.ApiError | None = None) -> None:
+        making, self._making = self._making, None
+        if making is not None:
+            making.close()
+        super().end(error)
+
+    def _step(self, making: Generator[None, None, Portion]) -> None:
+        """Go on with a portion of the history, and send it if it is complete."""
+        self._making = None
+        try:
+            next(making)
+            self._making = making
+        except StopIteration as made:
+            data, self.position = made.value
+            if data:
+                self._sink.send(data)
+        except errors.ApiError as error:
+            self.end(error)
         self._feed.write_later(self)
 
     def _catch_up(self, group: Group) -> None:
         """Read on in the history, up to where the feed is; there, go on with the others."""
         feed = self._feed
         if self.position < feed.position:
-            try:
-                data, self.position = feed.past.portion(group, self._identities, self.position, feed.position)
-            except errors.ApiError as error:
-                self.end(error)
-                return
-            if data:
-                self._sink.send(data)
-            feed.write_later(self)
+            self._step(feed.past.portion(group, self._identities, self.position, feed.position))
             return
         if self.position > feed.position:  # which is on its way there
             feed.backend.reactor.callLater(RETRY_S, feed.write_later, self)

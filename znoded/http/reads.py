@@ -21,7 +21,7 @@ from znoded.tree.acl import READ, Acls, Identities, allowed
 from znoded.tree.history.history import Compacted, FutureRevision, PastNode
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.tree import Tree
-from znoded.tree.znode import data_of
+from znoded.tree.znode import STAT_BYTES
 
 T = TypeVar("T", bound=Any)
 
@@ -211,7 +211,12 @@ class Reads:
 def present_acl(tree: Tree, path: bytes, node: bytes | None) -> Acls | None:
     """The znode's present ACL if it still has the value of `node`, a past version; otherwise None, the open ACL."""
     acl = tree.acls.get(path)
-    return acl if acl is not None and node and data_of(node) == data_of(tree.nodes[path]) else None
+    return acl if acl is not None and node and has_same_value(node, tree.nodes[path]) else None
+
+
+def has_same_value(node: bytes, other: bytes) -> bool:
+    """Whether two znodes have equal values. Neither is copied."""
+    return node is other or (len(node) == len(other) and other.startswith(memoryview(node)[4:-STAT_BYTES], 4))
 
 
 def may_read_version(tree: Tree, version: PastNode, identities: Identities) -> bool:

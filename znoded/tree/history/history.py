@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.feature_level import Level
 from znoded.jute.ops import Perm
-from znoded.tree.acl import Acls, Identities, allowed
+from znoded.tree.acl import Acls, Identities, allowed, size_bytes
 from znoded.tree.history.block import DELETED, NOBODY, Block, ChangeKind, with_end
 from znoded.tree.history.log import HistoryLog
 from znoded.tree.history.segment import ABSENT, CHANGED, OF_CHILDREN, ReadStored, Touch, Unreadable, first_revision
 from znoded.tree.memory import spare_bytes
 from znoded.tree.paths import parent_of
-from znoded.tree.znode import mzxid_of, pzxid_of
+from znoded.tree.znode import mzxid_of, pzxid_of, stat_of
 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
@@ -31,8 +31,14 @@ if TYPE_CHECKING:
 #: block may have to be read, counts for many of those that were not, and each block that touches it for one more.
 SLICE_WORK = 5_000
 TOUCHED_PATH_WORK = 20
+#: So many bytes of a path, or of a znode that is copied out of a block, take as long as one short path.
+BYTES_PER_WORK = 256
 #: Changes are given in portions of about so many bytes, however many were asked for.
 CHANGES_BYTES = 8 * 1024 * 1024
+#: To complete its last revision, a portion may have so many more changes, and twice its bytes.
+EXTRA_CHANGES = 1_500
+#: So many changes of a large revision are looked at in one step.
+STEP_CHANGES = 500
 #: How far back persistent watches catch up: everybody waits for it.
 CATCH_UP_BYTES = 64 * 1024 * 1024
 #: How far back deletions are looked for, which a client may ask for again and again.
@@ -62,6 +68,14 @@ class FutureRevision(Exception):
         self.current = current
 
 
+class LargeRevision(Exception):
+    """The next revision is too large for one portion of changes. `History.changes_of` reads it in steps."""
+
+    def __init__(self, revision: int) -> None:
+        super().__init__(f"revision {revision} is too large to be read at once")
+        self.revision = revision
+
+
 class Change(NamedTuple):
     """One change of one znode, as getData answered for it before and after (None: it was not there).
 
@@ -76,6 +90,11 @@ class Change(NamedTuple):
     current: bytes | None
     time_ms: int
     acl: Acls | None
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of its path and both znodes."""
+        return len(self.path) + len(self.previous or b"") + len(self.current or b"")
 
 
 class Deletion(NamedTuple):
@@ -242,6 +261,8 @@ class History:
                     nodes.append(past)
                 reached = path
                 work += TOUCHED_PATH_WORK + len(touches) if touches else 1
+                copied_bytes = len(past.node) + size_bytes(past.acl or ()) if past and touches else 0
+                work += (len(path) + copied_bytes) // BYTES_PER_WORK
                 work += min(len(self._tree.children.get(path, ())), WIDE) // SORTED_PER_WORK
                 if len(nodes) >= limit or work >= SLICE_WORK:
                     return RangeSlice(nodes, reached)
@@ -280,12 +301,15 @@ class History:
 
     def _children(self, path: bytes, low: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]) -> Iterator[bytes]:
         """The children of a znode that are from `low` on or have descendants there, sorted. Raises _Unsorted."""
-        children = self._tree.children.get(path, {})
+        children = self._tree.children.get(path)
+        if not children:
+            return iter(())
         if len(children) <= WIDE:
-            return iter(sorted([child for child in children if child + _BEHIND_SLASH > low]))
-        if path not in sorted_children:
+            all_sorted: Sequence[bytes] = sorted(children)
+        elif path in sorted_children:
+            all_sorted = sorted_children[path]
+        else:
             raise _Unsorted(path)
-        all_sorted = sorted_children[path]
         start = bisect_left(all_sorted, low)
         before = [child for child in _beginnings(all_sorted, low) if child + _BEHIND_SLASH > low]
         return chain(reversed(before), map(all_sorted.__getitem__, range(start, len(all_sorted))))
@@ -305,23 +329,48 @@ class History:
         """The changes after the revision `after` up to `up_to`, all of them in order, about `limit` in one portion.
 
         A portion ends with a revision, and its size in bytes is limited too: the next one begins after its last
-        change, and only an empty one says that there are no more. Raises Compacted, FutureRevision.
+        change, and only an empty one says that there are no more. Raises Compacted, FutureRevision, LargeRevision.
         """
         self._check(after)
         self._check(up_to)
         changes: list[Change] = []
-        size_bytes = 0
+        portion_bytes = 0
         for block in self.log.blocks_after(after):
             for place in range(block.first_after(after), block.first_after(up_to)):
-                is_enough = len(changes) >= limit or size_bytes >= CHANGES_BYTES
-                if is_enough and block.revisions[place] != changes[-1].revision:
+                revision = block.revisions[place]
+                if (len(changes) >= limit or portion_bytes >= CHANGES_BYTES) and revision != changes[-1].revision:
                     return changes
-                change = _change(block, place)
-                changes.append(change)
-                size_bytes += len(change.previous or b"") + len(change.current or b"")
+                if len(changes) >= limit + EXTRA_CHANGES or portion_bytes >= 2 * CHANGES_BYTES:
+                    if changes[0].revision == revision:
+                        raise LargeRevision(revision)
+                    return [change for change in changes if change.revision < revision]
+                changes.append(_change(block, place))
+                portion_bytes += changes[-1].size_bytes
             if block.revisions[-1] > up_to:
                 break
         return changes
+
+    def changes_of(self, revision: int, path: bytes) -> Iterator[list[Change]]:
+        """The changes of one revision in short steps, the last change first. Their `previous` is only the Stat.
+
+        All those of `path` and below it are among them. The tree may change between two steps.
+        Raises Compacted and Unreadable while it is iterated.
+        """
+        nodes = self._tree.nodes
+        for block in self.log.newest_first(path, revision + 1):
+            yield []
+            if block is None:
+                continue
+            places = range(block.first_after(revision - 1), block.first_after(revision))[::-1]
+            for start in range(0, len(places), STEP_CHANGES):
+                self._check(revision - 1)  # so that a dropped block is freed
+                changes = (_change(block, place) for place in places[start : start + STEP_CHANGES])
+                yield [change._replace(previous=change.previous and stat_of(change.previous)) for change in changes]
+            if block.revisions[0] < revision:
+                break
+        if self._tree.nodes is not nodes:
+            raise Unreadable("a snapshot has replaced the history")
+        self._check(revision - 1)
 
     def deletions_below(self, parent: bytes, revision: int) -> Iterator[Deletion] | None:
         """The deletions of children of `parent` after `revision`, the last one first, as far back as they are kept.
@@ -392,9 +441,12 @@ def _beginnings(paths: Sequence[bytes], path: bytes) -> Iterator[bytes]:
             yield before
             at -= 1
         else:
-            pairs = enumerate(zip(before, path, strict=False))
-            shared = path[: next(place for place, (one, other) in pairs if one != other)]
-            at = bisect_right(paths, shared, 0, at) - 1
+            at = bisect_right(paths, _shared_start(before, path), 0, at) - 1
+
+
+def _shared_start(one: bytes, other: bytes) -> bytes:
+    """The longest common prefix, by binary search: paths can be very long."""
+    return one[: bisect_left(range(len(one)), True, key=lambda last: not other.startswith(one[: last + 1]))]
 
 
 def _change(block: Block, place: int) -> Change:
