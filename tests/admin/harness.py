@@ -10,9 +10,10 @@ from twisted.internet.task import Clock
 from tests.api.harness import HttpClient
 from znoded.access.operator import OperatorAccess
 from znoded.config import parse
+from znoded.config.memory import buffer_bytes
 from znoded.daemon.admin_routes import ROUTES, front_end_handlers
 from znoded.http.gate import Gate
-from znoded.http.limits import OperatorSite
+from znoded.http.limits import UNREAD_BYTES, OperatorSite
 from znoded.http.route import RunsOn
 from znoded.http.router import Router
 from znoded.status.prometheus import MetricCollector
@@ -29,7 +30,8 @@ class Admin:
         methods = [method for each in handlers for method in vars(type(each)).values()]
         self.gate = Gate(lambda: config, OperatorAccess(data_dir and str(data_dir), config.auth))
         router = Router([route for route in ROUTES if route.handler in methods], handlers, process, self.gate)
-        self.site = OperatorSite(router, clock or Clock(), "admin", 10_000, self.gate.is_operator)
+        unread_bytes = buffer_bytes(config, UNREAD_BYTES)
+        self.site = OperatorSite(router, clock or Clock(), "admin", 10_000, self.gate.is_operator, unread_bytes)
         self._settle = settle or (lambda: None)
 
     @classmethod

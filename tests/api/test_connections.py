@@ -58,11 +58,13 @@ def test_a_body_that_only_becomes_too_large_is_not_kept(house: ApiHouse) -> None
     assert house.site.bodies_bytes == 0
 
 
-def test_the_bodies_of_all_are_bounded_together(house: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "BODIES_BYTES", 1_000)
+def test_the_bodies_of_all_are_bounded_together(house: ApiHouse) -> None:
+    house.site.bodies_limit_bytes = 1_000
     client = house.dial()
-    head = b"POST /v1/txn HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 5000\r\n\r\n"
+    head = b"POST /v1/txn HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 50000\r\n\r\n"
     client.channel.dataReceived(head + bytes(2_000))
+    assert house.put("/small")
+    client.channel.dataReceived(bytes(20_000))
     assert client.answer()[1]["error"]["code"] == "busy"
     client.drop()
     assert house.put("/a")

@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse, Fields
 from znoded import multiplex
-from znoded.api import locks, multiplexer, replay
+from znoded.api import locks, multiplexer, replay, reservations
+from znoded.api.calls import CALL_BYTES
 from znoded.net.http.channel import REQUEST_TIMEOUT_S
 from znoded.net.reactor.scheduler import scheduler_of
 
@@ -89,9 +90,10 @@ def test_each_call_has_the_credentials_of_the_upgrade(house: ApiHouse) -> None:
     ("limit", "other_address"), [("RESERVED_BYTES_PER_ADDRESS", {}), ("RESERVED_BYTES", {1: "busy"})]
 )
 def test_waits_are_limited_and_other_calls_are_not(
-    house: ApiHouse, monkeypatch: pytest.MonkeyPatch, limit: str, other_address: dict[int, str]
+    monkeypatch: pytest.MonkeyPatch, limit: str, other_address: dict[int, str]
 ) -> None:
-    monkeypatch.setattr(multiplexer, limit, 3 * multiplexer.CALL_BYTES)
+    monkeypatch.setattr(reservations, limit, 3 * CALL_BYTES)
+    house = ApiHouse()
     connection, other = Connection(house), Connection(house, "127.0.0.2")
     for _ in range(3):
         connection.send("watch?key=/a")
@@ -107,7 +109,7 @@ def test_waits_are_limited_and_other_calls_are_not(
 def test_a_burst_is_started_in_portions_and_a_pending_call_can_be_cancelled(
     house: ApiHouse, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(multiplexer, "ACTIVE_BYTES", 2 * multiplexer.CALL_BYTES)
+    monkeypatch.setattr(multiplexer, "ACTIVE_BYTES", 2 * CALL_BYTES)
     connection, session = Connection(house), house.session()
     for _ in range(10):
         connection.send("lock/acquire", {"session": session, "lock": "/lock"})

@@ -8,7 +8,8 @@ from tests.api.harness import ApiHouse, HttpClient
 from tests.api.streams import MIB, block_after_each_write, events, watch
 from znoded.api import lines
 from znoded.api import replay as past
-from znoded.api.backpressure import Unread
+from znoded.api.large_calls import ROOM_TIMEOUT_S
+from znoded.net.http.backpressure import Unread
 
 
 @pytest.fixture
@@ -182,12 +183,27 @@ def test_answers_that_are_not_read_are_cut_off(small: ApiHouse) -> None:
         client.send("get", {"key": "/a"})
         small.settle()
         clients.append(client)
+    small.pass_time(ROOM_TIMEOUT_S)
     assert [client.transport.aborted for client in clients] == [True, True, False, False]
     assert unread(small).total_bytes <= MIB
     for client in clients[2:]:
         read_on(small, client)
         assert client.answer()[0] == 200
     assert unread(small).total_bytes == 0
+
+
+def test_large_answers_wait_for_clients_that_read(small: ApiHouse) -> None:
+    small.put("/a", bytes(300_000))
+    clients = [small.dial() for _ in range(8)]
+    for client in clients:
+        block_after_each_write(client)
+        client.send("get", {"key": "/a"})
+    for _ in clients:
+        small.pass_time(0.5)
+        client = next(each for each in clients if each.is_answered)
+        read_on(small, client)
+        assert client.answer()[0] == 200
+    assert unread(small).cut_count == 0
 
 
 def test_who_goes_away_owes_nothing(small: ApiHouse) -> None:

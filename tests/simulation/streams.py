@@ -16,6 +16,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
+from math import inf
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
@@ -29,7 +30,7 @@ from tests.simulation.proxies import Server
 from tests.simulation.simulation import Simulation
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
-from znoded.api.backpressure import Unread
+from znoded.api.allowance import Allowance
 from znoded.api.dispatch import Api
 from znoded.api.errors import ApiError
 from znoded.api.feed import Feed
@@ -39,6 +40,7 @@ from znoded.api.operations import Operations
 from znoded.api.streams import WatchStream
 from znoded.config import Config
 from znoded.config.schema import HistoryConfig
+from znoded.net.http.backpressure import Unread
 from znoded.tree.acl import SUPER
 from znoded.tree.history.history import Change
 
@@ -147,7 +149,7 @@ class Watcher:
         revision, _ = self.chance.choice(self.told)
         asked = {"prefix": "/", "revision": revision, "limit": 10_000, "keys_only": False}
         try:
-            answer = await Operations(feed.backend).range(asked, (SUPER,))
+            answer = await Operations(feed.backend).range(asked, (SUPER,), Allowance(lambda: inf))
         except ApiError as error:
             require(
                 error.code != "future_revision",

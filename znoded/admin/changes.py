@@ -7,7 +7,7 @@ from functools import partial
 from http import HTTPStatus
 
 from znoded.admin.sessions import session_text
-from znoded.admin.znodes import version_fields
+from znoded.admin.znodes import large_page, version_fields
 from znoded.http.errors import RouteError
 from znoded.http.reads import Reads, history_errors, may_read_version
 from znoded.http.route import Answer, Call
@@ -22,6 +22,8 @@ from znoded.tree.tree import Tree
 
 PAGE_CHANGES = 100
 PAGE_CHANGES_MOST = 1_000
+#: One multi can change a znode tens of thousands of times. Beyond so many on a page, only its first change is added.
+MAX_LISTED = 5_000
 #: A page of changes ends when its values are this long together.
 PAGE_BYTES = 4 * 1024 * 1024
 #: A time that is so little ahead of this server's clock means the present: the caller's clock may differ.
@@ -55,6 +57,7 @@ class Changes:
         limit_bytes = self._tree.options.history_bytes
         return {"revision": revision, "oldest_revision": history.oldest, "history_limit_bytes": limit_bytes, **times}
 
+    @large_page
     async def history(self, call: Call) -> Answer:
         """A page of changes, newest first."""
         tree, path, identities = self._tree, call.znode_path(), call.viewer.identities
@@ -81,6 +84,7 @@ class Changes:
             "oldest_revision": max(oldest, history.oldest),
             "changes": page.changes,
             "hidden": page.hidden,
+            "omitted": page.omitted,
             "next_before": page.before if page.is_full else None,
         }
 
@@ -99,7 +103,7 @@ class _Page:
         self._first_before = before
         self.before = before
         self.changes: list[Answer] = []
-        self.hidden = 0
+        self.hidden = self.omitted = 0
         self.is_full = False
 
     def add(self, block: Block, oldest: int) -> None:
@@ -118,6 +122,9 @@ class _Page:
             if not self._may_see(block, place):
                 self.hidden += 1
                 continue
+            if len(self.changes) == MAX_LISTED:
+                self.changes.pop()
+                self.omitted += 1
             self._size_bytes += len(block.before(place)) + len(block.after(place))
             self.changes.append(change_fields(block, place, self._is_operator))
 

@@ -15,10 +15,11 @@ from twisted.logger import Logger
 
 from znoded.access.operator import OperatorAccess
 from znoded.addresses import Address
+from znoded.config.memory import buffer_bytes
 from znoded.config.schema import AdminConfig
 from znoded.config.tls_tables import TlsTable
 from znoded.http.gate import Access, Gate
-from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS, OperatorSite
+from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS, UNREAD_BYTES, OperatorSite
 from znoded.http.route import Call, Reply, Route, RunsOn
 from znoded.http.router import Router
 from znoded.metrics.metric import Metric, MetricSource
@@ -92,7 +93,10 @@ class OperatorListeners:
         config = self._server.config
         self._stalls.start()
         if config.admin.listen:
-            site = OperatorSite(router, self._reactor, "admin", ADMIN_CONNECTIONS, router.gate.is_operator)
+            unread_bytes = buffer_bytes(config, UNREAD_BYTES)
+            site = OperatorSite(
+                router, self._reactor, "admin", ADMIN_CONNECTIONS, router.gate.is_operator, unread_bytes
+            )
             try:
                 self._admin = await self._listen(config.admin.listen, config.admin.tls, site)
                 address = self._admin.getHost()

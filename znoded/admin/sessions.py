@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from heapq import nsmallest
 from http import HTTPStatus
-from itertools import islice
+from itertools import chain
 
-from znoded.access.viewer import Viewer
 from znoded.addresses import Address
 from znoded.admin.status import refreshed
 from znoded.http.errors import RouteError, bad_request, disk_full, outcome_unknown
-from znoded.http.reads import Reads
+from znoded.http.reads import PATHS_BYTES, Reads, first_paths
 from znoded.http.route import Answer, Call
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.live import SessionTracker
@@ -25,8 +24,6 @@ PAGE_SESSIONS = 1_000
 #: Paths shown of each session in a list, and of a session that is asked for by its id.
 LISTED_PATHS = 10
 SINGLE_PATHS = 10_000
-#: A page ends when its paths are this long together.
-PAGE_BYTES = 4 * 1024 * 1024
 
 
 def session_text(session_id: int) -> str:
@@ -67,13 +64,19 @@ class Sessions:
         else:
             ids = nsmallest(limit + 1, filter(as_long(after).__lt__, sessions))
         page: list[Answer] = []
+        owned: list[list[bytes]] = []
         size_bytes = 0
         for session_id in ids[:limit]:
-            paths_most = LISTED_PATHS if only is None else SINGLE_PATHS
-            page.append(self._shown(sessions[session_id], at_workers.get(session_id), viewer, paths_most))
-            size_bytes += sum(map(len, page[-1]["ephemerals"]))
-            if size_bytes >= PAGE_BYTES:
+            page.append(self._shown(sessions[session_id], at_workers.get(session_id)))
+            owned.append(
+                first_paths(sessions[session_id].ephemerals or (), LISTED_PATHS if only is None else SINGLE_PATHS)
+            )
+            size_bytes += sum(map(len, owned[-1]))
+            if size_bytes >= PATHS_BYTES:
                 break
+        visible = set(await self._reads.findable(viewer, chain.from_iterable(owned)))
+        for shown, paths in zip(page, owned, strict=True):
+            shown["ephemerals"] = [path.decode(errors="replace") for path in sorted(visible.intersection(paths))]
         return {"member": self._member, "count": len(sessions), "sessions": page, "more": len(ids) > len(page)}
 
     async def _workers_connections(self) -> dict[int, ConnectionView]:
@@ -83,22 +86,19 @@ class Sessions:
         await refreshed(self._workers, b"cons")
         return {each.session_id: each for each in self._workers.server.clients.connections()}
 
-    def _shown(self, session: Session, at_worker: ConnectionView | None, viewer: Viewer, paths_most: int) -> Answer:
-        """A path is shown to whoever could find it by listing from the root."""
-        live, tree = self._live.get(session.id), self._tree
+    def _shown(self, session: Session, at_worker: ConnectionView | None) -> Answer:
+        """A session without its paths."""
+        live = self._live.get(session.id)
         connection = (live.connection if live else None) or at_worker
         address = None if connection is None else str(Address(connection.host, connection.port))
         number = attach_member(session.attach)
-        owned = session.ephemerals or ()
-        paths = [path for path in islice(owned, paths_most) if viewer.may_find(tree, path)]
         return {
             "id": session_text(session.id),
             "member": None if number == AT_A_PROXY else number,
             "at_proxy": number == AT_A_PROXY,
             "address": address,
             "timeout_ms": session.timeout_ms,
-            "ephemeral_count": len(owned),
-            "ephemerals": [path.decode(errors="replace") for path in sorted(paths)],
+            "ephemeral_count": len(session.ephemerals or ()),
         }
 
     def _session(self, number: int) -> Session:

@@ -6,7 +6,7 @@ import json
 import posixpath
 from collections.abc import Sequence
 
-from znoded.admin.znodes import known_identities, znode_fields
+from znoded.admin.znodes import known_identities, large_page, znode_fields
 from znoded.http.errors import bad_request
 from znoded.http.reads import SLICE_ZNODES, Reads, history_errors, may_read_version
 from znoded.http.route import Answer, Call
@@ -30,6 +30,7 @@ class Subtree:
         self._reads = reads
         self._tree = reads.tree
 
+    @large_page
     async def page(self, call: Call) -> Answer:
         """The descendants whose paths sort behind `after`. Of one that may not be read there is only the path."""
         reads, root, identities = self._reads, call.znode_path(), call.viewer.identities

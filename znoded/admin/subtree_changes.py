@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 
 from znoded.admin.changes import PAGE_BYTES, PAGE_CHANGES, PAGE_CHANGES_MOST, author_fields, change_fields, may_see
+from znoded.admin.znodes import large_page
 from znoded.http.errors import bad_request
 from znoded.http.reads import Reads, history_errors
 from znoded.http.route import Answer, Call
@@ -43,6 +44,7 @@ class SubtreeChanges:
     def __init__(self, reads: Reads) -> None:
         self._reads = reads
 
+    @large_page
     async def page(self, call: Call) -> Answer:
         """`cursor` is the `next` of the page before; `fold=false` lists each deletion."""
         reads, tree, path = self._reads, self._reads.tree, call.znode_path()

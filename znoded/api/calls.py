@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
-from znoded.api.backpressure import Unread
 from znoded.api.lines import Form
 from znoded.api.streams import Stream
-from znoded.net.http.channel import LimitedChannel
+from znoded.net.http.backpressure import Unread
+
+if TYPE_CHECKING:
+    from znoded.api.connections import ApiChannel
+
+#: What an open call counts for, in addition to its request.
+CALL_BYTES = 4096
+
+
+def call_bytes(*parts: bytes) -> int:
+    """What a call counts for, given its request and its login. They are kept both as text and decoded."""
+    return CALL_BYTES + 2 * sum(map(len, parts))
 
 
 class Call(Protocol):
@@ -18,13 +28,15 @@ class Call(Protocol):
     path: bytes
     clientproto: bytes
     transport: Any
+    #: See `call_bytes`.
+    size_bytes: int
     #: Whether its client has left, or has cancelled it.
     is_gone: bool
     #: Ends it with the error `stopping`; set if its answer can take any time.
     interrupt: Callable[[], None] | None
 
     @property
-    def channel(self) -> LimitedChannel: ...
+    def channel(self) -> ApiChannel: ...
 
     @property
     def body(self) -> bytes: ...
@@ -44,9 +56,6 @@ class Call(Protocol):
 
     def on_end(self, act: Callable[[], object]) -> None:
         """Call `act` when the client leaves or the answer is finished."""
-
-    def reserve(self) -> None:
-        """It may stay open for long. Raises busy."""
 
     def park(self) -> None:
         """From now on it only waits."""

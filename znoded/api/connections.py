@@ -1,18 +1,20 @@
-"""A connection to the API: beyond the limits of every HTTP connection, what it has not read is accounted for."""
+"""A connection to the API, which can be drained or multiplexed, and its requests."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from twisted.python.failure import Failure
+from twisted.internet.defer import Deferred
 
-from znoded.api.backpressure import Unread
+from znoded.api.calls import call_bytes
 from znoded.api.lines import Form
 from znoded.api.multiplexer import Multiplexer
 from znoded.api.sink import StreamSink
 from znoded.api.streams import Stream
-from znoded.net.http.channel import DONE, LimitedChannel, LimitedRequest, Refusal
+from znoded.net.http.backpressure import Unread
+from znoded.net.http.channel import LimitedChannel, LimitedRequest, Refusal
 
 if TYPE_CHECKING:
     from znoded.api.site import ApiSite
@@ -22,8 +24,9 @@ class ApiChannel(LimitedChannel):
     """One connection."""
 
     site: ApiSite
-    #: Of its answers that it has not read yet; some of it may have left.
-    _unread_bytes = 0
+    #: How many of its calls wait for a turn.
+    delayed_count = 0
+    _drained: Deferred[None] | None = None
     _is_draining = False
     _multiplexer: Multiplexer | None = None
 
@@ -40,23 +43,22 @@ class ApiChannel(LimitedChannel):
         else:
             self._multiplexer.advance()
 
-    def written(self, size_bytes: int) -> None:
-        """So much of an answer was written; who does not read it owes it. What is small enough, the transport takes."""
+    @contextmanager
+    def delayed(self) -> Iterator[None]:
+        """Start no further call of this connection during the block."""
+        self.delayed_count += 1
+        try:
+            yield
+        finally:
+            self.delayed_count -= 1
+            if self._multiplexer is not None:
+                self._multiplexer.advance()
+
+    async def drained(self) -> None:
+        """Return when the client has read its earlier answers. Only one call may wait here."""
         if self.is_blocked:
-            self._unread_bytes += size_bytes
-            self.site.unread.add(size_bytes)
-            self.site.unread.owe(self)
-
-    def _was_read(self) -> None:
-        self.site.unread.add(-self._unread_bytes)
-        self._unread_bytes = 0
-        self.site.unread.paid(self)
-
-    def cut(self) -> int:
-        """Break off in the midst of an answer: see `SlowConsumer`."""
-        self._was_read()
-        self.abort()
-        return 1
+            self._drained = Deferred()
+            await self._drained
 
     @property
     def is_closed(self) -> bool:
@@ -90,12 +92,9 @@ class ApiChannel(LimitedChannel):
         self.refuse(Refusal.LINE_TOO_LONG)
 
     def resumeProducing(self) -> None:
-        self._was_read()
         super().resumeProducing()
-
-    def connectionLost(self, reason: Failure = DONE) -> None:
-        self._was_read()
-        super().connectionLost(reason)
+        if self._drained is not None and not self._drained.called:
+            self._drained.callback(None)
 
 
 class ApiRequest(LimitedRequest):
@@ -108,11 +107,13 @@ class ApiRequest(LimitedRequest):
         clientproto: bytes
         transport: Any
 
+    def process(self) -> None:
+        headers = (value for _, values in self.requestHeaders.getAllRawHeaders() for value in values)
+        self.size_bytes = call_bytes(self.uri, self.body, *headers)
+        super().process()
+
     def on_end(self, act: Callable[[], object]) -> None:
         self.notifyFinish().addBoth(lambda _result: act())
-
-    def reserve(self) -> None:
-        """Its connection is counted already."""
 
     def park(self) -> None:
         """No other call waits for it."""

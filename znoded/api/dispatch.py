@@ -6,6 +6,8 @@ Paths, methods and the fields of requests are those of the OpenAPI document: wha
 from __future__ import annotations
 
 import json
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -19,6 +21,7 @@ from znoded.api import errors
 from znoded.api.calls import Call
 from znoded.api.connections import ApiRequest
 from znoded.api.items import Fields, with_text
+from znoded.api.large_calls import MAY_BE_LARGE
 from znoded.api.lines import Form, line
 from znoded.api.load import Caller, observe, observe_range
 from znoded.api.lock_operations import LockOperations
@@ -87,7 +90,7 @@ class Api(Resource):
                 return
             asked = asked_of(request, described)
             if operation in WAITS or operation in STREAMS:
-                request.reserve()
+                self._site.reservations.take(request)
         except errors.ApiError as error:
             self._count(operation, error.code)
             _reply_error(request, error)
@@ -96,10 +99,16 @@ class Api(Resource):
         if answering.called:
             return
         self._site.answering[answering] = request.channel if operation in WAITS else None
-        answering.addCallback(lambda _none: self._site.answering.pop(answering))
+        size_bytes = 0 if operation in WAITS else request.size_bytes
+        self._site.bodies_bytes += size_bytes
+        answering.addCallback(lambda _none: self._answered(answering, size_bytes))
         if operation in WAITS:
             request.interrupt = answering.cancel
         request.on_gone(answering.cancel)
+
+    def _answered(self, answering: Deferred[None], size_bytes: int) -> None:
+        del self._site.answering[answering]
+        self._site.bodies_bytes -= size_bytes
 
     def identities(self, request: Call) -> Identities:
         """Who sent a request. Raises auth_failed."""
@@ -137,7 +146,7 @@ class Api(Resource):
             if operation in STREAMS:
                 await act(request, asked, identities)
             else:
-                answer = await (act(asked, identities, request.park) if operation in WAITS else act(asked, identities))
+                answer = await _run(request, operation, asked, partial(act, asked, identities))
                 if operation == "range" and asked["prefix"] == "/" and self._backend.tree.tenants is not None:
                     self._backend.tenants.charge_root_range(answer["items"], identities)
                 if asked.get("with_text"):
@@ -203,6 +212,13 @@ class Api(Resource):
         request.on_end(stream.end)
         request.interrupt = lambda: stream.end(errors.stopping())
         request.begin(form, stream, self._feed.unread)
+
+
+def _run(request: Call, operation: str, asked: Fields, act: Callable[..., Awaitable[Fields]]) -> Awaitable[Fields]:
+    """Call the handler of an operation that is no stream, with the further argument that its kind takes."""
+    if operation in MAY_BE_LARGE:
+        return request.channel.site.large_calls.run(request, operation, asked, act)
+    return act(request.park) if operation in WAITS else act()
 
 
 def _openapi(request: Call) -> None:

@@ -22,12 +22,12 @@ from twisted.logger import Logger
 
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.api.backpressure import Unread
 from znoded.api.groups import Group
 from znoded.api.items import text_of
 from znoded.api.lines import EncodedChange, EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
+from znoded.net.http.backpressure import Unread
 from znoded.net.reactor.interface import looping_call
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.path_index import PathIndex

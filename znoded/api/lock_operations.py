@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
+from znoded.api.allowance import ITEM_BYTES, Allowance
 from znoded.api.attempts import OnWait, Wish, new_contender
 from znoded.api.backend import Backend
 from znoded.api.items import Fields, acl_of, bytes_of, text_of
@@ -11,6 +12,7 @@ from znoded.api.locks import Locks
 from znoded.api.operations import LINEARIZABLE, after_barrier
 from znoded.api.sessions import Sessions
 from znoded.tree.acl import Identities
+from znoded.tree.znode import pzxid_of
 
 #: How many waiters are told by name, as long as what is told of them, in the form of the tree, is no more than this.
 WAITERS_TOLD = 1000
@@ -49,9 +51,9 @@ class LockOperations:
         released = await self._locks.release(asked["lock"].encode(), session, asked["token"], identities)
         return {"released": released, **after_barrier(self._backend)}
 
-    async def lock_info(self, asked: Fields, identities: Identities) -> Fields:
+    async def lock_info(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Who has it, since when, and who waits."""
-        if asked["consistency"] == LINEARIZABLE:
+        if asked["consistency"] == LINEARIZABLE and allowance.is_first_run:
             await self._backend.fresh()
         lock = asked["lock"].encode()
         queue = await self._locks.queues.of(lock)
@@ -59,12 +61,16 @@ class LockOperations:
         told: list[Fields] = []
         told_bytes = 0
         for contender in islice(queue, WAITERS_TOLD + 1):
-            told_bytes += len(self._backend.tree.nodes[contender.path])
+            size_bytes = len(contender.path) + len(self._backend.tree.nodes[contender.path])
+            allowance.spend(ITEM_BYTES + size_bytes)
+            told_bytes += size_bytes
             if told and told_bytes > TOLD_BYTES:
                 break
             told.append(self._locks.told(contender.path, identities))
         first = queue.first
         holder = first if first is not None and self._locks.is_held(first) else None
+        if holder is not None and pzxid_of(self._backend.tree.nodes[lock]) != holder.token:
+            allowance.search_history()  # for `held_since_ms`
         waiters_from = 0 if first is None or first.is_second else 1  # a second znode is neither told nor counted
         return {
             "holder": None if holder is None else told[0],

@@ -6,9 +6,8 @@ Only a few are active at a time, so a burst of thousands holds up neither the lo
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import OrderedDict
 from collections.abc import Callable
-from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qs
 
@@ -16,24 +15,21 @@ from twisted.logger import Logger
 
 from znoded import multiplex
 from znoded.api import errors
-from znoded.api.backpressure import Unread
+from znoded.api.calls import call_bytes
 from znoded.api.lines import Form
 from znoded.api.streams import Stream
-from znoded.net.http.channel import BODIES_BYTES, READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
+from znoded.net.http.backpressure import Unread
+from znoded.net.http.channel import READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
 from znoded.net.reactor.scheduler import scheduler_of
 
 if TYPE_CHECKING:
     from znoded.api.connections import ApiRequest
 
 MIB = 1024 * 1024
-#: What an open call counts for, in addition to its request.
-CALL_BYTES = 4096
 #: No call of a connection is started while its active ones count for so much.
 ACTIVE_BYTES = 2 * MIB
 #: A connection is not read while its pending calls count for so much. Each has this overhead.
 PENDING_BYTES, PENDING_CALL_BYTES = 4 * MIB, 128
-#: For the lock waits and streams of all multiplexed connections, and of those from one address.
-RESERVED_BYTES, RESERVED_BYTES_PER_ADDRESS = 512 * MIB, 128 * MIB
 #: After a stall this long, the client may have repeated elsewhere what is still unread here.
 STALL_S = multiplex.SILENCE_S - multiplex.HEARTBEAT_S
 #: A drain keeps a connection so long after its last call. A busy client's next one is then refused, and can be repeated
@@ -45,29 +41,6 @@ CANCEL_LANE = "API cancels"
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n"
 
 log = Logger()
-
-
-class Reservations:
-    """The memory of the multiplexed calls that stay open, which no limit on connections bounds."""
-
-    def __init__(self) -> None:
-        self._total_bytes = 0
-        self._by_host: Counter[str] = Counter()
-
-    def take(self, host: str, size_bytes: int) -> None:
-        """Raises busy."""
-        is_full = self._total_bytes + size_bytes > RESERVED_BYTES
-        if is_full or self._by_host[host] + size_bytes > RESERVED_BYTES_PER_ADDRESS:
-            raise errors.busy()
-        self._total_bytes += size_bytes
-        self._by_host[host] += size_bytes
-
-    def give_back(self, host: str, size_bytes: int) -> None:
-        """Undo `take`."""
-        self._total_bytes -= size_bytes
-        self._by_host[host] -= size_bytes
-        if not self._by_host[host]:
-            del self._by_host[host]
 
 
 class Multiplexer:
@@ -121,7 +94,7 @@ class Multiplexer:
         self.advance()
 
     def _takes(self, size_bytes: int) -> bool:
-        has_room = size_bytes <= READ_AHEAD_BYTES or self.site.bodies_bytes <= BODIES_BYTES
+        has_room = size_bytes <= READ_AHEAD_BYTES or not self.site.is_full
         return has_room and size_bytes <= self.site.body_limit_bytes
 
     def _take_pending(self, call: int) -> bytes:
@@ -151,7 +124,7 @@ class Multiplexer:
         held_bytes = self._pending_bytes + self._decoder.buffered_bytes
         self.site.bodies_bytes += held_bytes - self._counted_bytes
         self._counted_bytes = held_bytes
-        most_bytes = PENDING_BYTES if self.site.bodies_bytes <= BODIES_BYTES else READ_AHEAD_BYTES
+        most_bytes = READ_AHEAD_BYTES if self.site.is_full else PENDING_BYTES
         if self.channel.is_blocked or self._pending_bytes >= most_bytes:
             self._transport.pauseProducing()
         else:
@@ -164,7 +137,8 @@ class Multiplexer:
 
     @property
     def _can_start(self) -> bool:
-        return bool(self._pending) and self._active_bytes < ACTIVE_BYTES and not self.channel.is_blocked
+        has_room = not self._active if self.site.is_full else self._active_bytes < ACTIVE_BYTES
+        return bool(self._pending) and has_room and not (self.channel.is_blocked or self.channel.delayed_count)
 
     def _schedule(self) -> None:
         if self._can_start and not self._is_scheduled:
@@ -281,7 +255,7 @@ class MultiplexedCall:
     def __init__(self, multiplexer: Multiplexer, number: int, payload: bytes) -> None:
         self._multiplexer = multiplexer
         self.number = number
-        self.size_bytes = len(payload) + CALL_BYTES
+        self.size_bytes = call_bytes(payload, self.getHeader(b"authorization") or b"")
         self.channel = multiplexer.channel
         self.transport: Any = multiplexer.request.transport
         line, _, self.body = payload.partition(b"\n")
@@ -321,11 +295,6 @@ class MultiplexedCall:
 
     def on_end(self, act: Callable[[], object]) -> None:
         self._on_end.append(act)
-
-    def reserve(self) -> None:
-        reservations, host = self._multiplexer.site.reservations, self._multiplexer.host
-        reservations.take(host, self.size_bytes)
-        self.on_end(partial(reservations.give_back, host, self.size_bytes))
 
     def park(self) -> None:
         self._multiplexer.deactivate(self)

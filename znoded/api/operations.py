@@ -7,28 +7,34 @@ from collections.abc import Sequence
 from twisted.internet.defer import CancelledError
 
 from znoded.api import errors
+from znoded.api.allowance import ITEM_BYTES, Allowance
 from znoded.api.backend import Backend
 from znoded.api.errors import named, named_errors
 from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, text_of
 from znoded.api.sessions import Sessions, secret_of
 from znoded.api.subtree_delete import delete_subtree
 from znoded.api.waiting import PATIENCE_S
+from znoded.config.memory import buffer_bytes
 from znoded.http.errors import RouteError
 from znoded.http.reads import may_read_version
 from znoded.jute.ops import CreateFlags
 from znoded.login_schemes import IP
 from znoded.tree.acl import Identities
 from znoded.tree.history.history import PastNode
+from znoded.tree.paths import parent_of
+from znoded.tree.tree import Tree
 from znoded.tree.txn_records import Compare, Kind, OpResult, Relation, Target, TxnOp, TxnRequest
-from znoded.tree.znode import parsed_stat
+from znoded.tree.znode import parsed_stat, stat_of
 
 #: The scheduler's lane in which a keep-alive waits behind neither reads nor lock waiters.
 KEEP_ALIVE_LANE = "API keep-alives"
 LINEARIZABLE = "linearizable"
 PAST = "past"
 SLICE_KEYS = 200
-#: A page ends when its values reach this size.
+#: A page ends when its keys and values reach this size. It shrinks with the memory.
 PAGE_BYTES = 4 * 1024 * 1024
+#: A byte that is returned, in base64 and JSON, counts for so many that a write only copies.
+ENCODING_FACTOR = 16
 
 _RELATIONS = {"=": Relation.EQUAL, "!=": Relation.NOT_EQUAL, "<": Relation.LESS, ">": Relation.GREATER}
 _TARGETS = {target.name.lower(): target for target in Target}
@@ -42,6 +48,7 @@ class Operations:
         self._backend = backend
         self._sessions = Sessions(backend)
         self._reads = backend.reads
+        self._page_bytes = buffer_bytes(backend.state.config, PAGE_BYTES)
 
     # ---- sessions
 
@@ -70,21 +77,26 @@ class Operations:
 
     # ---- reads
 
-    async def get(self, asked: Fields, identities: Identities) -> Fields:
+    async def get(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """One key, now or as it was."""
-        told = await self._read(asked)
+        told = await self._read(asked, allowance)
         past = self._readable(asked, told, identities)
+        allowance.spend(len(past.node))
         return {"item": item_of(past.path, past.node), **told}
 
-    async def list(self, asked: Fields, identities: Identities) -> Fields:
+    async def list(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """A page of the children of a key, now or as they were."""
-        told = await self._read(asked)
+        told = await self._read(asked, allowance)
         count = parsed_stat(self._readable(asked, told, identities).node).num_children
-        parent, after, keys_only = asked["key"].encode(), asked.get("after", "").encode(), asked["keys_only"]
+        parent, after = asked["key"].encode(), asked.get("after", "").encode()
+        page = _Page(asked, self._page_bytes, allowance)
+
+        def take(child: PastNode) -> bool:
+            return page.take(child, may_read_version(self._reads.tree, child, identities))
+
         with named_errors():
-            limits = asked["limit"], None if keys_only else PAGE_BYTES
-            page, more = await self._reads.children(parent, told["revision"], after, *limits)
-        children = [_child(each, keys_only, may_read_version(self._reads.tree, each, identities)) for each in page]
+            more = await self._reads.children(parent, told["revision"], after, take)
+        children = [_child(path, node, asked["keys_only"]) for path, node in page.nodes.items()]
         return {"children": children, "child_count": count, "more": more, **told}
 
     def _readable(self, asked: Fields, told: Fields, identities: Identities) -> PastNode:
@@ -95,45 +107,45 @@ class Operations:
                 raise errors.not_there(asked["key"], told["revision"], told["consistency"]) from None
             raise named(error) from None
 
-    async def range(self, asked: Fields, identities: Identities) -> Fields:
+    async def range(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """A page of a key and all below it, as of one revision, read in slices: others have their turn in between."""
         prefix, limit = asked["prefix"].encode(), asked["limit"]
-        told = await self._read(asked)
+        told = await self._read(asked, allowance)
         self._backend.require_role(prefix, identities)
-        found: list[PastNode] = []
+        page, more = _Page(asked, self._page_bytes, allowance), False
         children: dict[bytes, Sequence[bytes]] = {}
-        page_bytes = 0
         resume_after: bytes | None = asked.get("after", "").encode()
-        while resume_after is not None and len(found) <= limit and page_bytes < PAGE_BYTES:
+        while resume_after is not None:
             with named_errors():
                 nodes, resume_after, unsorted = self._backend.history.range_slice(
-                    prefix, told["revision"], resume_after, min(limit + 1 - len(found), SLICE_KEYS), children
+                    prefix, told["revision"], resume_after, min(limit + 1 - len(page.nodes), SLICE_KEYS), children
                 )
-            readable = [past for past in nodes if may_read_version(self._reads.tree, past, identities)]
-            page_bytes += sum(len(past.node) for past in readable)
-            found += readable
+            more = not all(page.take(past) for past in nodes if may_read_version(self._reads.tree, past, identities))
+            if more:
+                break
             if unsorted is not None:
                 children[unsorted] = await self._reads.sorted_children(unsorted, told["revision"])
             elif resume_after is not None:
                 await self._reads.pause()
-        page = found[: _page_length(found, limit)]
-        items = [item_of(past.path, past.node, not asked["keys_only"]) for past in page]
-        return {"items": items, "more": resume_after is not None or len(found) > len(page), **told}
+        items = [item_of(path, node, not asked["keys_only"]) for path, node in page.nodes.items()]
+        return {"items": items, "more": more, **told}
 
-    async def _read(self, asked: Fields) -> Fields:
+    async def _read(self, asked: Fields, allowance: Allowance) -> Fields:
         """Wait until what is asked for can be told: the revision and the consistency of the answer."""
         revision = asked.get("revision")
         if revision is None:
-            if asked["consistency"] == LINEARIZABLE:
+            if asked["consistency"] == LINEARIZABLE and allowance.is_first_run:
                 await self._backend.fresh()
             return {"revision": self._backend.revision, "consistency": asked["consistency"]}
         with named_errors():
             await self._reads.past_revision(revision, PATIENCE_S)
+        if revision < self._backend.revision:
+            allowance.search_history()
         return {"revision": revision, "consistency": PAST}
 
     # ---- writes
 
-    async def txn(self, asked: Fields, identities: Identities) -> Fields:
+    async def txn(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Compare, then do one list of ops or the other."""
         owner = 0
         if "session" in asked:
@@ -144,6 +156,7 @@ class Operations:
             tuple(map(_op, asked["then"])),
             tuple(map(_op, asked["else"])),
         )
+        allowance.spend(_txn_bytes(self._backend.tree, request))
         try:
             reply, revision = await self._backend.write(request, identities)
         except CancelledError:
@@ -152,10 +165,12 @@ class Operations:
         results = [_result(result) for result in reply.results or ()]
         return {"succeeded": reply.holds, "results": results, "revision": revision, "consistency": LINEARIZABLE}
 
-    async def delete(self, asked: Fields, identities: Identities) -> Fields:
+    async def delete(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Delete a key, and with `recursive` all keys below it."""
         if not asked["recursive"]:
-            done = await self.txn({"compare": [], "then": [{"op": "delete", **asked}], "else": []}, identities)
+            done = await self.txn(
+                {"compare": [], "then": [{"op": "delete", **asked}], "else": []}, identities, allowance
+            )
             return {"deleted": 1, "more": False, "revision": done["revision"], "consistency": LINEARIZABLE}
         key, timeout_s = asked["key"].encode(), asked["timeout_ms"] / 1000
         deleted, more = await delete_subtree(self._backend, key, timeout_s, identities)
@@ -167,24 +182,46 @@ def after_barrier(backend: Backend) -> Fields:
     return {"revision": backend.revision, "consistency": LINEARIZABLE}
 
 
-def _child(child: PastNode, keys_only: bool, may_read: bool) -> Fields:
+class _Page:
+    """The keys of a page, each with as much of its znode as is shown: all of it, the Stat, or nothing."""
+
+    def __init__(self, asked: Fields, limit_bytes: int, allowance: Allowance) -> None:
+        self.nodes: dict[bytes, bytes] = {}
+        self._asked = asked
+        self._left_bytes = limit_bytes
+        self._allowance = allowance
+
+    def take(self, found: PastNode, may_read: bool = True) -> bool:
+        """Add a key, unless the page is full: whether it was added. Raises LargeCall."""
+        if len(self.nodes) == self._asked["limit"] or self._left_bytes <= 0:
+            return False
+        shown = stat_of(found.node) if self._asked["keys_only"] else found.node
+        node = self.nodes[found.path] = shown if may_read else b""
+        self._left_bytes -= len(found.path) + len(node)
+        self._allowance.spend(ITEM_BYTES + len(found.path) + len(node))
+        return True
+
+
+def _child(path: bytes, node: bytes, keys_only: bool) -> Fields:
     """As in ZooKeeper, READ on the parent shows the name. Everything else needs READ on the child."""
     return {
-        "name": text_of(child.path.rpartition(b"/")[2]),
-        "key": text_of(child.path),
-        "child_count": parsed_stat(child.node).num_children if may_read else None,
-        "item": item_of(child.path, child.node, not keys_only) if may_read else None,
+        "name": text_of(path.rpartition(b"/")[2]),
+        "key": text_of(path),
+        "child_count": parsed_stat(node).num_children if node else None,
+        "item": item_of(path, node, not keys_only) if node else None,
     }
 
 
-def _page_length(found: list[PastNode], limit: int) -> int:
-    """How many of these a page has: at least one, if there is one."""
-    page_bytes = 0
-    for length, past in enumerate(found[:limit], 1):
-        page_bytes += len(past.node)
-        if page_bytes >= PAGE_BYTES:
-            return length
-    return min(len(found), limit)
+def _txn_bytes(tree: Tree, request: TxnRequest) -> int:
+    """What both branches of a transaction would return and touch of the present tree, and the parents they create."""
+    size_bytes = 0
+    for op in (*(request.then or ()), *(request.otherwise or ())):
+        path = op.path or b""
+        own_bytes, parent = len(tree.nodes.get(path, b"")), tree.nodes.get(parent_of(path), b"")
+        size_bytes += own_bytes if op.kind == Kind.GET else (own_bytes + len(parent)) // ENCODING_FACTOR
+        if op.parents and not parent:
+            size_bytes += ITEM_BYTES * path.count(b"/")
+    return size_bytes
 
 
 def _compare(asked: Fields) -> Compare:

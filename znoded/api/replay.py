@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.api.backpressure import Unread
 from znoded.api.errors import named_errors
 from znoded.api.groups import Group
 from znoded.api.lines import EncodedChange, events_line
 from znoded.config.memory import buffer_bytes
+from znoded.net.http.backpressure import Unread
 from znoded.tree.acl import Identities
 from znoded.tree.history.history import Change, LargeRevision
 

@@ -107,12 +107,19 @@ def _chosen(alternatives: list[Schema], value: Any, at: str) -> Schema:
 
 def _check_text(schema: Schema, value: str, at: str) -> None:
     _check_length(schema, len(value), "Length", at)
-    if "pattern" in schema and not _pattern(schema["pattern"]).search(value):
+    if "pattern" in schema and not _matches(schema, value):
         raise _wrong(at, value, _expected_text(schema, value))
     try:
         value.encode()
     except UnicodeEncodeError:
         raise _wrong(at, ascii(value), "a string without lone surrogates") from None
+
+
+def _matches(schema: Schema, value: str) -> bool:
+    """Whether a text has its pattern. That of base64 repeats a group, for which `re` takes memory each time."""
+    if "contentEncoding" in schema:
+        return not len(value) % 4 and bool(_pattern("[A-Za-z0-9+/]*={0,2}").fullmatch(value))
+    return bool(_pattern(schema["pattern"]).search(value))
 
 
 def _expected_text(schema: Schema, value: str) -> str:

@@ -7,8 +7,8 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from znoded.api.backpressure import Unread
 from znoded.api.streams import Stream
+from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.sender import sender_for
 

@@ -11,14 +11,16 @@ from twisted.internet.defer import Deferred
 from znoded.access.tls import secured
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.api.backpressure import Unread
 from znoded.api.connections import ApiChannel, ApiRequest
 from znoded.api.dispatch import NO_OPERATION, Api
 from znoded.api.feed import Feed
+from znoded.api.large_calls import LargeCalls
 from znoded.api.locks import Locks
-from znoded.api.multiplexer import Reservations
+from znoded.api.reservations import Reservations
+from znoded.config.memory import client_bytes
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.balancers import Balancers
+from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedChannel, LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
 
@@ -43,7 +45,9 @@ class ApiSite(LimitedSite):
         self.value_limit_bytes = self.backend.value_limit_bytes
         self._connections: dict[str, int] = {}
         self.connections_count = 0
-        self.reservations = Reservations()
+        room_bytes = client_bytes(backend.state.config) // 2  # for calls that stay open, and as much for the others
+        self.reservations = Reservations(room_bytes)
+        self.large_calls = LargeCalls(backend)
         #: How many were answered, by the operation (`none` if there is none for them) and what came of it.
         self.requests: Counter[tuple[str, str]] = Counter()
         #: The requests under way, with the connection of each that waits for a lock or an election.
@@ -51,6 +55,7 @@ class ApiSite(LimitedSite):
         self.locks = Locks(self.backend)
         self.api = Api(self)
         super().__init__(self.api, ApiRequest, reactor, BODY_FACTOR * backend.state.limits.frame_bytes)
+        self.bodies_limit_bytes = min(self.bodies_limit_bytes, max(room_bytes, self.body_limit_bytes))
 
     def _were_cut(self, count: int) -> None:
         self.backend.limiter.hit("api_unread_bytes", "API clients", "the slowest readers are cut off", count)

@@ -57,9 +57,9 @@ class Waiting(TreeObserver):
         if self in self._observers:
             self._observers.remove(self)
 
-    async def sleep(self, time_s: float) -> None:
+    async def sleep(self, time_s: float, lane: str = WAKE_LANE) -> None:
         """Return after so long."""
-        await scheduled(self._reactor, deferLater(self._reactor, time_s), WAKE_LANE)
+        await scheduled(self._reactor, deferLater(self._reactor, time_s), lane)
 
     async def until(self, holds: Callable[[], bool]) -> None:
         """Return when this holds after some command was applied. Raises outcome_unknown if that takes too long."""

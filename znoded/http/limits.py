@@ -18,6 +18,7 @@ from twisted.web.resource import Resource
 from znoded.access.tls import secured
 from znoded.config.tls_tables import TlsTable
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import DONE, REQUEST_TIMEOUT_S, LimitedChannel, LimitedRequest, LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
 from znoded.net.rate_limited_log import ClientLog
@@ -28,6 +29,8 @@ METRICS_CONNECTIONS = 16
 BODY_BYTES = 64 * 1024
 #: Room for the largest znode that a move takes, in base64.
 OPERATOR_BODY_BYTES = 12 * 1024 * 1024
+#: The unread answers of all connections, with full buffers.
+UNREAD_BYTES = 64 * 1024 * 1024
 #: Accepted in one turn of the reactor. Twisted takes 100 and more: in one turn they would use up the descriptors, and
 #: displace a probe before its request is read.
 ACCEPTS_PER_TURN = 4
@@ -77,6 +80,14 @@ class OperatorChannel(LimitedChannel):
         self._stop_timer()
         super().connectionLost(reason)
 
+    def written(self, size_bytes: int) -> None:
+        """Count it as at most half of the limit, so that a list of watches of any size can be read."""
+        super().written(min(size_bytes, self.site.unread_limit_bytes // 2))
+
+    def cut(self) -> int:
+        self.site.closed(self, "slow_reader", f"was the slowest while {self.site.unread_limit_bytes} bytes were unread")
+        return super().cut()
+
     def _cut_off(self) -> None:
         self._unread = None
         self.site.closed(self, "slow_reader", f"did not read its answer for {REQUEST_TIMEOUT_S:.0f} s")
@@ -100,8 +111,11 @@ class OperatorSite(LimitedSite):
         name: str,
         max_connections: int,
         is_operator: Callable[[LimitedRequest], bool] = lambda _request: False,
+        unread_limit_bytes: int = UNREAD_BYTES,
     ) -> None:
         super().__init__(root, LimitedRequest, reactor, BODY_BYTES)
+        self.unread_limit_bytes = unread_limit_bytes
+        self.unread = Unread(reactor, unread_limit_bytes, lambda _count: None)
         self._name = name
         self._is_operator = is_operator
         self._max_connections = max_connections

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from heapq import merge
 from http import HTTPStatus
-from itertools import islice
+from itertools import accumulate, islice
 from typing import Any, Protocol, TypeVar
 
-from twisted.internet.defer import Deferred, TimeoutError
+from twisted.internet.defer import Deferred, DeferredSemaphore, TimeoutError
 from twisted.internet.task import deferLater
 
+from znoded.access.viewer import Viewer
 from znoded.http.errors import RouteError, unavailable
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled
@@ -31,6 +33,12 @@ RETRY_S = 0.05
 #: So many paths are sorted, merged or searched in one turn of the reactor; so many znodes are listed.
 SLICE = 2_000
 SLICE_ZNODES = 100
+#: So many levels of paths have their ACLs checked in one turn.
+SLICE_LEVELS = 5_000
+#: A list of paths ends when they are this long together.
+PATHS_BYTES = 4 * 1024 * 1024
+#: So many large pages are made at a time for admin routes.
+PAGES = 4
 #: Of so many znodes the sorted children are kept for the next page.
 PARENTS = 4
 #: The scheduler's lanes. A read that has only begun does not wait behind the slices of long ones.
@@ -54,6 +62,7 @@ class Reads:
         self.clock = clock
         self._availability = availability
         self._gate = gate
+        self.pages = DeferredSemaphore(PAGES)
         #: Sorted children, with the revision since which they may have changed.
         self._sorted: OrderedDict[bytes, tuple[int, Sequence[bytes]]] = OrderedDict()
         #: The znodes whose children are being sorted, with the readers that wait for the result.
@@ -130,37 +139,39 @@ class Reads:
             raise _no_auth("the znode's ACL does not let this identity read it", path)
         return found
 
+    async def findable(self, viewer: Viewer, paths: Iterable[bytes]) -> list[bytes]:
+        """The paths that a viewer could find by listing from the root."""
+        found, levels = [], 0
+        for path in paths:
+            if viewer.may_find(self.tree, path):
+                found.append(path)
+            if (levels := levels + path.count(b"/")) >= SLICE_LEVELS:
+                levels = 0
+                await self.pause()
+        return found
+
     # ---- children
 
-    async def children(
-        self, parent: bytes, revision: int, after: bytes, limit: int, limit_bytes: int | None = None
-    ) -> tuple[list[PastNode], bool]:
-        """A page of the children at a revision whose paths sort behind `after`, and whether there are more.
+    async def children(self, parent: bytes, revision: int, after: bytes, take: Callable[[PastNode], bool]) -> bool:
+        """Give `take` the children at a revision whose paths sort behind `after`. Returns whether it refused one.
 
         It is a range read that skips the descendants of each child. The caller has checked READ on the parent.
         """
         start = len(parent.rstrip(b"/")) + 1
-        page: list[PastNode] = []
-        page_bytes = 0
         wide: dict[bytes, Sequence[bytes]] = {}
         reached: bytes | None = max(after, parent)
         while reached is not None:
             with history_errors():
                 nodes, reached, unsorted = self.tree.history.range_slice(parent, revision, reached, SLICE_ZNODES, wide)
-            for child in nodes:
-                if child.path.find(b"/", start) >= 0:
-                    continue
-                if len(page) == limit or (limit_bytes is not None and page_bytes >= limit_bytes):
-                    return page, True
-                page.append(child)
-                page_bytes += len(child.node)
+            if not all(take(child) for child in nodes if child.path.find(b"/", start) < 0):
+                return True
             if unsorted is not None:
                 wide[unsorted] = await self.sorted_children(parent, revision) if unsorted == parent else ()
             if reached is not None:
                 if (slash := reached.find(b"/", start)) >= 0 and reached.startswith(parent):
                     reached = reached[:slash] + _LAST_NAME
                 await self.pause()
-        return page, False
+        return False
 
     async def sorted_children(self, parent: bytes, revision: int) -> Sequence[bytes]:
         """The paths of a wide znode's children, as they were at this revision or at any time since."""
@@ -206,6 +217,12 @@ class Reads:
             merged += part
             await self.pause()
         return merged
+
+
+def first_paths(paths: Iterable[bytes], limit: int) -> list[bytes]:
+    """At most `limit` paths, and none after they have reached `PATHS_BYTES`."""
+    first = list(islice(paths, limit))
+    return first[: bisect_left(list(accumulate(map(len, first))), PATHS_BYTES) + 1]
 
 
 def present_acl(tree: Tree, path: bytes, node: bytes | None) -> Acls | None:

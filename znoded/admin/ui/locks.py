@@ -15,7 +15,7 @@ from znoded.api.items import session_id_of, text_of
 from znoded.api.lock_kinds import recipe_of, states_of
 from znoded.api.locks import Locks
 from znoded.api.queues import Contender, Queue
-from znoded.http.reads import SLICE, Reads
+from znoded.http.reads import SLICE, Reads, first_paths
 from znoded.http.route import Answer, Call
 from znoded.tree.paths import parent_of
 from znoded.tree.znode import data_of, parsed_stat
@@ -43,18 +43,19 @@ class LockViews:
         """The first locks whose paths hold `filter`, each with its first contender."""
         tree, viewer = self.reads.tree, call.viewer
 
-        def is_visible(path: bytes) -> bool:
-            return path in tree.nodes and viewer.may_read(tree, path) and viewer.may_find(tree, path)
+        def is_readable(path: bytes) -> bool:
+            return path in tree.nodes and viewer.may_read(tree, path)
 
         paths = await containing(self.reads, await self._lock_paths(), call.text("filter"))
-        visible = await self.reads.sorted_in_slices(paths, lambda part: list(filter(is_visible, part)))
-        rows = []
-        for path in visible[:LOCKS_SHOWN]:
+        readable = await self.reads.sorted_in_slices(paths, lambda part: list(filter(is_readable, part)))
+        visible = await self.reads.findable(viewer, readable)
+        rows, shown = [], first_paths(visible, LOCKS_SHOWN)
+        for path in shown:
             await self.reads.pause()
             queue = await self._locks.queues.of(path)
-            if len(queue) and is_visible(path):
+            if len(queue) and is_readable(path) and viewer.may_find(tree, path):
                 rows.append(self._described(queue, viewer, 1))
-        return {"locks": rows, "more": max(len(visible) - LOCKS_SHOWN, 0)}
+        return {"locks": rows, "more": len(visible) - len(shown)}
 
     @tree_view
     async def lock(self, call: Call) -> Answer:
@@ -69,7 +70,8 @@ class LockViews:
         first = queue.first
         # What is left of a contender with two znodes blocks the queue too.
         leftover = [first] if first is not None and first.is_second else []
-        contenders = leftover + list(islice(queue, CONTENDERS_SHOWN))
+        paths = first_paths((contender.path for contender in queue), CONTENDERS_SHOWN)
+        contenders = leftover + list(islice(queue, len(paths)))
         states = states_of([contender.path for contender in contenders])
         if leftover:
             states = ["delayed"] + ["waits"] * (len(states) - 1)

@@ -7,7 +7,7 @@ from bisect import bisect_left
 from znoded.admin.ui.views import containing, tree_view
 from znoded.api.items import session_id_of, text_of, value_of
 from znoded.http.errors import bad_request
-from znoded.http.reads import SLICE, Reads
+from znoded.http.reads import SLICE, Reads, first_paths
 from znoded.http.route import Answer, Call
 from znoded.tree.acl import OPEN_ACL, redacted
 from znoded.tree.znode import parsed_stat, pzxid_of
@@ -64,7 +64,7 @@ class TreeViews:
         self.reads.znode(path, viewer.identities)  # the ACL may have changed meanwhile
         rows = [
             {"name": text_of(child[start:]), **(_summary(tree.nodes[child]) if viewer.may_read(tree, child) else {})}
-            for child in found[offset : offset + WINDOW]
+            for child in first_paths(found[offset : offset + WINDOW], WINDOW)
             if child in tree.nodes
         ]
         place = bisect_left(found, path.rstrip(b"/") + b"/" + call.text("locate"))

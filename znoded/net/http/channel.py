@@ -23,6 +23,7 @@ from twisted.web.http import HTTPChannel
 from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
+from znoded.net.http.backpressure import Unread
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
 
@@ -70,7 +71,7 @@ DONE = Failure(ConnectionDone())
 #: From the first byte of a connection, or the end of its last request, to the whole of the next one. A client has the
 #: same time to read the rest of its answer when the connection is being closed.
 REQUEST_TIMEOUT_S = 60.0
-#: The bodies of all requests that a site is receiving, at most.
+#: The requests that a site is receiving or working on, at most. Beyond it, only small ones are taken.
 BODIES_BYTES = 256 * 1024 * 1024
 #: A connection is not read while so much of its input waits. Up to that it is, to notice a client that leaves.
 READ_AHEAD_BYTES = 16 * 1024
@@ -102,6 +103,8 @@ class LimitedChannel(HTTPChannel):
     _parsed: Callable[[], None] | None = None
     _is_closing = False
     _abort_timer: Any = None
+    #: Of its answers that it has not read yet; some of it may have left.
+    _unread_bytes = 0
 
     def connectionMade(self) -> None:
         super().connectionMade()  # type: ignore[no-untyped-call]
@@ -200,13 +203,29 @@ class LimitedChannel(HTTPChannel):
         self.loseConnection()
 
     def written(self, size_bytes: int) -> None:
-        """So much of an answer was written."""
+        """Count so much of an answer as unread, unless the transport has room for it."""
+        if self.is_blocked:
+            self._unread_bytes += size_bytes
+            self.site.unread.add(size_bytes)
+            self.site.unread.owe(self)
+
+    def _was_read(self) -> None:
+        self.site.unread.add(-self._unread_bytes)
+        self._unread_bytes = 0
+        self.site.unread.paid(self)
+
+    def cut(self) -> int:
+        """Break off in the midst of an answer: see `SlowConsumer`."""
+        self._was_read()
+        self.abort()
+        return 1
 
     def pauseProducing(self) -> None:
         super().pauseProducing()  # type: ignore[no-untyped-call]
         self._advance()
 
     def resumeProducing(self) -> None:
+        self._was_read()
         super().resumeProducing()  # type: ignore[no-untyped-call]
         self._advance()
 
@@ -224,6 +243,7 @@ class LimitedChannel(HTTPChannel):
         transport.abortConnection()
 
     def connectionLost(self, reason: Failure = DONE) -> None:
+        self._was_read()
         self.site.open_channels.discard(self)
         self._is_closing = True
         self._input = b""
@@ -310,7 +330,7 @@ class LimitedRequest(Request):
             return
         if not site.takes_body(self, self._body_bytes):
             self._refuse(Refusal.BODY_TOO_LARGE)
-        elif site.bodies_bytes > BODIES_BYTES:
+        elif site.is_full and self._body_bytes > READ_AHEAD_BYTES:
             self._refuse(Refusal.BUSY)
         else:
             self._body.write(data)
@@ -358,6 +378,7 @@ class LimitedSite(Site):
     """Keeps no access log and shows no tracebacks. A subclass says who may connect and how a refusal is worded."""
 
     reactor: Reactor
+    unread: Unread
 
     noisy = False
     displayTracebacks = False
@@ -369,9 +390,15 @@ class LimitedSite(Site):
             root, request_class, timeout=REQUEST_TIMEOUT_S, reactor=reactor, parsePOSTFormSubmission=False
         )
         self.body_limit_bytes = body_limit_bytes
-        #: The size of the bodies that are being received.
+        #: The size of the requests that are being received or worked on.
         self.bodies_bytes = 0
+        self.bodies_limit_bytes = BODIES_BYTES
         self.open_channels: set[LimitedChannel] = set()
+
+    @property
+    def is_full(self) -> bool:
+        """Whether requests take all the memory that they may."""
+        return self.bodies_bytes > self.bodies_limit_bytes
 
     def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
         """Whether a request, of which the headers are known, may have a body of this size."""

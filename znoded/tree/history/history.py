@@ -8,7 +8,7 @@ and what it is now if there was none.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import heappop, heappush, heapreplace, merge
 from itertools import chain, groupby
 from operator import attrgetter
@@ -364,8 +364,7 @@ class History:
             places = range(block.first_after(revision - 1), block.first_after(revision))[::-1]
             for start in range(0, len(places), STEP_CHANGES):
                 self._check(revision - 1)  # so that a dropped block is freed
-                changes = (_change(block, place) for place in places[start : start + STEP_CHANGES])
-                yield [change._replace(previous=change.previous and stat_of(change.previous)) for change in changes]
+                yield [_change(block, place, stat_of) for place in places[start : start + STEP_CHANGES]]
             if block.revisions[0] < revision:
                 break
         if self._tree.nodes is not nodes:
@@ -449,7 +448,8 @@ def _shared_start(one: bytes, other: bytes) -> bytes:
     return one[: bisect_left(range(len(one)), True, key=lambda last: not other.startswith(one[: last + 1]))]
 
 
-def _change(block: Block, place: int) -> Change:
+def _change(block: Block, place: int, part: Callable[[bytes], bytes] = bytes) -> Change:
+    """The change at a place, with this `part` of the znode as it was before."""
     kind, path = ChangeKind(block.kinds[place]), block.paths[place]
-    previous, current = block.before(place) or None, block.after(place) or None
+    previous, current = part(block.before(place)) or None, block.after(place) or None
     return Change(block.revisions[place], kind, path, previous, current, block.time_ms(place), block.acl(place))

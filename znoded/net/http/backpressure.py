@@ -1,4 +1,4 @@
-"""What the API holds in memory for clients that have not read it yet, all together, and who has owed it for longest."""
+"""Bounds what an HTTP port holds in memory for clients that have not read it yet."""
 
 from __future__ import annotations
 
@@ -32,6 +32,11 @@ class Unread:
         #: In the order in which they began to owe.
         self._consumers: dict[SlowConsumer, None] = {}
         self._is_enforcing_later = False
+
+    @property
+    def is_half_full(self) -> bool:
+        """Whether large answers should wait for the readers."""
+        return self.total_bytes > self._limit_bytes // 2
 
     def hold(self, shared: bytes) -> None:
         """These bytes wait for one more reader."""

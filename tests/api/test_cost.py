@@ -1,0 +1,363 @@
+"""A small HTTP request cannot buy much work or memory: steps and copies between two yields, and peak allocation."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from tests.admin.harness import Admin
+from tests.api.harness import b64
+from tests.api.metered import MeteredHouse, Socket
+from tests.api.streams import MIB, events, leaders, watch
+from znoded.admin import changes
+from znoded.api import feed, replay
+from znoded.api.dispatch import BY_QUERY
+from znoded.api.schema import DOCUMENT, STREAMS
+from znoded.daemon.admin_routes import ROUTES
+from znoded.jute.ops import CreateFlags, Op, Perm
+from znoded.jute.records import Acl, DeleteRequest, SetDataRequest
+from znoded.net.reactor.scheduler import scheduler_of
+from znoded.tree.history import history
+
+VALUE = bytes(300_000)
+ZNODES = 100
+CALLS = 8
+#: A request has one login. This one is as long as may be, and each connection has its own.
+LOGIN = "u" * 8_000 + "%d:secret"
+LONG_ACL = tuple(Acl(Perm.ALL, b"digest", b"user%d:hash" % number) for number in range(999))
+ANYONE = Acl(Perm.ALL, b"world", b"anyone")
+MAX_STEPS, MAX_COPIED_BYTES, MAX_PEAK_BYTES = 250_000, 80 * MIB, 48 * MIB
+
+#: Each is a parent, the start of its children's names, their value and their ACL.
+SHAPES = {
+    "large values": ("/values", "", VALUE, (ANYONE,)),
+    "long names": ("/names", "n" * len(VALUE), b"", (ANYONE,)),
+    "deep paths": ("/d" * 500, "", b"", (ANYONE,)),
+    "long ACLs": ("/acls", "", b"", (*LONG_ACL, ANYONE)),
+    "denied": ("/denied", "", VALUE, LONG_ACL[:5]),
+}
+
+
+def calls(top, key, session, past):
+    """Requests by their operation. `key` is a child of `top`, and `past` a revision before it last changed."""
+    lock = {"session": session, "timeout_ms": 0}
+    pages = [{"limit": 1000, **more} for more in ({}, {"keys_only": True}, {"revision": past})]
+    return {
+        "session_create": [("session/create", {})],
+        "session_keepalive": [("session/keepalive", {"session": session})],
+        "session_keepalives": [("session/keepalives", {"sessions": [session] * 10})],
+        "session_close": [("session/close", {"session": session})],
+        "get": [(f"get?key={key}", None), ("get", {"key": key, "revision": past})],
+        "range": [("range", {"prefix": top, **page}) for page in pages],
+        "list": [("list", {"key": top, **page}) for page in pages],
+        "txn": [
+            ("txn", {"then": [{"op": "get", "key": key}] * 13}),
+            ("txn", {"compare": [{"target": "value", "key": key, "is": "=", "text": ""}] * 60}),
+            (
+                "txn",
+                {"then": [{"op": "create", "key": f"{top}/x", "text": ""}, {"op": "delete", "key": f"{top}/x"}] * 8},
+            ),
+        ],
+        "delete": [("delete", {"key": f"{top}/missing"})],
+        "lock_acquire": [("lock/acquire", {"lock": top, **lock})],
+        "election_campaign": [("election/campaign", {"election": top, **lock})],
+        "lock_release": [("lock/release", {"session": session, "lock": top, "token": 1})],
+        "lock_info": [("lock/info", {"lock": top})],
+        "fence_check": [("fence/check", {"lock": top, "token": 1})],
+        "watch": [(f"watch?prefix={top}&after={past}", None)],
+        "election_observe": [(f"election/observe?election={top}", None)],
+        "openapi": [("openapi.json", None)],
+    }
+
+
+def admin_calls(top, key, past):
+    """Queries by their route."""
+    of_top = ("/znode/changes", "/znode/sizes", "/ui/api/children", "/ui/api/lock")
+    return {
+        **dict.fromkeys(("/znode/children", "/znode/subtree"), f"path={top}&revision={past}"),
+        **dict.fromkeys(("/znode", "/znode/history", "/ui/api/znode"), f"path={key}"),
+        **dict.fromkeys(of_top, f"path={top}"),
+        **dict.fromkeys(("/znode/revision", "/ui/api/locks", "/sessions"), ""),
+    }
+
+
+OPERATIONS, ADMIN_ROUTES = list(calls("", "", "", 0)), list(admin_calls("", "", 0))
+
+
+@pytest.fixture(autouse=True)
+def _one_stream_a_turn(monkeypatch):
+    monkeypatch.setattr(feed, "TURN_S", -1)
+
+
+def filled(shape, count=ZNODES, **keys):
+    """A member, a parent and its ephemeral children, which queue for a lock."""
+    house, (top, name, value, acl) = MeteredHouse(**keys), SHAPES[shape]
+    house.put(top, value)
+    paths = [f"{top}/{name * bool(number)}a__lock__{number:010}" for number in range(count)]
+    house.create(paths, value, acl, CreateFlags.EPHEMERAL)
+    return house, top, paths
+
+
+@pytest.fixture(scope="module", params=SHAPES)
+def shaped(request):
+    house, top, paths = filled(request.param)
+    return house, top, paths[0], SHAPES[request.param][2]
+
+
+@pytest.fixture
+def scene(shaped):
+    house, top, key, value = shaped
+    past = house.member.tree.zxid
+    house.write(Op.SET_DATA, SetDataRequest(key.encode(), value, -1).encode())
+    house.settle()
+    yield house, top, key, past
+    while house.sockets:
+        house.sockets.pop().client.drop()
+
+
+def assert_bounded(cost):
+    assert cost.steps < MAX_STEPS
+    assert cost.copied_bytes < MAX_COPIED_BYTES
+    assert cost.peak_bytes < MAX_PEAK_BYTES
+
+
+def test_every_call_has_a_case():
+    described = {
+        each["operationId"].removesuffix(BY_QUERY) for path in DOCUMENT["paths"].values() for each in path.values()
+    }
+    assert described == {*OPERATIONS, "multiplex"}
+    assert {each.path for each in ROUTES if each.method == "GET" and "/znode" in each.path} <= set(ADMIN_ROUTES)
+
+
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_a_call_alone(scene, operation):
+    house, top, key, past = scene
+    for request in calls(top, key, house.session(), past)[operation]:
+        socket = Socket(house, house.dial())
+        assert_bounded(house.cost(partial(socket.send, *request, LOGIN % 0)))
+        assert socket.statuses[0] in (200, 403, 404, 408, 409)
+
+
+@pytest.mark.parametrize("shaped", ["large values"], indirect=True)
+@pytest.mark.parametrize("way", ["pipelined", "multiplexed"])
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_many_calls_on_one_connection(scene, operation, way):
+    house, top, key, past = scene
+    for request in calls(top, key, house.session(), past)[operation]:
+        socket = Socket(house, house.dial())
+        if way == "multiplexed":
+            socket.multiplexed(LOGIN % 0)
+        assert_bounded(house.cost(*[partial(socket.send, *request)] * CALLS))
+        assert socket.received_bytes > len(VALUE) if operation in STREAMS else len(socket.statuses) == CALLS
+        assert not {400, 429, 500} & set(socket.statuses)
+        assert not socket.client.transport.aborted
+
+
+@pytest.mark.parametrize("route", ADMIN_ROUTES)
+def test_an_admin_route(scene, route):
+    house, top, key, past = scene
+    socket = admin_socket(house, Admin.of(house))
+    assert_bounded(house.cost(partial(socket.send, f"{route}?{admin_calls(top, key, past)[route]}", None, LOGIN % 0)))
+    assert socket.statuses[0] in (200, 403)
+
+
+def admin_socket(house, admin, reads=True):
+    client = admin.send("/healthz")
+    house.settle()
+    return Socket(house, client, reads)
+
+
+def test_checking_a_value_takes_a_few_copies():
+    house, request = MeteredHouse(), {"then": [{"op": "put", "key": "/a", "value": b64(3 * VALUE)}]}
+    assert house.cost(partial(house.dial().send, "txn", request)).peak_bytes < 16 * MIB
+
+
+@pytest.mark.parametrize("shape", ["large values", "long names", "deep paths"])
+def test_a_recursive_delete(shape):
+    house, top, _ = filled(shape, 40)
+    assert_bounded(house.cost(partial(house.dial().send, "delete", {"key": top, "recursive": True})))
+    assert top.encode() not in house.member.tree.nodes
+
+
+# ---- many clients
+
+
+@pytest.mark.parametrize("operation", ["get", "range", "list", "txn", "lock_info"])
+def test_a_small_write_passes_the_large_calls_of_other_connections(operation):
+    house, top, paths = filled("large values", 5)
+    sockets = [Socket(house, house.dial()) for _ in range(30)]
+    scheduler_of(house.clock).clock = lambda: sum(socket.received_bytes for socket in sockets) / MIB
+    for socket in sockets:
+        socket.send(*calls(top, paths[0], "", 0)[operation][0])
+    bystander = house.dial()
+    bystander.send("txn", {"then": [{"op": "put", "key": "/small", "text": ""}]})
+    while not bystander.is_answered:
+        house.turn()
+        house.commit()
+    assert sum(len(socket.statuses) for socket in sockets) < 15
+
+
+def test_gets_of_a_value_that_grows_before_they_are_applied():
+    house = MeteredHouse()
+    socket = Socket(house, house.dial()).multiplexed()
+    socket.send("txn", {"then": [{"op": "put", "key": "/a", "value": b64(VALUE)}]})
+    assert_bounded(house.cost(*[partial(socket.send, "txn", {"then": [{"op": "get", "key": "/a"}] * 3})] * 40))
+    assert socket.statuses == [200] * 41
+
+
+def test_the_writes_of_a_multiplexed_connection_keep_their_order():
+    house, top, _ = filled("large values", 1)
+    socket = Socket(house, house.dial()).multiplexed()
+    socket.send("txn", {"then": [{"op": "get", "key": top}, {"op": "put", "key": "/a", "text": "first"}]})
+    socket.send("txn", {"then": [{"op": "put", "key": "/a", "text": "last"}]})
+    house.cost()
+    assert house.done("get?key=/a")["item"]["text"] == "last"
+
+
+def test_a_large_call_whose_client_does_not_read_ends_with_busy():
+    house, top, _ = filled("large values", 1)
+    socket = Socket(house, house.dial()).multiplexed()
+    for _ in range(2):
+        socket.send("txn", {"then": [{"op": "get", "key": top}]})
+    house.settle()
+    assert socket.statuses == [200]
+    assert house.done("get", {"key": top})
+    house.pass_time(11)
+    assert socket.statuses == [200, 429]
+    assert house.site.bodies_bytes == 0
+
+
+def test_calls_in_progress_count_until_they_are_answered():
+    house = MeteredHouse()
+    house.site.bodies_limit_bytes = 3 * MIB // 2
+    put = {"then": [{"op": "put", "key": "/a", "value": b64(VALUE)}]}
+    sockets = [Socket(house, house.dial()) for _ in range(3)]
+    house.cost(*(partial(socket.send, "txn", put) for socket in sockets))
+    assert [socket.statuses for socket in sockets] == [[200], [200], [429]]
+
+
+@pytest.mark.parametrize("is_multiplexed", [False, True])
+def test_streams_and_their_logins_count_towards_the_memory(is_multiplexed):
+    house = MeteredHouse(**{"limits.memory_bytes": 32 * MIB})
+    shared = Socket(house, house.dial()).multiplexed(LOGIN % 0)
+    sockets = [shared if is_multiplexed else Socket(house, house.dial()) for _ in range(150)]
+    for number, socket in enumerate(sockets):
+        socket.send(f"watch?key=/{number}", None, LOGIN % number)
+    house.settle()
+    assert 0 < len(house.site.feed) * len(LOGIN) < MIB
+    assert sockets[-1].statuses[-1] == 429
+    other = Socket(house, house.dial("127.0.0.2"))
+    house.cost(partial(other.send, "watch?key=/a"))
+    assert other.statuses == [200]
+
+
+def test_observers_with_different_logins_share_a_large_value():
+    house, top, paths = filled("large values", 2)
+    sockets = [Socket(house, house.dial()) for _ in range(40)]
+    path = f"election/observe?election={top}"
+    cost = house.cost(*(partial(socket.send, path, None, f"{number}:x") for number, socket in enumerate(sockets)))
+    assert cost.peak_bytes < 12 * MIB
+    observer = house.dial()
+    house.cost(partial(observer.send, path))
+    house.write(Op.DELETE, DeleteRequest(paths[0].encode(), -1).encode())
+    assert house.cost().copied_bytes < 8 * MIB
+    assert leaders(observer) == [b64(VALUE)] * 2
+
+
+def test_watchers_whose_lines_all_differ():
+    house = MeteredHouse()
+    tops = ["/d" * depth for depth in range(1, 100)]
+    house.put(tops[-1])
+    clients = [watch(house, f"prefix={top}") for top in tops]
+    ops = [{"op": "put", "key": top, "value": b64(VALUE * (top == tops[-1]))} for top in tops]
+    assert house.cost(partial(house.dial().send, "txn", {"then": ops})).copied_bytes < 32 * MIB
+    assert [len(events(client)) for client in clients] == list(range(99, 0, -1))
+
+
+def test_admin_pages_that_nobody_reads():
+    house, top, _ = filled("large values", 20)
+    admin = Admin.of(house)
+    sockets = [admin_socket(house, admin, reads=False) for _ in range(16)]
+    assert_bounded(house.cost(*(partial(socket.send, f"/znode/changes?path={top}") for socket in sockets)))
+    assert sockets[0].client.transport.aborted
+    assert not sockets[-1].client.transport.aborted
+
+
+# ---- one large revision
+
+
+def test_a_page_of_history_keeps_the_first_change_of_a_revision_that_it_cannot_hold(monkeypatch):
+    monkeypatch.setattr(changes, "MAX_LISTED", 3)
+    house = MeteredHouse()
+    house.done("txn", {"then": [{"op": "put", "key": "/a", "text": ""}] * 10})
+    _, page = Admin.of(house).json("/znode/history?path=/a")
+    assert [change["current"]["stat"]["version"] for change in page["changes"]] == [9, 8, 0]
+    assert page["omitted"] == 7
+
+
+def end_session(house):
+    """Delete all ephemerals. Returns their revision, of which the API has not heard yet."""
+    house.write(Op.CLOSE_SESSION, b"")
+    house.commit()
+    return house.member.tree.zxid
+
+
+@pytest.mark.parametrize("is_packed", [False, True])
+def test_readers_of_a_revision_that_deleted_large_values(is_packed):
+    house, top, paths = filled("large values", 180, **{"limits.memory_bytes": 0})
+    house.member.tree.history.log.memory_bytes = 256 * MIB
+    live, admin = watch(house, f"prefix={top}"), Admin.of(house)
+    revision = end_session(house)
+    if is_packed:
+        house.member.tree.history.log.pack_ahead()
+    assert house.cost().peak_bytes < MAX_PEAK_BYTES / 2
+    late = house.dial()
+    assert_bounded(house.cost(partial(late.send, f"watch?prefix={top}&after={revision - 1}")))
+    assert events(live) == events(late) == [(revision, "deleted", path) for path in paths]
+    past = f"limit=1000&revision={revision - 1}"
+    for path in (f"range?prefix={top}&{past}&with_text=false", f"list?key={top}&{past}&keys_only=true"):
+        assert_bounded(house.cost(partial(Socket(house, house.dial()).send, path)))
+    for route in ("children", "subtree", "changes"):
+        assert_bounded(house.cost(partial(admin_socket(house, admin).send, f"/znode/{route}?path={top}&{past}")))
+    assert [socket.statuses for socket in house.sockets] == [[200]] * 5
+
+
+@pytest.fixture
+def many(monkeypatch):
+    """A member, and the paths of more ephemerals than the feed and a portion of changes hold."""
+    monkeypatch.setattr(history, "EXTRA_CHANGES", 0)
+    monkeypatch.setattr(feed, "REVISION_BYTES", MIB // 8)
+    house, paths = MeteredHouse(), [f"/{number:04}" for number in range(2_500)]
+    house.create(paths, flags=CreateFlags.EPHEMERAL)
+    return house, paths
+
+
+def test_a_revision_of_many_changes_is_one_line_that_is_made_in_steps(many):
+    house, paths = many
+    clients = [watch(house, query) for query in ("prefix=/", f"key={paths[0]}", "key=/other")]
+    revision = end_session(house)
+    assert_bounded(house.cost())
+    (line,) = (line for line in clients[0].lines() if line["type"] == "events")
+    assert [event["key"] for event in line["events"]] == paths
+    assert events(clients[1]) == [(revision, "deleted", paths[0])]
+    created = [(house.put("/other"), "created", "/other")]
+    assert events(clients[0]) == events(clients[2]) == created
+
+
+@pytest.mark.parametrize("cause", ["dropped meanwhile", "too long"])
+def test_a_line_that_cannot_be_made_ends_its_stream_with_compacted(many, monkeypatch, cause):
+    house, _ = many
+    client, other = watch(house, "prefix=/"), watch(house, "key=/other")
+    revision = end_session(house)
+    log = house.member.tree.history.log
+    log.pack_ahead()
+    if cause == "too long":
+        house.site.feed.past._line_limit_bytes = 1000
+    else:
+        encoded = replay.EncodedChange
+        monkeypatch.setattr(replay, "EncodedChange", lambda *each: log.drop_all(revision) or encoded(*each))
+    house.settle()
+    _, last = client.lines()
+    assert (last["error"]["code"], last["error"]["oldest"]) == ("compacted", revision)
+    assert [(house.put("/other"), "created", "/other")] == events(other)

@@ -1,0 +1,91 @@
+"""Lets only a few large calls run at a time, and one of each connection, while small calls pass them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import AsyncExitStack, suppress
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import Deferred, TimeoutError
+
+from znoded.api import errors
+from znoded.api.allowance import Allowance, LargeCall
+from znoded.api.backend import Backend
+from znoded.api.calls import Call
+from znoded.api.items import Fields
+from znoded.api.schema import WRITES
+from znoded.api.waiting import PATIENCE_S, RETRY_S, Turns
+from znoded.config.memory import buffer_bytes
+from znoded.tree.txn import READ_BYTES
+
+if TYPE_CHECKING:
+    from znoded.api.connections import ApiChannel
+
+#: The operations that take an `Allowance`.
+MAY_BE_LARGE = frozenset(("get", "list", "range", "txn", "delete", "lock_info"))
+#: A call is large if it touches and returns more than this, beyond the size of its request.
+SMALL_BYTES = 64 * 1024
+#: What the calls of one kind may return together, with full buffers.
+RETURNED_BYTES = 32 * 1024 * 1024
+#: Large calls give the readers so long to make room. Then they go on, and the slowest readers are cut off.
+ROOM_TIMEOUT_S = 2.0
+LARGE_LANE = "API large calls"
+
+
+class LargeCalls:
+    """A turn lasts until the answer is complete. From then on, the answer counts as unread output."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._reactor = backend.reactor
+        self._waiting = waiting = backend.waiting
+        room_bytes = buffer_bytes(backend.state.config, RETURNED_BYTES)
+        self._one_at_a_time = Turns(waiting, 1)
+        self._of_kind = Turns(waiting, max(room_bytes // READ_BYTES, 2))
+        self._of_one_get = Turns(waiting, max(2 * room_bytes // backend.state.limits.frame_bytes, 2))
+        self._room_deadline_s = 0.0
+
+    async def run(
+        self, call: Call, operation: str, asked: Fields, act: Callable[[Allowance], Awaitable[Fields]]
+    ) -> Fields:
+        """The answer of `act`, which is run again in a turn if it turns out to be large. Raises busy."""
+        channel = call.channel
+        allowance = Allowance(lambda: call.size_bytes + (0 if channel.is_blocked else SMALL_BYTES))
+        gets = max(sum(op["op"] == "get" for op in asked.get(branch, ())) for branch in ("then", "else"))
+        with suppress(LargeCall):
+            if not gets:
+                return await act(allowance)
+            async with AsyncExitStack() as turns:  # a small value may be large when the transaction is applied
+                places = self._of_one_get if gets == 1 else self._of_kind
+                await self._wait(channel, turns.enter_async_context(places.of("gets")))
+                return await act(allowance)
+        async with AsyncExitStack() as turns:
+            await self._wait(channel, self._take(turns, channel, operation in WRITES, gets > 1 and asked["with_text"]))
+            return await act(Allowance())
+
+    async def _take(self, turns: AsyncExitStack, channel: ApiChannel, is_write: bool, is_huge: bool) -> None:
+        """Take the turns of a large call. A client that does not read holds none that others need.
+
+        `is_huge`: it may return `READ_BYTES` as text too, which escapes make up to seven times as much.
+        """
+        await turns.enter_async_context(self._one_at_a_time.of(channel))
+        await channel.drained()
+        if is_huge:
+            await turns.enter_async_context(self._one_at_a_time.of("huge"))
+        await turns.enter_async_context(self._of_kind.of("writes" if is_write else "reads"))
+        await self._waiting.sleep(0, LARGE_LANE)
+        while channel.site.unread.is_half_full:
+            if self._reactor.seconds() >= self._room_deadline_s:
+                return
+            await self._waiting.sleep(RETRY_S, LARGE_LANE)
+        self._room_deadline_s = self._reactor.seconds() + ROOM_TIMEOUT_S
+
+    async def _wait(self, channel: ApiChannel, taking: Coroutine[Any, Any, None]) -> None:
+        """Wait for a turn. The connection starts no other call meanwhile, so its writes keep their order."""
+        taken = Deferred.fromCoroutine(taking)
+        if taken.called:
+            return await taken
+        with channel.delayed():
+            try:
+                await taken.addTimeout(PATIENCE_S, self._reactor)
+            except TimeoutError:
+                raise errors.busy() from None

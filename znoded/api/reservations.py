@@ -1,0 +1,36 @@
+"""Bounds the memory of the calls that stay open: lock waits and streams."""
+
+from __future__ import annotations
+
+from collections import Counter
+from functools import partial
+
+from znoded.api import errors
+from znoded.api.calls import Call
+
+MIB = 1024 * 1024
+#: For all of them, and for those from one address, however much memory there is.
+RESERVED_BYTES, RESERVED_BYTES_PER_ADDRESS = 512 * MIB, 128 * MIB
+
+
+class Reservations:
+    """One address gets at most three quarters of `room_bytes`."""
+
+    def __init__(self, room_bytes: int) -> None:
+        self._left_bytes = min(RESERVED_BYTES, room_bytes)
+        self._host_limit_bytes = min(RESERVED_BYTES_PER_ADDRESS, room_bytes * 3 // 4)
+        self._by_host: Counter[str] = Counter()
+
+    def take(self, call: Call) -> None:
+        """Count a call until it ends. Raises busy."""
+        host, size_bytes = call.channel.host, call.size_bytes
+        if size_bytes > self._left_bytes or self._by_host[host] + size_bytes > self._host_limit_bytes:
+            raise errors.busy()
+        self._add(host, size_bytes)
+        call.on_end(partial(self._add, host, -size_bytes))
+
+    def _add(self, host: str, size_bytes: int) -> None:
+        self._left_bytes -= size_bytes
+        self._by_host[host] += size_bytes
+        if not self._by_host[host]:
+            del self._by_host[host]
