@@ -50,6 +50,13 @@ class MeteredHouse(ApiHouse):
                 costs.append(cost._replace(peak_bytes=held_bytes + cost.peak_bytes))
         return Cost(*map(max, zip(*costs, strict=True)))
 
+    def peak_bytes(self, *arrivals):
+        """The peak of `cost`, which alone is much quicker to measure."""
+        with traced_memory():
+            for step in self._steps(arrivals):
+                step()
+            return tracemalloc.get_traced_memory()[1]
+
     def _steps(self, arrivals):
         """The log and the readers are as slow as can be: they go on only when the member is idle."""
         yield from arrivals

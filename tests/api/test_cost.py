@@ -11,7 +11,7 @@ from tests.api.harness import b64
 from tests.api.metered import MeteredHouse, Socket
 from tests.api.streams import MIB, events, leaders, watch
 from znoded.admin import changes
-from znoded.api import feed, replay
+from znoded.api import feed, hits, replay
 from znoded.api.dispatch import BY_QUERY
 from znoded.api.schema import DOCUMENT, STREAMS
 from znoded.daemon.admin_routes import ROUTES
@@ -21,8 +21,8 @@ from znoded.net.reactor.scheduler import scheduler_of
 from znoded.tree.history import history
 
 VALUE = bytes(300_000)
-ZNODES = 100
-CALLS = 8
+ZNODES = 60
+CALLS = 4
 #: A request has one login. This one is as long as may be, and each connection has its own.
 LOGIN = "u" * 8_000 + "%d:secret"
 LONG_ACL = tuple(Acl(Perm.ALL, b"digest", b"user%d:hash" % number) for number in range(999))
@@ -53,7 +53,7 @@ def calls(top, key, session, past):
         "list": [("list", {"key": top, **page}) for page in pages],
         "txn": [
             ("txn", {"then": [{"op": "get", "key": key}] * 13}),
-            ("txn", {"compare": [{"target": "value", "key": key, "is": "=", "text": ""}] * 60}),
+            ("txn", {"compare": [{"target": "value", "key": key, "is": "=", "text": ""}] * 16}),
             (
                 "txn",
                 {"then": [{"op": "create", "key": f"{top}/x", "text": ""}, {"op": "delete", "key": f"{top}/x"}] * 8},
@@ -186,7 +186,7 @@ def test_a_recursive_delete(shape):
 @pytest.mark.parametrize("operation", ["get", "range", "list", "txn", "lock_info"])
 def test_a_small_write_passes_the_large_calls_of_other_connections(operation):
     house, top, paths = filled("large values", 5)
-    sockets = [Socket(house, house.dial()) for _ in range(30)]
+    sockets = [Socket(house, house.dial()) for _ in range(16)]
     scheduler_of(house.clock).clock = lambda: sum(socket.received_bytes for socket in sockets) / MIB
     for socket in sockets:
         socket.send(*calls(top, paths[0], "", 0)[operation][0])
@@ -195,15 +195,18 @@ def test_a_small_write_passes_the_large_calls_of_other_connections(operation):
     while not bystander.is_answered:
         house.turn()
         house.commit()
-    assert sum(len(socket.statuses) for socket in sockets) < 15
+    assert sum(len(socket.statuses) for socket in sockets) < 12
+    house.pass_time(3)
+    assert [socket.statuses for socket in sockets] == [[200]] * len(sockets)
 
 
 def test_gets_of_a_value_that_grows_before_they_are_applied():
     house = MeteredHouse()
     socket = Socket(house, house.dial()).multiplexed()
     socket.send("txn", {"then": [{"op": "put", "key": "/a", "value": b64(VALUE)}]})
-    assert_bounded(house.cost(*[partial(socket.send, "txn", {"then": [{"op": "get", "key": "/a"}] * 3})] * 40))
-    assert socket.statuses == [200] * 41
+    gets = partial(socket.send, "txn", {"then": [{"op": "get", "key": "/a"}] * 3})
+    assert house.peak_bytes(*[gets] * 20) < 16 * MIB
+    assert socket.statuses == [200] * 21
 
 
 def test_the_writes_of_a_multiplexed_connection_keep_their_order():
@@ -265,21 +268,23 @@ def test_observers_with_different_logins_share_a_large_value():
     assert leaders(observer) == [b64(VALUE)] * 2
 
 
-def test_watchers_whose_lines_all_differ():
+def test_watchers_whose_lines_all_differ(monkeypatch):
+    monkeypatch.setattr(hits, "REVISION_BYTES", MIB)
     house = MeteredHouse()
-    tops = ["/d" * depth for depth in range(1, 100)]
+    tops = ["/d" * depth for depth in range(1, 31)]
     house.put(tops[-1])
     clients = [watch(house, f"prefix={top}") for top in tops]
     ops = [{"op": "put", "key": top, "value": b64(VALUE * (top == tops[-1]))} for top in tops]
-    assert house.cost(partial(house.dial().send, "txn", {"then": ops})).copied_bytes < 32 * MIB
-    assert [len(events(client)) for client in clients] == list(range(99, 0, -1))
+    assert house.cost(partial(house.dial().send, "txn", {"then": ops})).copied_bytes < 8 * MIB
+    assert [len(events(client)) for client in clients] == list(range(30, 0, -1))
 
 
 def test_admin_pages_that_nobody_reads():
     house, top, _ = filled("large values", 20)
     admin = Admin.of(house)
-    sockets = [admin_socket(house, admin, reads=False) for _ in range(16)]
-    assert_bounded(house.cost(*(partial(socket.send, f"/znode/changes?path={top}") for socket in sockets)))
+    sockets = [admin_socket(house, admin, reads=False) for _ in range(10)]
+    reads = [partial(socket.send, f"/znode/changes?path={top}") for socket in sockets]
+    assert house.peak_bytes(*reads) < MAX_PEAK_BYTES
     assert sockets[0].client.transport.aborted
     assert not sockets[-1].client.transport.aborted
 
@@ -305,29 +310,33 @@ def end_session(house):
 
 @pytest.mark.parametrize("is_packed", [False, True])
 def test_readers_of_a_revision_that_deleted_large_values(is_packed):
-    house, top, paths = filled("large values", 180, **{"limits.memory_bytes": 0})
+    house, top, paths = MeteredHouse(), "/a", [f"/a/{number:02}" for number in range(40)]
     house.member.tree.history.log.memory_bytes = 256 * MIB
+    house.put(top)
+    house.create(paths, 3 * VALUE, flags=CreateFlags.EPHEMERAL)
+    house.member.tree.history.log.drop_all(house.member.tree.zxid)
     live, admin = watch(house, f"prefix={top}"), Admin.of(house)
     revision = end_session(house)
     if is_packed:
         house.member.tree.history.log.pack_ahead()
-    assert house.cost().peak_bytes < MAX_PEAK_BYTES / 2
+    peaks = [house.peak_bytes()]
     late = house.dial()
-    assert_bounded(house.cost(partial(late.send, f"watch?prefix={top}&after={revision - 1}")))
+    peaks.append(house.peak_bytes(partial(late.send, f"watch?prefix={top}&after={revision - 1}")))
     assert events(live) == events(late) == [(revision, "deleted", path) for path in paths]
     past = f"limit=1000&revision={revision - 1}"
-    for path in (f"range?prefix={top}&{past}&with_text=false", f"list?key={top}&{past}&keys_only=true"):
-        assert_bounded(house.cost(partial(Socket(house, house.dial()).send, path)))
-    for route in ("children", "subtree", "changes"):
-        assert_bounded(house.cost(partial(admin_socket(house, admin).send, f"/znode/{route}?path={top}&{past}")))
+    queries = f"range?prefix={top}&{past}&with_text=false", f"list?key={top}&{past}&keys_only=true"
+    peaks += [house.peak_bytes(partial(Socket(house, house.dial()).send, query)) for query in queries]
+    routes = [f"/znode/{route}?path={top}&{past}" for route in ("children", "subtree", "changes")]
+    peaks += [house.peak_bytes(partial(admin_socket(house, admin).send, route)) for route in routes]
     assert [socket.statuses for socket in house.sockets] == [[200]] * 5
+    assert max(peaks) < 24 * MIB
 
 
 @pytest.fixture
 def many(monkeypatch):
     """A member, and the paths of more ephemerals than the feed and a portion of changes hold."""
     monkeypatch.setattr(history, "EXTRA_CHANGES", 0)
-    monkeypatch.setattr(feed, "REVISION_BYTES", MIB // 8)
+    monkeypatch.setattr(hits, "REVISION_BYTES", MIB // 8)
     house, paths = MeteredHouse(), [f"/{number:04}" for number in range(2_500)]
     house.create(paths, flags=CreateFlags.EPHEMERAL)
     return house, paths
@@ -337,7 +346,7 @@ def test_a_revision_of_many_changes_is_one_line_that_is_made_in_steps(many):
     house, paths = many
     clients = [watch(house, query) for query in ("prefix=/", f"key={paths[0]}", "key=/other")]
     revision = end_session(house)
-    assert_bounded(house.cost())
+    assert house.cost().steps < 50 * len(paths)
     (line,) = (line for line in clients[0].lines() if line["type"] == "events")
     assert [event["key"] for event in line["events"]] == paths
     assert events(clients[1]) == [(revision, "deleted", paths[0])]

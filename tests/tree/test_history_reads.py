@@ -29,7 +29,7 @@ def test_a_revision_of_very_many_changes_is_told_and_looked_into_quickly() -> No
     client.multi(*[create(b"/a/%05d" % number) for number in range(10_000)])
     history = house.tree.history
     with no_more_work_than(steps=20_000_000):
-        changes = list(chain.from_iterable(history.changes_of(house.tree.zxid, b"/a")))
+        changes = list(chain.from_iterable(history.changes_of(house.tree.zxid, b"/a", bool)))
         found = history.range_slice(b"/a", before, b"", 200, {b"/a": sorted(house.tree.children[b"/a"])}).nodes
     assert len(changes) == 10_000
     assert all(change.current == house.tree.nodes[change.path] for change in changes)
@@ -47,18 +47,18 @@ def test_a_large_revision_is_read_in_steps_while_the_history_goes_on() -> None:
         history.changes(begin + 1, begin + 2, 10)
     for _ in ("not packed", "packed"):
         found = []
-        for step in history.changes_of(begin + 2, b"/a"):
+        for step in history.changes_of(begin + 2, b"/a", bool):
             found += [change.path for change in step]
             client.set(b"/a", bytes(100_000))
         assert found == paths[::-1]
-    assert not any(history.changes_of(begin + 2, b"/other"))
+    assert not any(history.changes_of(begin + 2, b"/other", bool))
 
 
 @pytest.mark.parametrize("error", [Compacted, Unreadable])
 def test_steps_end_with_an_error_if_the_history_is_dropped_or_replaced(error: type[Exception]) -> None:
     house, client, _ = kept()
     client.create(b"/a")
-    steps = house.tree.history.changes_of(house.tree.zxid, b"/")
+    steps = house.tree.history.changes_of(house.tree.zxid, b"/", bool)
     next(steps)
     if error is Compacted:
         house.tree.history.log.drop_all(house.tree.zxid)

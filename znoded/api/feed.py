@@ -13,8 +13,8 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, groupby
+from collections.abc import Callable
+from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -23,15 +23,16 @@ from twisted.logger import Logger
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.groups import Group
+from znoded.api.hits import HIT_BYTES, Hits, Watched
 from znoded.api.items import text_of
-from znoded.api.lines import EncodedChange, EncodedRevision
+from znoded.api.lines import EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
 from znoded.net.http.backpressure import Unread
 from znoded.net.reactor.interface import looping_call
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.path_index import PathIndex
-from znoded.tree.history.history import Change, Compacted, LargeRevision
+from znoded.tree.history.history import Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 
 if TYPE_CHECKING:
@@ -43,17 +44,9 @@ log = Logger()
 TURN_S = 0.005
 #: Changes read from the history at a time.
 CHANGES = 500
-#: The watched changes of one revision may take so much, and its lines as much again. The streams of further groups
-#: read it from the history, each in its own turn, unless what they watch of it is only `SMALL_BYTES`.
-REVISION_BYTES, SMALL_BYTES = 8 * 1024 * 1024, 1024
-#: What a watched change counts for beyond its size, and what it counts for at each group.
-CHANGE_BYTES, HIT_BYTES = 512, 64
 TICK_S = 1.0
 #: Ticks between progress lines.
 PROGRESS_TICKS = 10
-
-#: A path, and whether all below it is watched too.
-Watched = tuple[bytes, bool]
 
 
 class Feed:
@@ -238,53 +231,32 @@ class Feed:
         try:
             changes = history.changes(self.position, revision, CHANGES)
         except LargeRevision as large:
-            self._queue(large.revision, chain.from_iterable(history.changes_of(large.revision, b"/")), touched)
+            hits = Hits(self.backend.tree, self._by_path, self._prefixes)
+            for step in history.changes_of(large.revision, b"/", hits.wants):
+                hits.add(step)
+            self._queue(large.revision, hits, touched)
             return large.revision
         for revision, of_revision in groupby(changes, attrgetter("revision")):
-            self._queue(revision, reversed(list(of_revision)), touched)
+            hits = Hits(self.backend.tree, self._by_path, self._prefixes)
+            hits.add(reversed(list(of_revision)))
+            self._queue(revision, hits, touched)
             if self._is_held_up or time.monotonic() > end_s:
                 break
         return revision
 
-    def _queue(self, revision: int, last_first: Iterable[Change], touched: dict[Group, None]) -> None:
+    def _queue(self, revision: int, hits: Hits, touched: dict[Group, None]) -> None:
         """Give each group its changes of one revision, or leave them to its streams if that takes too much."""
-        hits, sizes_bytes = self._hits(last_first)
         encoded, spent_bytes = EncodedRevision(revision), 0
-        for watched, changes in hits.items():
-            changes.reverse()
+        for watched, last_first in hits.changes.items():
+            changes = last_first[::-1]
             for group in list(self._by_path[watched]):
                 spent_bytes += len(changes) * HIT_BYTES
-                has_room = spent_bytes + encoded.size_bytes <= REVISION_BYTES or sizes_bytes[watched] <= SMALL_BYTES
-                if changes and has_room:
+                if changes and hits.has_room(watched, spent_bytes + encoded.size_bytes):
                     group.queue(encoded, changes)
                     touched[group] = None
                     self._is_held_up |= bool(self._ready) and group.is_half_full
                 else:
                     group.catch_up()
-
-    def _hits(self, changes: Iterable[Change]) -> tuple[dict[Watched, list[EncodedChange]], dict[Watched, int]]:
-        """The changes of each watched path, and their size. A list is empty if there was no room for all of it."""
-        hits: dict[Watched, list[EncodedChange]] = {}
-        sizes_bytes: dict[Watched, int] = {}
-        held_bytes = 0
-        for change in changes:
-            encoded, size_bytes = None, change.size_bytes
-            for watched in self._watching(change.path):
-                sizes_bytes[watched] = sizes_bytes.get(watched, 0) + size_bytes
-                if held_bytes > REVISION_BYTES and sizes_bytes[watched] > SMALL_BYTES:
-                    hits[watched] = []
-                    continue
-                held_bytes += HIT_BYTES if encoded else CHANGE_BYTES + size_bytes
-                encoded = encoded or EncodedChange(self.backend.tree, change)
-                hits.setdefault(watched, []).append(encoded)
-        return hits, sizes_bytes
-
-    def _watching(self, path: bytes) -> Iterator[Watched]:
-        """The watched key and prefixes that a change of this path concerns."""
-        if (path, False) in self._by_path:
-            yield path, False
-        for top in reversed(self._prefixes.at_or_above(path)):
-            yield top, True
 
     # ---- the clock
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from znoded.api import errors
-from znoded.api.feed import SMALL_BYTES, Feed
+from znoded.api.feed import Feed
 from znoded.api.groups import Group
+from znoded.api.hits import SMALL_BYTES
 from znoded.api.items import contender_fields
 from znoded.api.lines import EncodedChange, EncodedRevision, Form, line
 from znoded.api.locks import Locks

@@ -143,7 +143,7 @@ class Past:
         """The portion of one large revision, and whether all identities are told the same in it."""
         parts: list[bytes] = []
         line_bytes, may_all_read = 0, True
-        for changes in self._tree.history.changes_of(revision, group.path):
+        for changes in self._tree.history.changes_of(revision, group.path, group.watches):
             events, is_open = self._events(group, identities, reversed(changes), line_bytes)
             may_all_read &= is_open
             if events:

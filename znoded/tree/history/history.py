@@ -350,10 +350,10 @@ class History:
                 break
         return changes
 
-    def changes_of(self, revision: int, path: bytes) -> Iterator[list[Change]]:
+    def changes_of(self, revision: int, path: bytes, is_wanted: Callable[[bytes], bool]) -> Iterator[list[Change]]:
         """The changes of one revision in short steps, the last change first. Their `previous` is only the Stat.
 
-        All those of `path` and below it are among them. The tree may change between two steps.
+        `is_wanted` chooses among the paths at or below `path`. The tree may change between two steps.
         Raises Compacted and Unreadable while it is iterated.
         """
         nodes = self._tree.nodes
@@ -364,7 +364,8 @@ class History:
             places = range(block.first_after(revision - 1), block.first_after(revision))[::-1]
             for start in range(0, len(places), STEP_CHANGES):
                 self._check(revision - 1)  # so that a dropped block is freed
-                yield [_change(block, place, stat_of) for place in places[start : start + STEP_CHANGES]]
+                wanted = (place for place in places[start : start + STEP_CHANGES] if is_wanted(block.paths[place]))
+                yield [_change(block, place, stat_of) for place in wanted]
             if block.revisions[0] < revision:
                 break
         if self._tree.nodes is not nodes:
