@@ -41,6 +41,7 @@ from znoded.tree.history.segment import (
     tops_of,
     with_checksum,
 )
+from znoded.tree.options import TreeOptions
 from znoded.tree.tree import Tree
 
 
@@ -432,3 +433,27 @@ def test_a_directory_tells_a_range_of_paths_to_its_end() -> None:
     segment = Segment([b"first", b"second"], [], 0, 0, 0, tops_of([page]), [len(stored)])
     touches = segment.touches(b"/b", b"/c", lambda table, key, part: stored[part])
     assert list(touches) == [Touch(b"/b", b"first", ABSENT), Touch(b"/b", b"second", OF_CHILDREN)]
+
+
+def test_what_a_slow_checkpoint_holds_counts_as_memory_after_it_is_dropped() -> None:
+    house = World(TreeOptions(history_memory_bytes=MIB, room_bytes=6 * MIB))
+    client, tree = house.session(), house.tree
+    for _ in range(10):
+        client.set(b"/", bytes(300_000))
+    assert (tree.history.oldest, tree.unstored_bytes // MIB) == (0, 5)
+    tree.take_changes()
+    assert tree.unstored_bytes == 0
+    for _ in range(20):
+        client.set(b"/", bytes(300_000))
+    assert tree.unstored_bytes < 3 * MIB
+
+
+def test_the_end_of_a_session_beyond_the_size_limit_can_be_read_until_the_checkpoint() -> None:
+    house, client, _ = kept(MIB)
+    for number in range(20):
+        client.create(b"/%d" % number, bytes(100_000), flags=1)
+    tree, before = house.tree, house.tree.zxid
+    client.close()
+    assert len(tree.history.changes(before, tree.zxid, 100)) == 20
+    tree.take_changes()
+    assert (tree.history.oldest, tree.history.log.size_bytes) == (tree.zxid, 0)

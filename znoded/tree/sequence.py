@@ -9,11 +9,13 @@ from collections.abc import Callable, Iterable
 
 #: Below 0 once its parent has counted beyond 2147483647. A single `-` in front of it ends the name, as in `lock-`.
 _SEQUENCE = re.compile(rb"(?:(?<=[_-])-[0-9]{9,10}|[0-9]{10})\Z")
+#: With its sign and the character before that.
+_MAX_SEQUENCE_BYTES = 12
 
 
 def sequence_of(path: bytes) -> int | None:
     """The sequence number at the end of a path, None if there is none."""
-    found = _SEQUENCE.search(path)
+    found = _SEQUENCE.search(path[-_MAX_SEQUENCE_BYTES:])
     return int(found[0]) if found else None
 
 

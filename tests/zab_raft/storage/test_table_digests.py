@@ -61,25 +61,27 @@ def test_every_flipped_bit_of_a_stored_value_is_refused_with_file_and_table(tmp_
 
 def test_table_that_lost_all_its_items_is_refused() -> None:
     items = [(b"/a", b"1")]
-    assert [item for chunk in checked(items, digest_of(items)) for item in chunk] == items
+    assert [item for chunk in checked(items, digest_of(items), 1024) for item in chunk] == items
     with pytest.raises(DigestDiffers):
-        list(checked([], digest_of(items)))
+        list(checked([], digest_of(items), 1024))
 
 
 def test_few_items_are_not_shown_before_they_are_checked() -> None:
     seen: list[object] = []
     with pytest.raises(DigestDiffers):
         seen.extend(
-            item for chunk in checked([(b"/a", b"1"), (b"/b", b"2")], digest_of([(b"/a", b"1")])) for item in chunk
+            item
+            for chunk in checked([(b"/a", b"1"), (b"/b", b"2")], digest_of([(b"/a", b"1")]), 1024)
+            for item in chunk
         )
     assert seen == []
 
 
 def test_many_items_are_checked_to_the_last() -> None:
     items = [(b"%d" % number, b"x") for number in range(5000)]
-    assert [item for chunk in checked(items, digest_of(items)) for item in chunk] == items
+    assert [item for chunk in checked(items, digest_of(items), 1024) for item in chunk] == items
     with pytest.raises(DigestDiffers):
-        list(checked([*items[:-1], (b"4999", b"y")], digest_of(items)))
+        list(checked([*items[:-1], (b"4999", b"y")], digest_of(items), 1024))
 
 
 @pytest.mark.parametrize("table", [DIGESTS_TABLE, b"nodes", POSITION_TABLE])

@@ -163,18 +163,26 @@ class HistoryLog:
             self._close_newest()
 
     def pack_if_long(self) -> None:
-        """Pack the newest changes if they need several blocks. Not within a multi either."""
+        """Pack the newest changes if they need several blocks. Not within a multi either.
+
+        They stay beyond the size limit for now, since streams have yet to read them.
+        """
         if self._has_long_revision:
-            self._close_newest()
+            self._pack_newest()
 
     def _close_newest(self) -> None:
+        self._pack_newest()
+        self.compact()
+
+    def _pack_newest(self) -> None:
         """Pack the newest changes. The records of each block are freed before the next one is packed."""
         blocks = deque(self._newest_blocks())
         self._clear_newest()
         while blocks:
             key, block = blocks.popleft()
             self._append(key, block.pack(self.keeps_authors()), block)
-            self.compact()
+            while self._is_out_of_memory:
+                self._drop_oldest()
 
     def _clear_newest(self) -> None:
         self._newest.clear()
@@ -239,12 +247,16 @@ class HistoryLog:
 
     # ---- dropping
 
+    @property
+    def _is_out_of_memory(self) -> bool:
+        return self._tail_bytes > self.memory_bytes + max(0, self._spare_bytes() - self._pinned_bytes)
+
     def compact(self, now_ms: int | None = None) -> None:
         """Drop the oldest segments while there is too much; given the time, also those beyond the retention."""
         while (last := self._oldest_end()) is not None and (
             self.size_bytes > self._limit_bytes
             or last.last_revision <= self.oldest  # the rest of a revision whose beginning is dropped
-            or self._tail_bytes > self.memory_bytes + max(0, self._spare_bytes() - self._pinned_bytes)
+            or self._is_out_of_memory
             or (
                 now_ms is not None
                 and last.last_time_ms < now_ms - self._retention_ms
