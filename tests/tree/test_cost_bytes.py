@@ -232,3 +232,31 @@ def test_the_end_of_a_session_with_many_small_ephemerals_takes_less_than_they_we
         house.tree.history.log.stored()
         assert measure(client.close).peak_bytes < 250 * count
     assert house.children(b"/") == [b"/zookeeper"]
+
+
+def refused_deletes(client, paths):
+    client.multi_errors(*map(delete, paths), check(b"/missing"))
+    assert client.house.tree.unstored_bytes == 0
+
+
+def deletes(client, paths):
+    client.multi(*map(delete, paths))
+    assert client.house.tree.unstored_bytes > COUNT * 60_000
+
+
+@pytest.mark.parametrize("act", [refused_deletes, deletes, lambda client, paths: client.close()])
+def test_deleting_copies_no_large_acl(house, client, act):
+    tree, acls = house.tree, {b"/%d" % n: (Acl(1, b"digest", b"%060000d:hash" % n),) for n in range(COUNT)}
+    for path, each in acls.items():
+        client.create(path, flags=EPHEMERAL, acl=each)
+    tree.take_changes()
+    before = tree.zxid
+    assert measure(lambda: (act(client, acls), tree.history.log.pack_if_long())).peak_bytes < COUNT * 60_000 / 4
+    assert {path: tree.history.node_at(path, before).acl for path in acls} == acls
+
+
+def test_a_refused_multi_leaves_no_large_parent_to_wait_for_the_checkpoint(house, client):
+    client.set(b"/", bytes(VALUE_BYTES))
+    house.tree.take_changes()
+    client.multi_errors(create(b"/a"), set_data(b"/"), check(b"/missing"))
+    assert (house.tree.unstored_bytes, house.stat(b"/").num_children) == (0, 1)

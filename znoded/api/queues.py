@@ -26,7 +26,7 @@ from znoded.tree.znode import czxid_of, pzxid_of
 
 #: In the name of the second znode that a contender of `znoded.recipes` has in line, for Curator to order.
 SECOND_ZNODE = b"__lock-"
-#: That mark and the sequence number are searched in so many last bytes: a name can have a megabyte.
+#: That mark is searched in so many last bytes: a name can have a megabyte.
 NAME_END_BYTES = 64
 #: A lock with so many children is looked through for each question.
 SHORT = 32
@@ -254,5 +254,5 @@ def _second_count(contenders: Iterable[Contender]) -> int:
 
 def contender_of(path: bytes, node: bytes) -> Contender | None:
     """A znode as a contender, if its name has a number at its end."""
-    sequence = sequence_of(path[-NAME_END_BYTES:])
+    sequence = sequence_of(path)
     return None if sequence is None else Contender(czxid_of(node), sequence, path)

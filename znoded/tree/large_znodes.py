@@ -23,6 +23,7 @@ class LargeZnodes:
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._is_deferring = False
+        self._parent_bytes = 0  # of `Tree.dirty`, before the multi
         self._ends: dict[bytes, bytes] = {}
         #: For `roll_back`: the end of the Stat before the multi, and whether the znode was dirty then.
         self._before: dict[bytes, tuple[bytes, bool]] = {}
@@ -52,7 +53,7 @@ class LargeZnodes:
 
     def defer(self) -> None:
         """Copy no parent until `commit` or `roll_back`."""
-        self._is_deferring = True
+        self._is_deferring, self._parent_bytes = True, self._tree.dirty.parent_bytes
 
     def commit(self) -> None:
         """Copy each parent that has changed."""
@@ -72,6 +73,7 @@ class LargeZnodes:
                 self._copy(path, end)
             if not was_dirty:
                 tree.dirty.nodes.pop(path, None)
+        tree.dirty.parent_bytes = self._parent_bytes
 
     def _copy(self, path: bytes, end: bytes) -> None:
         tree = self._tree

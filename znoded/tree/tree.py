@@ -356,8 +356,8 @@ class Tree:
     def replace_acl(self, path: bytes, acl: Acls | None) -> None:
         """Store a znode's ACL. None is the open one, or that the znode is gone."""
         before = self.acls.pop(path, None)
-        if self.undo is not None:
-            self.undo.acls.setdefault(path, before)
+        if self.undo is not None and path not in self.undo.acls:
+            self.undo.acls[path] = before, path in self.dirty.acls
         acl_bytes = keyspace.acl_bytes(acl)
         added_bytes = acl_bytes - keyspace.acl_bytes(before)
         self.largest_bytes = max(self.largest_bytes, acl_bytes)

@@ -29,7 +29,7 @@ class Undo:
         #: Whoever changes a table of the tree first calls `setdefault` here with the old value; None for no entry.
         self.nodes: dict[bytes, bytes | None] = {}
         self.created: dict[bytes, int | None] = {}
-        self.acls: dict[bytes, Acls | None] = {}
+        self.acls: dict[bytes, tuple[Acls | None, bool]] = {}  # and whether it was dirty
         self.kinds: dict[bytes, int | None] = {}
         self.quotas: dict[bytes, quota.HardLimits | None] = {}
         #: The entries that `auth` has added to its ACLs so far.
@@ -80,8 +80,10 @@ class Undo:
             tree.dirty.nodes[path] = before
         for path, count in self.created.items():
             tree.replace_created(path, count)
-        for path, acl in self.acls.items():
+        for path, (acl, was_dirty) in self.acls.items():
             tree.replace_acl(path, acl)
+            if not was_dirty:
+                del tree.dirty.acls[path]  # an encoded copy, of what the checkpoint has
         for path, kind in self.kinds.items():
             tree.replace_kind(path, kind)
         for top, limits in self.quotas.items():

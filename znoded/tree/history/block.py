@@ -22,7 +22,7 @@ from typing import NamedTuple, TypeAlias
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import Reader, encode_buffer, encode_int
 from znoded.jute.records import ACL_VECTOR
-from znoded.tree.acl import Acls, encode_acl, indexed, size_bytes
+from znoded.tree.acl import Acls, LongAcl, encode_acl, indexed, size_bytes
 from znoded.tree.history.authors import UNKNOWN
 from znoded.tree.paths import parent_of
 from znoded.tree.quota import ROOT_SLASH
@@ -56,6 +56,8 @@ _HEAD = struct.Struct(">III")
 _COUNTS = struct.Struct(">HH")
 _LIFETIME = struct.Struct(">Hq")
 _END_BYTES = 32
+#: A longer path or ACL takes less memory as a piece of its own.
+_COPIED_BYTES = 256
 #: Unless one in so many changes of a block repeats a path, to find them takes longer than to store their znodes twice.
 _CHANGES_PER_REPEAT = 4
 
@@ -71,8 +73,19 @@ def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, list[bytes]]:
     distinct = [acl for acl in dict.fromkeys(acls) if acl is not None]
     places = {acl: place for place, acl in enumerate((None, *distinct))}
     numbers = struct.pack(f">{len(acls)}H", *map(places.__getitem__, acls))
-    encoded = [encode_acl(kept_acl(acl)) for acl in distinct]
-    return numbers, [piece for each in encoded for piece in (encode_int(len(each)), each)]
+    encoded = [_acl_pieces(kept_acl(acl) or NOBODY) for acl in distinct]
+    return numbers, [piece for pieces in encoded for piece in (encode_int(sum(map(len, pieces))), *pieces)]
+
+
+def _acl_pieces(acl: Acls) -> list[bytes]:
+    """An ACL as a vector, with no copy of a long id. A `LongAcl` keeps its encoded form anyway."""
+    if type(acl) is LongAcl or size_bytes(acl) <= _COPIED_BYTES:
+        return [encode_acl(acl)]
+    pieces = [encode_int(len(acl))]
+    for perms, scheme, acl_id in acl:
+        length = encode_int(-1 if acl_id is None else len(acl_id))
+        pieces += encode_int(perms) + encode_buffer(scheme) + length, acl_id or b""
+    return pieces
 
 
 def _pack_authors(authors: Sequence[bytes], lifetimes: Sequence[int | None]) -> bytes:
@@ -103,7 +116,7 @@ class Block:
         self.kinds = bytes(kinds)
 
     def pack(self, with_authors: bool = True) -> list[bytes]:
-        """The packed form in pieces, which copy no znode. Lifetimes are kept together with the authors."""
+        """The packed form in pieces, which copy nothing large. Lifetimes are kept together with the authors."""
         count = len(self.kinds)
         paths, acls = SEPARATOR.join(self.paths), self._block_acls
         numbers, acl_list = (b"", []) if acls.count(None) == count else _pack_acls(acls)
@@ -113,7 +126,9 @@ class Block:
         head = _HEAD.pack(count, len(paths), sum(map(len, acl_list)))
         parent_ends = b"".join(self._parent_ends)
         authors = _pack_authors(self._authors, self._lifetimes) if with_authors else b""
-        return [head, *columns, self.kinds, numbers, paths, *acl_list, parent_ends, *nodes, authors]
+        is_short = len(paths) <= count * _COPIED_BYTES
+        path_list = [paths] if is_short else [piece for path in self.paths for piece in (SEPARATOR, path)][1:]
+        return [head, *columns, self.kinds, numbers, *path_list, *acl_list, parent_ends, *nodes, authors]
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
         """The znodes after the changes. Those that a later change has are left out, if they are many.

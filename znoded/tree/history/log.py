@@ -110,7 +110,7 @@ class HistoryLog:
         self._untaken_bytes = 0  # of the blocks that no checkpoint has taken
         self._newest: list[Record] = []
         self._newest_bytes = 0
-        self._newest_acls: set[int] = set()  # the ids of those that `_newest_bytes` counts
+        self._newest_acls: dict[int, int] = {}  # their sizes, by id
         self._last_key = b""
         self._tail: deque[TailBlock] = deque()
         self._tail_bytes = 0
@@ -142,14 +142,16 @@ class HistoryLog:
         newest.append(record)
         self._newest_bytes += len(record[3]) + len(record[4]) + len(record[5])
         if (acl := record[6]) and id(acl) not in self._newest_acls:
-            self._newest_acls.add(id(acl))
+            self._newest_acls[id(acl)] = acl_bytes(acl)
             self._newest_bytes += _room_for(acl)
 
     def forget(self, revision: int) -> None:
         """Take back the changes of `revision`, which are the last."""
         newest = self._newest
         while newest and newest[-1][0] == revision:
-            path, before, node = newest.pop()[3:6]
+            path, before, node, acl = newest.pop()[3:7]
+            if acl and self._newest_acls.pop(id(acl), 0):
+                self._newest_bytes -= _room_for(acl)
             self._newest_bytes -= len(path) + len(before) + len(node)
         if not newest:
             self._clear_newest()
@@ -307,7 +309,8 @@ class HistoryLog:
     @property
     def unstored_bytes(self) -> int:
         """The memory of what the next `take` gives."""
-        return min(self._untaken_bytes, self._tail_bytes) + (self._newest_bytes if self._has_long_revision else 0)
+        newest_bytes = self._newest_bytes + sum(self._newest_acls.values()) if self._has_long_revision else 0
+        return min(self._untaken_bytes, self._tail_bytes) + newest_bytes
 
     def take(self, now_ms: int) -> Changes:
         """What the checkpoint does not have, by table. What was taken before is stored, unless it was `restore`d."""
