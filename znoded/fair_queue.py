@@ -10,7 +10,9 @@ from typing import Generic, NamedTuple, TypeVar
 Item = TypeVar("Item")
 
 #: No item waits for more than this of each other flow, or a flood would keep an operator from emptying the tree.
-MAX_TURN_COST = 16 << 20
+MAX_TURN_COST = 256 << 10
+#: The next item of its flow waits for the rest of its cost, up to this.
+MAX_CHARGED_COST = 16 << 20
 
 
 class _Head(NamedTuple):
@@ -61,17 +63,17 @@ class FairQueue(Generic[Item]):
         return head.cost
 
     def pop(self) -> Item:
-        share = min(self.next_cost(), MAX_TURN_COST) / len(self._flows)
+        cost = self.next_cost()
         finish, key, start, _ = heappop(self._heads)
-        self._clock = max(self._clock, start, min(self._clock + share, finish))
+        self._clock = max(self._clock, start, min(self._clock + (finish - start) / len(self._flows), finish))
         queue = self._flows[key]
         _, item = queue.popleft()
         self._count -= 1
         if queue:
-            self._add_head(key, finish, queue[0][0])
+            self._add_head(key, start + min(cost, MAX_CHARGED_COST), queue[0][0])
         else:
             del self._flows[key]
         return item
 
     def _add_head(self, key: bytes, start: float, assumed_cost: int) -> None:
-        heappush(self._heads, _Head(start + assumed_cost, key, start, None))
+        heappush(self._heads, _Head(start + min(assumed_cost, MAX_TURN_COST), key, start, None))

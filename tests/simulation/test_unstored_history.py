@@ -10,7 +10,8 @@ from tests.simulation.connected import IdleHolder
 from tests.simulation.scenarios import Script, run_scenario
 from znoded.zab_raft.replica.loop import throttle
 
-LIMIT_BYTES, VALUE_BYTES = 600_000, 50_000
+#: As in a server, a quarter of the limit is more than the newest changes, which count only once they are packed.
+LIMIT_BYTES, VALUE_BYTES = 1_500_000, 125_000
 
 
 @pytest.fixture(params=[0, 3], ids=["standalone", "cluster"])

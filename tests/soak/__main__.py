@@ -80,6 +80,8 @@ class Soak:
                 self._print_row(now_s, counts()["writes"])
         if not self._filler.is_alive():
             yield "the filling ended early"
+        if self._filler.is_starved:
+            yield "the deletion of a full tree does not get through"
         yield from (f"no full tree was emptied by {way}" for way, rounds in self._filler.emptied.items() if not rounds)
         if not self._has_caught_up:
             yield "the follower did not catch up"

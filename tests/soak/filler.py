@@ -20,6 +20,8 @@ SESSION_TIMEOUT_S = 40
 #: How long the tree stays full under the other load.
 FULL_S = 3
 RETRY_S = 0.2
+#: A deletion that takes longer has outlasted several of its client's timeouts: the other load starves it.
+STARVED_S = 3 * SESSION_TIMEOUT_S
 
 
 class Filler(threading.Thread):
@@ -30,6 +32,12 @@ class Filler(threading.Thread):
         self._ports = ports
         self._load_paused = load_paused
         self.emptied = dict.fromkeys(WAYS, 0)
+        self._emptying_since_s = None
+
+    @property
+    def is_starved(self):
+        since_s = self._emptying_since_s
+        return since_s is not None and time.monotonic() - since_s > STARVED_S
 
     def run(self):
         rounds = [(way, size_bytes) for size_bytes in VALUE_BYTES for way in WAYS]
@@ -42,7 +50,7 @@ class Filler(threading.Thread):
                 assert names, "the tree has no room for one large value"
                 print(f"      filled at the {name} in {filling_s:.0f} s: {len(names)} x {size_bytes} bytes")
                 time.sleep(FULL_S)
-                full_s = time.monotonic()
+                self._emptying_since_s = full_s = time.monotonic()
                 if way == BY_MULTIS:
                     for start in range(0, len(names), MULTI_DELETES):
                         _retried(_delete, client, names[start : start + MULTI_DELETES])
@@ -51,6 +59,7 @@ class Filler(threading.Thread):
                     time.sleep(RETRY_S)
             print(f"      emptied by {way} in {time.monotonic() - full_s:.0f} s")
             self.emptied[way] += 1
+            self._emptying_since_s = None
 
 
 @contextmanager

@@ -164,6 +164,6 @@ def test_it_leaves_at_once_when_the_backpressure_ends():
 def test_a_flood_delays_the_deletion_of_a_whole_tree_only_so_long():
     queue = FairQueue(int)
     for _ in range(1000):
-        queue.add(b"flood", 1 << 20, 50)
+        queue.add(b"flood", 1 << 10, 50)
     queue.add(b"operator", 1 << 30, 50)
-    assert [queue.pop() for _ in range(1001)].index(1 << 30) == MAX_TURN_COST >> 20
+    assert [queue.pop() for _ in range(1001)].index(1 << 30) == MAX_TURN_COST >> 10
