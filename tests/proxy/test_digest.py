@@ -114,3 +114,15 @@ def test_a_proxy_compares_its_copy_before_it_leaves_an_upstream_in_doubt(net):
     server.feed.state_doubted("its state differs", index, value)
     net.settle()
     assert proxy.member.state.divergences == 1
+
+
+def test_a_snapshot_takes_no_second_copy_of_the_znodes_that_have_not_changed(net):
+    server, proxy = net.server(A), net.proxy(A)
+    proxy.ask(proxy.client(), create(1, b"/a", b"right"), create(2, b"/large", bytes(100_000)))
+    tree = proxy.member.tree
+    large = tree.nodes[b"/large"]
+    corrupt(tree)
+    compare(net, server)
+    net.wait(3)
+    assert (proxy.member.backend.snapshots, tree.nodes) == (2, server.member.tree.nodes)
+    assert tree.nodes[b"/large"] is large

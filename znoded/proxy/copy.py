@@ -179,12 +179,13 @@ class Copy:
         self._arriving = _Arriving(cluster, checksum)
 
     def add_rows(self, items: list[bytes]) -> None:
-        """Raises JuteError."""
+        """Add rows of the snapshot. Znodes that the old copy has too take no more memory. Raises JuteError."""
         if self._arriving is None or len(items) % 3:
             raise JuteError("invalid rows of a snapshot")
         tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict)
         for table, key, value in zip(items[::3], items[1::3], items[2::3], strict=True):
-            tables[table][key] = value
+            known = self._tree.nodes.get(key, value)
+            tables[table][key] = known if known == value else value
         for table, rows in tables.items():
             if table in self._arriving.digest.tables:
                 self._arriving.digest.change(table, rows)

@@ -453,7 +453,7 @@ class Upstream:
         self.writable = welcome.writable and not self._is_closed
         link.on_frame = partial(self._received, link)
         cluster = b"" if self._copy.has_diverged else bytes.fromhex(self._copy.cluster)
-        record = wire.SUBSCRIBE.pack(cluster, *self._copy.position, self.config.history.bytes)
+        record = wire.SUBSCRIBE.pack(cluster, *self._copy.position, self._state.tree.options.history_bytes)
         link.send(wire.encode(Kind.SUBSCRIBE, record))
 
     def _leave(self) -> Link | None:
