@@ -36,7 +36,7 @@ class TreeMachine:
 
     @property
     def dirty_bytes(self) -> int:
-        return max(self._tree.dirty_bytes, self._tree.unstored_bytes // 2)  # the history has each znode twice
+        return self._tree.dirty_bytes
 
     @property
     def unstored_bytes(self) -> int:

@@ -202,8 +202,9 @@ class Checkpointer:
     @property
     def _is_due(self) -> bool:
         machine, options = self._machine, self._options
-        is_holding_much = 4 * machine.unstored_bytes >= options.unstored_limit_bytes
-        return is_holding_much or machine.dirty_bytes >= options.checkpoint_bytes
+        is_holding_much = 4 * self._waiting_bytes >= options.unstored_limit_bytes
+        # What waits in memory has each value twice: before and after its change.
+        return is_holding_much or max(machine.dirty_bytes, self._waiting_bytes // 2) >= options.checkpoint_bytes
 
     @property
     def unstored_bytes(self) -> int:
@@ -221,7 +222,7 @@ class Checkpointer:
     @property
     def is_behind(self) -> bool:
         """Half of the limit waits in memory, so that writes have to slow down."""
-        return 2 * (self._storing_bytes + self._machine.unstored_bytes) >= self._options.unstored_limit_bytes
+        return 2 * (self._storing_bytes + self._waiting_bytes) >= self._options.unstored_limit_bytes
 
     @property
     def room_bytes(self) -> int | None:
@@ -285,6 +286,7 @@ class Checkpointer:
     def _failed(self, failure: Failure, changes: Changes) -> None:
         self._storing_bytes = 0
         self._machine.restore_changes(changes)
+        self._waiting_bytes = self._machine.unstored_bytes
         self.is_stuck = self.has_failed = True
         if failure.check(CheckpointFailed):
             _log.error("{error}; retrying", error=failure.getErrorMessage())
@@ -294,6 +296,7 @@ class Checkpointer:
     def _in_turn(self) -> None:
         self._schedule()
         self.is_stuck = False
+        self._waiting_bytes = self._machine.unstored_bytes  # a snapshot may have replaced the state
         self.begin()
         if self._reactor.seconds() - self._scrubbed_s >= SCRUB_INTERVAL_S:
             self._scrubbed_s = self._reactor.seconds()

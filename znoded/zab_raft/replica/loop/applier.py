@@ -94,14 +94,15 @@ class Applier:
                 self._elections.term_started(node, entry.term)
         self._apply_commands(node, first, run)
         self._checkpointer.grown()
+        if self._checkpointer.is_behind:
+            self._proposals.throttle.pace()
+        self._proposals.release()
 
     def _apply_commands(self, node: Node, first_index: int, commands: list[bytes]) -> None:
         if commands:
             self._machine.apply_batch(first_index, commands)
             node.applied(first_index + len(commands) - 1)
-            if self._checkpointer.is_behind:
-                self._proposals.throttle.pace()
-            self._proposals.applied(commands)
+            self._proposals.own.applied(commands)
 
     def _apply_change(self, node: Node, entry: Entry) -> None:
         change = ConfChange.decode(entry.data)

@@ -85,9 +85,8 @@ class Proposals:
         if self._group_commit.is_over(waiting, self._batch_clients) or (waiting and self.may_go_on(node)):
             self._propose(node)
 
-    def applied(self, commands: list[bytes]) -> None:
-        """These were applied, wherever they were proposed. That may make room for writes in the throttle."""
-        self.own.applied(commands)
+    def release(self) -> None:
+        """Let writes leave the throttle, if what was applied has made room for them."""
         if self.throttle.count and self.throttle.release():
             self._driver.wake()
 
