@@ -7,6 +7,7 @@ from tests.mutants.mutant import Mutant
 LOG = "tree/history/log.py"
 
 MUTANTS = [
+    Mutant("large-parent-is-restored-late", "tree/large_znodes.py", "undo.nodes.setdefault(parent, node)", "pass"),
     Mutant("parent-is-copied-for-each-child", "tree/undo.py", "self._tree.large.defer()", "pass"),
     Mutant("checkpoint-copies-old-values", "zab_raft/storage/checkpoint.py", "write=True, buffers=True", "write=True"),
     Mutant("history-has-no-freed-memory", LOG, "self._spare_bytes() - self._pinned_bytes", "0"),

@@ -260,3 +260,11 @@ def test_a_refused_multi_leaves_no_large_parent_to_wait_for_the_checkpoint(house
     house.tree.take_changes()
     client.multi_errors(create(b"/a"), set_data(b"/"), check(b"/missing"))
     assert (house.tree.unstored_bytes, house.stat(b"/").num_children) == (0, 1)
+
+
+@pytest.mark.parametrize("value_bytes", [0, VALUE_BYTES])
+def test_a_refused_multi_restores_children_in_the_same_order_whatever_their_size(house, client, value_bytes):
+    client.multi(create(b"/a", bytes(value_bytes)), create(b"/a/child"), create(b"/b"))
+    before = dict(house.tree.nodes)
+    client.multi_errors(*map(delete, (b"/a/child", b"/b", b"/a", b"/missing")))
+    assert (list(house.tree.children[b"/"]), house.tree.nodes) == ([b"/zookeeper", b"/a", b"/b"], before)

@@ -39,17 +39,18 @@ class LargeZnodes:
             self._tree.replace(parent, with_end(node, end))
         elif self._is_deferring:
             self._ends[parent] = end
+            self._note_before(parent)
+            if undo := self._tree.undo:
+                undo.nodes.setdefault(parent, node)  # its place there decides its place among restored siblings
         else:
             self._copy(parent, end)
 
     def current(self, path: bytes) -> bytes:
         """Bring a znode in `Tree.nodes` up to date, for an operation that reads, replaces or deletes all of it."""
-        tree = self._tree
-        if tree.undo is not None and path not in tree.undo.nodes:
-            self._before.setdefault(path, (tree.nodes[path][PARENT_END], path in tree.dirty.nodes))
+        self._note_before(path)
         if end := self._ends.pop(path, None):
             self._copy(path, end)
-        return tree.nodes[path]
+        return self._tree.nodes[path]
 
     def defer(self) -> None:
         """Copy no parent until `commit` or `roll_back`."""
@@ -75,10 +76,17 @@ class LargeZnodes:
                 tree.dirty.nodes.pop(path, None)
         tree.dirty.parent_bytes = self._parent_bytes
 
+    def _note_before(self, path: bytes) -> None:
+        tree = self._tree
+        if tree.undo is not None and path not in tree.undo.nodes:
+            self._before.setdefault(path, (tree.nodes[path][PARENT_END], path in tree.dirty.nodes))
+
     def _copy(self, path: bytes, end: bytes) -> None:
         tree = self._tree
         tree.pulse()
         node = with_end(tree.nodes[path], end)
+        if tree.undo is not None and tree.undo.nodes.get(path) is tree.nodes[path]:
+            tree.undo.nodes[path] = node  # which frees the old copy; `roll_back` restores the Stat
         if path not in tree.dirty.nodes:
             tree.dirty.parent_bytes += len(node)
         tree.nodes[path] = tree.dirty.nodes[path] = node

@@ -48,13 +48,14 @@ class Undo:
         tree = self._tree
         tree.undo = None
         if kind is None:
+            self.nodes.clear()  # so that a znode is freed when it is copied
             tree.large.commit()
             return
         self._roll_back(tree)
         tree.keyspace_bytes = self.keyspace_bytes
         del tree.events[self._first_event :]
         tree.history.log.forget(tree.zxid)
-        self.nodes.clear()  # so that a znode is freed when it is copied
+        self.nodes.clear()
         tree.large.roll_back()
 
     def _roll_back(self, tree: Tree) -> None:
