@@ -72,8 +72,8 @@ ACKNOWLEDGED = [
     Mutant(
         "removed-member-is-not-told",
         "replica/loop/commit_notices.py",
-        "holds_committed = True",
-        "holds_committed = False",
+        "self._until_s = removal, inf",
+        "self._until_s = None, inf",
     ),
     Mutant("applied-change-is-forgotten", "replica/startup/startup.py", "recovery.learn_commit(standing.at)", "pass"),
 ]

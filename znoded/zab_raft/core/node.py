@@ -117,8 +117,6 @@ class Node:
             floor=floor,
             partner=partner,
         )
-        #: While the driver sets this, no Ready has committed entries.
-        self.holds_committed = False
         self._stored_vote = hard_state.term, hard_state.vote
         self._numbers_taken = 0
         self._numbers_stored = 0
@@ -317,7 +315,7 @@ class Node:
     def ready(self, admit: Callable[[Sequence[Entry]], int] = len) -> Ready | None:
         """What is to be done next, each thing once; None if there is nothing.
 
-        `admit` says how many of the next committed entries the machine has room for.
+        `admit` says how many of the next committed entries may be applied now.
         """
         raft = self.raft
         log, unstable = raft.log, raft.log.unstable
@@ -401,8 +399,6 @@ class Node:
         self.raft.log.stored.evict(self.raft.options.applied_bytes)
 
     def _take_committed(self, admit: Callable[[Sequence[Entry]], int]) -> list[Entry]:
-        if self.holds_committed:
-            return []
         if self._applying.full:
             return []
         room_bytes = self.raft.options.applying_bytes - self._applying.bytes

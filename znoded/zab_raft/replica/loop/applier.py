@@ -43,11 +43,13 @@ class Applier:
         self._held_index = 0
 
     def admit(self, committed: Sequence[Entry]) -> int:
-        """How many of these to apply now. The others wait until a very large checkpoint is stored or has failed.
+        """How many of these to apply now. A removal waits for its notice, and a costly command for a large checkpoint.
 
-        That one holds the old copy of all that they change. The throttle delays such commands earlier, but it does not
-        see a start, a member that catches up, or the end of a session.
+        That checkpoint holds the old copy of all that the command changes, until it is stored or has failed. The
+        throttle delays such commands earlier, but it does not see a start, a member that catches up, or a close.
         """
+        if self._proposals.removal_notice.holds():
+            return 0
         room_bytes = self._checkpointer.room_bytes
         if room_bytes is None:
             self._held_index = 0

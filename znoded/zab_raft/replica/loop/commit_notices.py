@@ -7,18 +7,15 @@ forward writes are told at once. The others learn of it with the next entries, o
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from typing import NamedTuple
 
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Mode, Progress
 from znoded.zab_raft.replica.driver import Driver
 
-#: How often the leader checks on a removal. It is also the time that the commit notice has to leave.
-POLL_S = 0.005
-#: After the commit, a slow member is not waited for longer than this many polls.
-MAX_POLLS = 100
-
-
+#: The time that the notice of a removal has to leave, and the longest that a slow member is waited for.
+SEND_S, MAX_HOLD_S = 0.005, 0.5
 #: No notice waits longer.
 PERIOD_S = 0.002
 #: A follower that forwarded a write so recently is taken to wait for its commit.
@@ -91,23 +88,28 @@ class RemovalNotice:
         self._node = node
         self._driver = driver
         self._connected = connected
+        self._removal: Removal | None = None
+        self._until_s = inf
 
     def proposed(self, removal: Removal) -> None:
         """Everything before the entry is applied."""
         if self._listeners(removal):
-            self._node.holds_committed = True
-            self._reactor.callLater(POLL_S, self._poll, removal, MAX_POLLS)
+            self._removal, self._until_s = removal, inf
 
-    def _poll(self, removal: Removal, polls_left: int) -> None:
-        node, index = self._node, removal.entry_index
-        if self._driver.failed or node.leading_term != removal.term or not polls_left:
-            node.holds_committed = False
-            self._driver.wake()
-            return
-        if node.committed_index >= index:
-            is_sent = all(_was_sent(progress, index) for progress in self._listeners(removal))
-            polls_left = 0 if is_sent else polls_left - 1
-        self._reactor.callLater(POLL_S, self._poll, removal, polls_left)
+    def holds(self) -> bool:
+        """Whether the next committed entry has to wait. Each turn of the loop asks, and each tick takes a turn."""
+        if (removal := self._removal) is None:
+            return False
+        now_s = self._reactor.seconds()
+        if self._node.leading_term != removal.term or now_s >= self._until_s:
+            self._removal = None
+            return False
+        self._until_s = min(self._until_s, now_s + MAX_HOLD_S)
+        is_sent = all(_was_sent(progress, removal.entry_index) for progress in self._listeners(removal))
+        if is_sent and now_s + SEND_S < self._until_s:
+            self._until_s = now_s + SEND_S
+            self._reactor.callLater(SEND_S, self._driver.wake)
+        return True
 
     def _listeners(self, removal: Removal) -> list[Progress]:
         return [

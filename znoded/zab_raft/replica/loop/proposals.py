@@ -47,6 +47,7 @@ class Proposals:
         limits = options.storage.backlog_limit_bytes, options.waiting_bytes
         self.throttle = Throttle(self.own, application.flow_of, application.costs, *limits)
         self.notices = CommitNotices(node, driver, options.batch_delays)
+        self.removal_notice = RemovalNotice(node, driver, peers.connected)
         #: For the core, in order.
         self.waiting: list[Proposal] = []
         self._node = node
@@ -56,7 +57,6 @@ class Proposals:
         self._leader = application.leader
         self._planner = application.planner
         self._group_commit = GroupCommit(driver.reactor, node, driver.wake, options.batch_delays, batch_delay)
-        self._removal_notice = RemovalNotice(node, driver, peers.connected)
         self._batch_clients = 0  # how many clients the last batch came from
         self._change_waits = False
 
@@ -199,7 +199,7 @@ class Proposals:
             raise
         del self.waiting[0]
         if removed := node.configuration.members - after.members:
-            self._removal_notice.proposed(Removal(node.term, index, removed))
+            self.removal_notice.proposed(Removal(node.term, index, removed))
         return None
 
 
