@@ -14,7 +14,7 @@ from znoded.admin import changes, subtree_changes
 from znoded.admin.changes import Changes
 from znoded.admin.subtree_changes import MAX_COMPLETED, MAX_PAUSE_MS, SubtreeChanges
 from znoded.feature_level import Level
-from znoded.http.reads import Reads
+from znoded.http.reads import LARGE_PAGES, Reads
 from znoded.tree.acl import digest_id
 from znoded.tree.jumps import Gap, Jumps
 
@@ -192,3 +192,12 @@ def test_a_time_that_a_restore_has_lost_is_refused(house, monkeypatch):
     status, answer = house.admin.json(f"/znode/revision?time_ms={backed_up_ms + 1}")
     assert (status, answer["error"].endswith(f"the last revision before it is {last_kept}")) == (410, True)
     assert house.admin.json(f"/znode/revision?time_ms={house.now_ms}")[1]["revision"] == house.tree.zxid
+
+
+def test_pages_that_wait_for_a_leader_hold_up_no_serializable_one(house):
+    clock, silent = Clock(), SimpleNamespace(confirm=lambda _confirmed: None)
+    reads = Reads(house.tree, SimpleNamespace(serving=True, turns_clients_away=False), silent, clock)
+    admin = Admin(Changes(reads), SubtreeChanges(reads), clock=clock, settle=lambda: clock.advance(0))
+    for route in ["history", "changes"] * LARGE_PAGES:
+        admin.send(f"/znode/{route}?path=/")
+    assert admin.json("/znode/history?path=/&consistency=serializable")[0] == 200

@@ -149,7 +149,7 @@ def test_many_withdrawals_take_turns_and_are_all_confirmed(monkeypatch: pytest.M
     assert house.member.tree.zxid == revision + 21, "one write for each"
     ends = [json.loads(frame.payload or b"") for frame in many.frames() if frame.kind >= 200]
     assert [end["error"].get("withdrawn") for end in ends] == [True] * 20
-    assert not house.site.locks._turns._by_client
+    assert not house.site.backend.reads.turns._by_kind
 
 
 def test_a_repeated_cancel_is_queued_once(house: ApiHouse) -> None:

@@ -23,7 +23,7 @@ from znoded.jute.primitives import Reader
 from znoded.jute.records import Acl
 from znoded.tree import keyspace, memory
 from znoded.tree.acl import SUPER, Identity
-from znoded.tree.commands import HEAD_BYTES
+from znoded.tree.commands import HEAD_BYTES, cached_identities
 from znoded.tree.options import TreeOptions
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_of, owner_of
@@ -180,7 +180,7 @@ class Rules:
         if path.startswith(b"/zookeeper") or error == ErrorCode.UNIMPLEMENTED:
             require(path.startswith(b"/zookeeper") or not before.options.ttl_nodes, "settings are the leader's", text)
             return
-        identities = tree.identities(step.command[HEAD_BYTES : len(step.command) - len(step.record)])
+        identities = cached_identities(step.command[HEAD_BYTES : len(step.command) - len(step.record)])
         is_allowed = before.access.allows(identities, path, is_write=True)
         require(
             (error == ErrorCode.NO_AUTH) != is_allowed, "tenant roles", f"{text} for {identities} under {before.access}"

@@ -7,7 +7,7 @@ from functools import partial
 from http import HTTPStatus
 
 from znoded.admin.sessions import session_text
-from znoded.admin.znodes import large_page, version_fields
+from znoded.admin.znodes import version_fields
 from znoded.http.errors import RouteError
 from znoded.http.reads import Reads, history_errors, may_read_version
 from znoded.http.route import Answer, Call
@@ -57,7 +57,6 @@ class Changes:
         limit_bytes = self._tree.options.history_bytes
         return {"revision": revision, "oldest_revision": history.oldest, "history_limit_bytes": limit_bytes, **times}
 
-    @large_page
     async def history(self, call: Call) -> Answer:
         """A page of changes, newest first."""
         tree, path, identities = self._tree, call.znode_path(), call.viewer.identities
@@ -65,19 +64,20 @@ class Changes:
         before = call.number("before", 1)
         await self._reads.barrier(is_serializable=call.is_serializable)
         self._reads.require_role(path, identities)
-        history, revision = tree.history, tree.zxid
-        oldest = max(history.oldest, tree.moves.oldest_revision(path))
-        page = _Page(
-            path, partial(may_see, tree, identities=identities), before or revision + 1, limit, call.is_operator
-        )
-        with history_errors():
-            touches = history.log.touches_of(path, oldest)
-            for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
-                if key == NEWEST or first_revision(key) < page.before:
-                    page.add(history.log.block(key), max(oldest, history.oldest))
-                    if page.is_full:
-                        break
-                    await self._reads.pause()
+        async with self._reads.large_page():
+            history, revision = tree.history, tree.zxid
+            oldest = max(history.oldest, tree.moves.oldest_revision(path))
+            page = _Page(
+                path, partial(may_see, tree, identities=identities), before or revision + 1, limit, call.is_operator
+            )
+            with history_errors():
+                touches = history.log.touches_of(path, oldest)
+                for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
+                    if key == NEWEST or first_revision(key) < page.before:
+                        page.add(history.log.block(key), max(oldest, history.oldest))
+                        if page.is_full:
+                            break
+                        await self._reads.pause()
         return {
             "path": path.decode(),
             "revision": revision,

@@ -6,7 +6,7 @@ import json
 import posixpath
 from collections.abc import Sequence
 
-from znoded.admin.znodes import known_identities, large_page, znode_fields
+from znoded.admin.znodes import known_identities, znode_fields
 from znoded.http.errors import bad_request
 from znoded.http.reads import SLICE_ZNODES, Reads, history_errors, may_read_version
 from znoded.http.route import Answer, Call
@@ -30,13 +30,16 @@ class Subtree:
         self._reads = reads
         self._tree = reads.tree
 
-    @large_page
     async def page(self, call: Call) -> Answer:
         """The descendants whose paths sort behind `after`. Of one that may not be read there is only the path."""
-        reads, root, identities = self._reads, call.znode_path(), call.viewer.identities
+        reads, root = self._reads, call.znode_path()
         limit, revision = call.number("limit", 1, PAGE_ZNODES_MOST) or PAGE_ZNODES, call.number("revision")
         await (reads.barrier() if revision is None else reads.past_revision(revision))
-        revision = self._tree.zxid if revision is None else revision
+        async with reads.large_page():
+            return await self._page(call, root, self._tree.zxid if revision is None else revision, limit)
+
+    async def _page(self, call: Call, root: bytes, revision: int, limit: int) -> Answer:
+        reads, identities = self._reads, call.viewer.identities
         reads.znode(root, identities, revision)
         listing, known = _Listing(self._tree, root, revision, identities), known_identities(call)
         page: list[Answer] = []

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 
 from znoded.admin.changes import PAGE_BYTES, PAGE_CHANGES, PAGE_CHANGES_MOST, author_fields, change_fields, may_see
-from znoded.admin.znodes import large_page
 from znoded.http.errors import bad_request
 from znoded.http.reads import Reads, history_errors
 from znoded.http.route import Answer, Call
@@ -44,14 +43,18 @@ class SubtreeChanges:
     def __init__(self, reads: Reads) -> None:
         self._reads = reads
 
-    @large_page
     async def page(self, call: Call) -> Answer:
         """`cursor` is the `next` of the page before; `fold=false` lists each deletion."""
-        reads, tree, path = self._reads, self._reads.tree, call.znode_path()
+        reads, path = self._reads, call.znode_path()
         limit = call.number("limit", 1, PAGE_CHANGES_MOST) or PAGE_CHANGES
         if (cursor := call.text("cursor")) and not _CURSOR.fullmatch(cursor):
             raise bad_request("cursor must be the `next` of an earlier answer", field="cursor")
         await reads.barrier(is_serializable=call.is_serializable)
+        async with reads.large_page():
+            return await self._page(call, path, cursor, limit)
+
+    async def _page(self, call: Call, path: bytes, cursor: bytes, limit: int) -> Answer:
+        reads, tree = self._reads, self._reads.tree
         reads.require_role(path, call.viewer.identities)
         history, revision, below = tree.history, tree.zxid, path.rstrip(b"/") + b"/"
         start, taken, *listed = map(int, cursor.split(b",")) if cursor else (revision, 0)

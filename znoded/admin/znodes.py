@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Awaitable, Callable
-from functools import wraps
-from typing import Protocol, TypeVar
 
 from znoded.admin.sessions import session_text
 from znoded.http.reads import PATHS_BYTES, Reads
@@ -20,25 +17,6 @@ from znoded.tree.znode import parsed_stat
 
 PAGE_CHILDREN = 1_000
 PAGE_CHILDREN_MOST = 20_000
-
-
-class _Reader(Protocol):
-    _reads: Reads
-
-
-Routes = TypeVar("Routes", bound=_Reader)
-
-
-def large_page(make: Callable[[Routes, Call], Awaitable[Answer]]) -> Callable[[Routes, Call], Awaitable[Answer]]:
-    """Run a route that holds megabytes between its slices when only a few such are running. Probes pass them."""
-
-    @wraps(make)
-    async def in_turn(routes: Routes, call: Call) -> Answer:
-        async with routes._reads.pages:
-            await routes._reads.pause()
-            return await make(routes, call)
-
-    return in_turn
 
 
 class Znodes:
@@ -61,7 +39,6 @@ class Znodes:
         fields = znode_fields(self._tree, found, call.viewer.identities, known_identities(call))
         return {"path": found.path.decode(), "revision": revision, **fields}
 
-    @large_page
     async def children(self, call: Call) -> Answer:
         """A page of sorted names."""
         limit = call.number("limit", 1, PAGE_CHILDREN_MOST) or PAGE_CHILDREN
@@ -77,7 +54,8 @@ class Znodes:
                 size_bytes += len(child.path) - len(prefix)
             return has_room
 
-        more = await self._reads.children(path, revision, prefix + call.text("after"), take)
+        async with self._reads.large_page():
+            more = await self._reads.children(path, revision, prefix + call.text("after"), take)
         return {"path": path.decode(), "revision": revision, "count": count, "children": names, "more": more}
 
 

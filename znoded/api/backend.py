@@ -8,8 +8,9 @@ from typing import NamedTuple, Protocol
 from znoded.api import errors
 from znoded.api.errors import named_errors
 from znoded.api.items import Fields
-from znoded.api.waiting import PATIENCE_S, WAKE_LANE, Waiting
+from znoded.api.waiting import PATIENCE_S, Waiting
 from znoded.http.reads import READ_LANE, Reads
+from znoded.http.turns import WAKE_LANE
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader
 from znoded.net.reactor.interface import Reactor

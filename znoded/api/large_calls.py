@@ -14,7 +14,7 @@ from znoded.api.backend import Backend
 from znoded.api.calls import Call
 from znoded.api.items import Fields
 from znoded.api.schema import WRITES
-from znoded.api.waiting import PATIENCE_S, RETRY_S, Turns
+from znoded.api.waiting import PATIENCE_S, RETRY_S
 from znoded.config.memory import buffer_bytes
 from znoded.tree.txn import READ_BYTES
 
@@ -27,6 +27,8 @@ MAY_BE_LARGE = frozenset(("get", "list", "range", "txn", "delete", "lock_info"))
 SMALL_BYTES = 64 * 1024
 #: What the calls of one kind may return together, with full buffers.
 RETURNED_BYTES = 32 * 1024 * 1024
+#: Escapes make a value up to so many times as long when it is returned as text too.
+TEXT_FACTOR = 7
 #: Large calls give the readers so long to make room. Then they go on, and the slowest readers are cut off.
 ROOM_TIMEOUT_S = 2.0
 LARGE_LANE = "API large calls"
@@ -37,11 +39,10 @@ class LargeCalls:
 
     def __init__(self, backend: Backend) -> None:
         self._reactor = backend.reactor
-        self._waiting = waiting = backend.waiting
-        room_bytes = buffer_bytes(backend.state.config, RETURNED_BYTES)
-        self._one_at_a_time = Turns(waiting, 1)
-        self._of_kind = Turns(waiting, max(room_bytes // READ_BYTES, 2))
-        self._of_one_get = Turns(waiting, max(2 * room_bytes // backend.state.limits.frame_bytes, 2))
+        self._waiting = backend.waiting
+        self._turns = backend.reads.turns
+        self._room_bytes = max(buffer_bytes(backend.state.config, RETURNED_BYTES), 2 * READ_BYTES)
+        self._value_bytes = backend.value_limit_bytes
         self._room_deadline_s = 0.0
 
     async def run(
@@ -55,23 +56,20 @@ class LargeCalls:
             if not gets:
                 return await act(allowance)
             async with AsyncExitStack() as turns:  # a small value may be large when the transaction is applied
-                places = self._of_one_get if gets == 1 else self._of_kind
-                await self._wait(channel, turns.enter_async_context(places.of("gets")))
+                turn = self._turns.of("gets", 2 * self._room_bytes, min(gets * self._value_bytes, READ_BYTES))
+                await self._wait(channel, turns.enter_async_context(turn))
                 return await act(allowance)
+        kind = "large writes" if operation in WRITES else "large reads"
+        cost_bytes = TEXT_FACTOR * READ_BYTES if gets > 1 and asked["with_text"] else READ_BYTES
         async with AsyncExitStack() as turns:
-            await self._wait(channel, self._take(turns, channel, operation in WRITES, gets > 1 and asked["with_text"]))
+            await self._wait(channel, self._take(turns, channel, kind, cost_bytes))
             return await act(Allowance())
 
-    async def _take(self, turns: AsyncExitStack, channel: ApiChannel, is_write: bool, is_huge: bool) -> None:
-        """Take the turns of a large call. A client that does not read holds none that others need.
-
-        `is_huge`: it may return `READ_BYTES` as text too, which escapes make up to seven times as much.
-        """
-        await turns.enter_async_context(self._one_at_a_time.of(channel))
+    async def _take(self, turns: AsyncExitStack, channel: ApiChannel, kind: str, cost_bytes: int) -> None:
+        """Take the turns of a large call. A client that does not read holds none that others need."""
+        await turns.enter_async_context(self._turns.of(channel))
         await channel.drained()
-        if is_huge:
-            await turns.enter_async_context(self._one_at_a_time.of("huge"))
-        await turns.enter_async_context(self._of_kind.of("writes" if is_write else "reads"))
+        await turns.enter_async_context(self._turns.of(kind, self._room_bytes, cost_bytes))
         await self._waiting.sleep(0, LARGE_LANE)
         while channel.site.unread.is_half_full:
             if self._reactor.seconds() >= self._room_deadline_s:

@@ -19,7 +19,7 @@ from znoded.api.attempts import Attempt, Held, Wish
 from znoded.api.backend import Backend, Committed
 from znoded.api.items import Fields, contender_fields, text_of
 from znoded.api.queues import SHORT, Contender, Queue, Queues, contender_of
-from znoded.api.waiting import Turns, shielded
+from znoded.api.waiting import shielded
 from znoded.jute.ops import CreateFlags
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.history.block import DELETED
@@ -50,7 +50,6 @@ class Locks:
         self.queues = Queues(backend)
         #: How many wait for their turn.
         self.waiting_count = 0
-        self._turns = Turns(backend.waiting, WITHDRAWALS)
         self._withdrawn_count = 0
 
     def told(self, path: bytes, identities: Identities) -> Fields:
@@ -241,7 +240,7 @@ class Locks:
             and self._backend.availability.serving
         ):
             try:
-                async with self._turns.of(wish.identities):
+                async with self._backend.reads.turns.of(("withdrawals", wish.identities), WITHDRAWALS):
                     attempt.had_turn = True
                     await self._delete_withdrawable(attempt)
                 if not self._withdrawable(attempt) and not attempt.is_taking:

@@ -20,9 +20,8 @@ from znoded.http.reads import may_read_version
 from znoded.jute.ops import CreateFlags
 from znoded.login_schemes import IP
 from znoded.tree.acl import Identities
+from znoded.tree.cost import CommandCosts
 from znoded.tree.history.history import PastNode
-from znoded.tree.paths import parent_of
-from znoded.tree.tree import Tree
 from znoded.tree.txn_records import Compare, Kind, OpResult, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import parsed_stat, stat_of
 
@@ -33,8 +32,6 @@ PAST = "past"
 SLICE_KEYS = 200
 #: A page ends when its keys and values reach this size. It shrinks with the memory.
 PAGE_BYTES = 4 * 1024 * 1024
-#: A byte that is returned, in base64 and JSON, counts for so many that a write only copies.
-ENCODING_FACTOR = 16
 
 _RELATIONS = {"=": Relation.EQUAL, "!=": Relation.NOT_EQUAL, "<": Relation.LESS, ">": Relation.GREATER}
 _TARGETS = {target.name.lower(): target for target in Target}
@@ -48,6 +45,7 @@ class Operations:
         self._backend = backend
         self._sessions = Sessions(backend)
         self._reads = backend.reads
+        self._costs = CommandCosts(backend.tree)
         self._page_bytes = buffer_bytes(backend.state.config, PAGE_BYTES)
 
     # ---- sessions
@@ -156,7 +154,7 @@ class Operations:
             tuple(map(_op, asked["then"])),
             tuple(map(_op, asked["else"])),
         )
-        allowance.spend(_txn_bytes(self._backend.tree, request))
+        allowance.spend(self._costs.of_txn(request))
         try:
             reply, revision = await self._backend.write(request, identities)
         except CancelledError:
@@ -210,18 +208,6 @@ def _child(path: bytes, node: bytes, keys_only: bool) -> Fields:
         "child_count": parsed_stat(node).num_children if node else None,
         "item": item_of(path, node, not keys_only) if node else None,
     }
-
-
-def _txn_bytes(tree: Tree, request: TxnRequest) -> int:
-    """What both branches of a transaction would return and touch of the present tree, and the parents they create."""
-    size_bytes = 0
-    for op in (*(request.then or ()), *(request.otherwise or ())):
-        path = op.path or b""
-        own_bytes, parent = len(tree.nodes.get(path, b"")), tree.nodes.get(parent_of(path), b"")
-        size_bytes += own_bytes if op.kind == Kind.GET else (own_bytes + len(parent)) // ENCODING_FACTOR
-        if op.parents and not parent:
-            size_bytes += ITEM_BYTES * path.count(b"/")
-    return size_bytes
 
 
 def _compare(asked: Fields) -> Compare:

@@ -12,8 +12,6 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from twisted.internet.defer import DeferredLock
-
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.tree.history.block import ChangeKind
@@ -142,14 +140,13 @@ class Queues:
         self._backend = backend
         self._kept: OrderedDict[bytes, Queue] = OrderedDict()
         self._divergences = backend.state.divergences
-        self._scanning = DeferredLock()
 
     async def of(self, lock: bytes) -> Queue:
         """The line as it is at the revision that is reached when this returns. Raises busy."""
         queue = self.now(lock)
         if queue is not None:
             return queue
-        async with self._scanning:  # one at a time, for the sake of everybody else
+        async with self._backend.reads.turns.of("lock queues"):  # one at a time, for the sake of everybody else
             await self._backend.waiting.sleep(0)
             while (queue := self.now(lock)) is None:
                 await self._bring_up(lock)

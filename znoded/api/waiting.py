@@ -1,17 +1,17 @@
-"""Waiting for time to go by, for a turn, or for what commands bring about; and work that outlives its request."""
+"""Waiting for time to go by or for what commands bring about; and work that outlives its request."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Hashable
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Coroutine
 from typing import Any
 
-from twisted.internet.defer import CancelledError, Deferred, DeferredSemaphore, TimeoutError
+from twisted.internet.defer import CancelledError, Deferred, TimeoutError
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.api import errors
+from znoded.http.turns import WAKE_LANE
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled, scheduler_of
 from znoded.server.hooks import TreeObserver
@@ -23,8 +23,6 @@ log = Logger()
 PATIENCE_S = 10.0
 #: How soon it asks again for a leader that was not there.
 RETRY_S = 0.05
-#: The scheduler's lane for requests that go on after a wait.
-WAKE_LANE = "API waits"
 
 
 def shielded(work: Coroutine[Any, Any, None]) -> Deferred[None]:
@@ -144,27 +142,3 @@ class Waiting(TreeObserver):
                     done.callback(None)
         for wake in self.woken:
             wake()
-
-
-class Turns:
-    """Lets `limit` callers of each client in at a time, in the order of their arrival."""
-
-    def __init__(self, waiting: Waiting, limit: int) -> None:
-        self._waiting = waiting
-        self._limit = limit
-        self._by_client: dict[Hashable, DeferredSemaphore] = {}
-
-    @asynccontextmanager
-    async def of(self, client: Hashable) -> AsyncIterator[None]:
-        """Wait for a turn, which lasts until the end of the block."""
-        places = self._by_client.setdefault(client, DeferredSemaphore(self._limit))
-        is_full = not places.tokens
-        await places.acquire()
-        try:
-            if is_full:  # thousands that are done at once would each run inside the release of the one before
-                await self._waiting.sleep(0)
-            yield
-        finally:
-            places.release()
-            if places.tokens == self._limit:
-                self._by_client.pop(client, None)

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from heapq import merge
 from http import HTTPStatus
 from itertools import accumulate, islice
 from typing import Any, Protocol, TypeVar
 
-from twisted.internet.defer import Deferred, DeferredSemaphore, TimeoutError
+from twisted.internet.defer import Deferred, TimeoutError
 from twisted.internet.task import deferLater
 
 from znoded.access.viewer import Viewer
 from znoded.http.errors import RouteError, unavailable
+from znoded.http.turns import Turns
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled
 from znoded.status.server_view import AvailabilityView
@@ -37,8 +38,8 @@ SLICE_ZNODES = 100
 SLICE_LEVELS = 5_000
 #: A list of paths ends when they are this long together.
 PATHS_BYTES = 4 * 1024 * 1024
-#: So many large pages are made at a time for admin routes.
-PAGES = 4
+#: So many large pages are made at a time.
+LARGE_PAGES = 4
 #: Of so many znodes the sorted children are kept for the next page.
 PARENTS = 4
 #: The scheduler's lanes. A read that has only begun does not wait behind the slices of long ones.
@@ -62,11 +63,9 @@ class Reads:
         self.clock = clock
         self._availability = availability
         self._gate = gate
-        self.pages = DeferredSemaphore(PAGES)
+        self.turns = Turns(clock)
         #: Sorted children, with the revision since which they may have changed.
         self._sorted: OrderedDict[bytes, tuple[int, Sequence[bytes]]] = OrderedDict()
-        #: The znodes whose children are being sorted, with the readers that wait for the result.
-        self._sorting: dict[bytes, list[Deferred[None]]] = {}
 
     # ---- waiting
 
@@ -105,6 +104,13 @@ class Reads:
     async def pause(self, time_s: float = 0) -> None:
         """Let everybody else have their turn."""
         await scheduled(self.clock, deferLater(self.clock, time_s), SLICE_LANE)
+
+    @asynccontextmanager
+    async def large_page(self) -> AsyncIterator[None]:
+        """Take a turn for a page that holds megabytes between its slices. Pass the barrier first: that may be slow."""
+        async with self.turns.of("pages", LARGE_PAGES):
+            await self.pause()
+            yield
 
     async def past_revision(self, revision: int, timeout_s: float = LEADER_TIMEOUT_S) -> None:
         """Return when a revision that the caller named can be read here."""
@@ -175,29 +181,19 @@ class Reads:
 
     async def sorted_children(self, parent: bytes, revision: int) -> Sequence[bytes]:
         """The paths of a wide znode's children, as they were at this revision or at any time since."""
-        while (known := self._sorted.get(parent)) is None or known[0] < revision:
-            if parent in self._sorting:  # readers of the same znode share one sort
-                done: Deferred[None] = Deferred()
-                self._sorting[parent].append(done)
-                await scheduled(self.clock, done, SLICE_LANE)
-            else:
-                return await self._sort(parent)
-        self._sorted.move_to_end(parent)
-        return known[1]
 
-    async def _sort(self, parent: bytes) -> Sequence[bytes]:
-        self._sorting[parent] = []
-        try:
-            since = self.tree.zxid
-            found = await self.sorted_in_slices(tuple(self.tree.children.get(parent, ())), list)
-            self._sorted[parent] = since, found
-            self._sorted.move_to_end(parent)
-            if len(self._sorted) > PARENTS:
-                self._sorted.popitem(last=False)
-            return found
-        finally:
-            for done in self._sorting.pop(parent):
-                self.clock.callLater(0, done.callback, None)
+        def is_known() -> bool:
+            return parent in self._sorted and self._sorted[parent][0] >= revision
+
+        if not is_known():
+            async with self.turns.of(("sort", parent)):  # readers of the same znode share one sort
+                if not is_known():
+                    since, paths = self.tree.zxid, tuple(self.tree.children.get(parent, ()))
+                    self._sorted[parent] = since, await self.sorted_in_slices(paths, list)
+        self._sorted.move_to_end(parent)
+        if len(self._sorted) > PARENTS:
+            self._sorted.popitem(last=False)
+        return self._sorted[parent][1]
 
     async def sorted_in_slices(self, paths: Sequence[bytes], entries: Callable[[Sequence[bytes]], list[T]]) -> list[T]:
         """What `entries` makes of the paths, a slice at a time, all of it sorted."""

@@ -11,7 +11,7 @@ import json
 import time
 from collections.abc import Callable
 
-from twisted.internet.defer import DeferredLock, TimeoutError
+from twisted.internet.defer import TimeoutError
 
 from znoded.http.errors import bad_request, conflict, disk_full, outcome_unknown
 from znoded.http.reads import Reads
@@ -56,7 +56,6 @@ class Moves:
         #: Both by the tenant's name and the move, for as long as its data cannot change.
         self._manifests: dict[tuple[bytes, int], Manifest] = {}
         self._holders: dict[tuple[bytes, int], list[int]] = {}
-        self._surveying = DeferredLock()
 
     async def _step_of(self, call: Call) -> Step:
         step = _step_in(call.body)
@@ -109,7 +108,7 @@ class Moves:
 
     async def _manifest(self, step: Step) -> Manifest:
         key = step.name, step.move_id
-        async with self._surveying:
+        async with self._reads.turns.of("manifest"):
             if key not in self._manifests and self._is_fixed(*key):
                 surveyed = await self._surveyed(step.name)
                 self._manifests[key] = surveyed

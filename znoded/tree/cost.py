@@ -125,6 +125,11 @@ class CommandCosts:
                 self._add_pending(path, _PendingWrite(written_bytes, session_id, (attach, sequence)))
         return cost_bytes
 
+    def of_txn(self, request: TxnRequest) -> int:
+        """The same for a transaction that is no command yet, without the bytes that it brings."""
+        operations = list(self._txn_operations(request))
+        return max(OPERATION_BYTES * len(operations), self._touched_together(operations))
+
     def _operations(
         self, op: int, command: bytes, at: int, session_id: int, sequence: int
     ) -> Iterator[tuple[int, bytes, int]]:

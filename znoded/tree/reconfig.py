@@ -17,7 +17,7 @@ from znoded.jute.records import ReconfigRequest
 from znoded.login_schemes import OPERATOR
 from znoded.tree import quota
 from znoded.tree.acl import WRITE, Identity, allowed
-from znoded.tree.commands import HEAD, HEAD_BYTES, Command
+from znoded.tree.commands import HEAD, HEAD_BYTES, Command, cached_identities
 from znoded.tree.znode import data_bytes_of, with_data, with_version
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def check_request(tree: Tree, command: bytes, is_pending: bool) -> Asked:
     record_at = HEAD_BYTES + identities_bytes
     request = ReconfigRequest.decode(Reader(command, record_at))
     identities = command[HEAD_BYTES:record_at]
-    operator = next((each for each in tree.identities(identities) if each in (BY_TOKEN, BY_FILES)), None)
+    operator = next((each for each in cached_identities(identities) if each in (BY_TOKEN, BY_FILES)), None)
     if not (tree.options.reconfig and tree.orders_writes) and operator is None:
         raise Refused(ErrorCode.RECONFIG_DISABLED)
     session = tree.sessions.get(session_id)
@@ -98,7 +98,7 @@ def check_request(tree: Tree, command: bytes, is_pending: bool) -> Asked:
 
 def check_rights(tree: Tree, identities: bytes) -> None:
     """Refuse who may not write CONFIG. ZooKeeper looks at this last. Raises Refused, JuteError."""
-    if CONFIG in tree.acls and not allowed(tree.acls[CONFIG], WRITE, tree.identities(identities)):
+    if CONFIG in tree.acls and not allowed(tree.acls[CONFIG], WRITE, cached_identities(identities)):
         raise Refused(ErrorCode.NO_AUTH)
 
 

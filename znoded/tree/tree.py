@@ -26,7 +26,6 @@ from znoded.tree.acl import (
     SUPER,
     Acls,
     Identities,
-    Identity,
     LongAcl,
     SharedAcls,
     allowed,
@@ -273,10 +272,6 @@ class Tree:
         return self.migration is None or self.migration.phase is Phase.OWN
 
     # ---- rights
-
-    def identities(self, encoded: bytes) -> tuple[Identity, ...]:
-        """The identities that a command carries. Raises JuteError."""
-        return cached_identities(encoded)
 
     def sender(self) -> Identities:
         """The identities of the client's command that is being applied. Most commands never ask. Raises JuteError."""

@@ -6,8 +6,6 @@ import base64
 from collections.abc import Iterator
 from itertools import islice
 
-from twisted.internet.defer import DeferredLock
-
 from znoded.access.viewer import Viewer
 from znoded.admin.ui.tree import path_of
 from znoded.admin.ui.views import containing, tree_view
@@ -36,7 +34,6 @@ class LockViews:
         self._locks = locks
         self._found: list[bytes] = []
         self._found_good_until_s = 0.0
-        self._searching = DeferredLock()
 
     @tree_view
     async def locks(self, call: Call) -> Answer:
@@ -102,7 +99,7 @@ class LockViews:
 
     async def _lock_paths(self) -> list[bytes]:
         reactor = self.reads.clock
-        async with self._searching:
+        async with self.reads.turns.of("lock search"):
             began_s = reactor.seconds()
             if began_s >= self._found_good_until_s:
                 found: set[bytes] = set()

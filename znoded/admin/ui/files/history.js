@@ -44,6 +44,7 @@ export function history(page, path) {
       isEmpty && h("section.card", empty("No changes", "This znode has not changed within the history that is kept.")),
       answer.changes.map((change, index) => entry(change, known.get(keys[index]), path)),
       authorsNote(answer.changes),
+      answer.omitted > 0 && note(`Not listed: ${plural(answer.omitted, "more change")} of one transaction.`),
       answer.hidden > 0 && note(`ACLs hide ${plural(answer.hidden, "change")} from you.`),
       h("div.bar", before && h("a", { href: address }, "Newest changes"), answer.next_before
         ? h("a", { href: `${address}&before=${answer.next_before}` }, "Older changes")

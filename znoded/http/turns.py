@@ -1,0 +1,59 @@
+"""The queue in which the work of HTTP calls waits when only so much of its kind may run at a time."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Hashable
+from contextlib import asynccontextmanager
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.scheduler import scheduled
+
+#: The scheduler's lane for calls that go on after a wait.
+WAKE_LANE = "HTTP waits"
+
+
+class _Semaphore:
+    """Admits callers in the order of their arrival, while their costs together are within a limit."""
+
+    def __init__(self, limit: int) -> None:
+        self.used = 0
+        self.waiting: OrderedDict[Deferred[None], int] = OrderedDict()
+        self._limit = limit
+
+    def admit(self) -> None:
+        while self.waiting and (not self.used or self.used + next(iter(self.waiting.values())) <= self._limit):
+            turn, cost = self.waiting.popitem(last=False)
+            self.used += cost
+            turn.callback(None)
+
+
+class Turns:
+    """A weighted semaphore for each kind of work. A kind is any name, and takes memory only while it is in use."""
+
+    def __init__(self, reactor: Reactor) -> None:
+        self._reactor = reactor
+        self._by_kind: dict[Hashable, _Semaphore] = {}
+
+    @asynccontextmanager
+    async def of(self, kind: Hashable, limit: int = 1, cost: int = 1) -> AsyncIterator[None]:
+        """Wait for a turn, which lasts until the end of the block. What costs more than the limit runs alone."""
+        semaphore = self._by_kind.setdefault(kind, _Semaphore(limit))
+        turn: Deferred[None] = Deferred()
+        semaphore.waiting[turn] = cost
+        semaphore.admit()
+        try:
+            if not turn.called:
+                await turn
+                # Thousands that are done at once would otherwise each run inside the release of the one before.
+                await scheduled(self._reactor, deferLater(self._reactor, 0), WAKE_LANE)
+            yield
+        finally:
+            if semaphore.waiting.pop(turn, None) is None:
+                semaphore.used -= cost
+            semaphore.admit()
+            if not semaphore.used:
+                del self._by_kind[kind]
