@@ -10,12 +10,15 @@ import pytest
 from kazoo.exceptions import AuthFailedError
 
 from tests.cli.running import Znoded, connected
+from tests.recipes.proxy import Proxy
 from tests.support.cluster_processes import CellProcesses
 from tests.support.pki import PASSWORD, Pki
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
+from znoded.admin.changes import MAX_LISTED
 from znoded.cli.cluster.status import _latency
 from znoded.cli.connection.zk_client import Connection
+from znoded.jute.ops import Op
 from znoded.status.stats import RequestStats
 
 
@@ -101,6 +104,27 @@ def test_long_commands_go_on_after_a_lost_connection(server, znoded):
     with cut_once(server, 4000) as flaky:
         flaky.ok("rm", "-r", "/wide")
     assert "wide" not in znoded.json("ls")
+
+
+@pytest.mark.parametrize("op", [Op.AUTH, Op.CREATE, Op.SET_ACL, Op.MULTI], ids=lambda op: op.name)
+def test_a_load_goes_on_after_each_kind_of_lost_answer(server, znoded, op):
+    guarded = dump_of({"path": "/a", "acl": ["world:anyone:r"], "next_sequence": 3}, {"path": "/a/b", "value": "v"})
+    with Proxy(server.port) as proxy:
+        proxy.lose_answer_to(op)
+        assert Znoded(proxy.address).json("load", f"/lost-{op.name}/a", stdin=guarded)["created"] == 2
+        assert proxy.lost_answer.is_set()
+    assert znoded.ok("get", f"/lost-{op.name}/a/b") == "v"
+    assert znoded.ok("acl", f"/lost-{op.name}/a") == "world:anyone:r\n"
+
+
+def test_history_counts_the_changes_that_it_cannot_list(server):
+    with connected(server.address) as client:
+        multi = client.transaction()
+        multi.create("/often")
+        for _ in range(MAX_LISTED + 1):
+            multi.set_data("/often", b"")
+        multi.commit()
+    assert "2 changes not shown" in Znoded(server.address, server.admin_port)("history", "/often").err
 
 
 def test_a_rate_slows_a_load_down_and_does_not_end_it(server, znoded):

@@ -57,6 +57,12 @@ def repeated(
         yield oldest()
 
 
+def repeated_result(connection: Connection, client: Any, send: Callable[[], Any]) -> Any:
+    """The result of one request, which is sent again after a lost connection."""
+    ((_, (request,), _),) = repeated(connection, client, [None], lambda _: [send()])
+    return connection.result(request)
+
+
 def _is_lost(connection: Connection, request: Any) -> bool:
     with suppress(exceptions.KazooException):
         connection.result(request)

@@ -94,6 +94,8 @@ def history(
         print_table(headings, (row[: len(headings)] for row in rows))
     if is_cut and (pages.shown > TERMINAL_CHANGES or pages.has_more):
         warn("there are earlier changes: -n shows more, and a pipe gets all")
+    if pages.omitted:
+        warn(f"{counted(pages.omitted, 'change')} not shown, from a transaction that changed it thousands of times")
     if pages.hidden:
         hidden = "some changes are" if recursive else counted(pages.hidden, "change")
         warn(f"{path}: {hidden} hidden by ACLs; --auth gives an identity")
@@ -113,7 +115,7 @@ class _Pages:
         self._admin = admin
         self._chroot = connection.chroot
         self._query: dict[str, object] = {"path": server_path(connection, path), "limit": limit}
-        self.shown = self.hidden = self.oldest = 0
+        self.shown = self.hidden = self.omitted = self.oldest = 0
         self.hides_authors = self.has_more = self.had_children = False
 
     def of_znode(self) -> Iterator[Any]:
@@ -134,6 +136,7 @@ class _Pages:
             page = self._admin.json("GET", f"{route}?{urlencode(self._query)}", timeout_s=SUBTREE_TIMEOUT_S)
             self.shown += len(page["changes"])
             self.hidden += page[hidden_key]
+            self.omitted += page.get("omitted", 0)
             self.oldest, self.has_more = page["oldest_revision"], page[next_key] is not None
             for change in page["changes"]:
                 author = change.setdefault("author", None)

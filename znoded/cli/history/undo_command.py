@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import Any
 
 from znoded.cli.connection.admin_client import DEFAULT_URL, URL_VARIABLE, given_files
-from znoded.cli.connection.repeats import repeated
+from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.history_limit import HistoryLimit
 from znoded.cli.output import warn
@@ -29,8 +29,7 @@ _FLAGS = {"token_dir": "--data-dir"} | {
 
 def present_revision(connection: Connection, client: Any) -> int:
     """A revision that has all that was committed before the call, also if the server was behind."""
-    _, (request,), _ = next(repeated(connection, client, ["/"], lambda path: [client.sync_async(path)]))
-    connection.result(request)
+    repeated_result(connection, client, lambda: client.sync_async("/"))
     return int(client.last_zxid)
 
 

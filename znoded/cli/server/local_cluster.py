@@ -47,10 +47,12 @@ def run_cluster(count: int, config: Config, directory: Path) -> None:
         ports = [Ports(clients[n], admins[n], peers[n], apis[n] if apis else None) for n in range(count)]
         print(f"Starting {counted(count, 'member')}...", flush=True)
         try:
-            with LocalCluster.on_ports(directory, ports, _common_settings(config)) as cluster:
+            with (
+                LocalCluster.on_ports(directory, ports, _common_settings(config)) as cluster,
+                suppress(KeyboardInterrupt),
+            ):
                 _describe(cluster, apis, directory)
-                with suppress(KeyboardInterrupt):
-                    _watch(cluster)
+                _watch(cluster)
         except RuntimeError as error:
             reason, *log = str(error).splitlines()
             raise click.ClickException(printable("\n".join([reason, *log[-LOG_LINES:]]), keep="\n")) from error

@@ -9,10 +9,10 @@ from contextlib import nullcontext, suppress
 from typing import Any, BinaryIO
 
 import click
-from kazoo.exceptions import NodeExistsError
+from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
-from znoded.cli.connection.repeats import repeated
+from znoded.cli.connection.repeats import repeated, repeated_result
 from znoded.cli.connection.zk_client import Connection, about, path_argument, superuser_options
 from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
@@ -23,6 +23,9 @@ from znoded.cli.znodes.writing import create_path, write_each
 from znoded.login_schemes import DIGEST
 from znoded.tree.znode import created_count
 from znoded.units import counted
+
+#: The name of the random identity that may write below a guarded parent.
+USER = "znoded-load"
 
 
 @click.command()
@@ -113,7 +116,7 @@ class _Loader:
     def run(self, max_steps: int) -> None:
         connection, client = self._tree.connection, self._tree.client
         if self._guarded:
-            connection.result(client.add_auth_async(DIGEST.text, f"znoded-load:{self._password}"))
+            repeated_result(connection, client, lambda: client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
         try:
             with count_progress("loading", len(self._written)) as advance:
                 sent = repeated(
@@ -136,9 +139,19 @@ class _Loader:
                 lambda each: client.set_acls_async(each, self._guarded[each]),
                 missing_is_done=True,
                 may_repeat=True,
+                is_done=self._lacks_extra_entry,
             )
         if done < len(paths):
             raise click.ClickException(f"the ACLs of {counted(len(paths) - done, 'znode')} could not be set")
+
+    def _lacks_extra_entry(self, path: str) -> bool:
+        """Whether the entry is gone. A setACL that removed it is denied when it is sent again."""
+        connection, client = self._tree.connection, self._tree.client
+        try:
+            acl, _ = repeated_result(connection, client, lambda: client.get_acls_async(path))
+        except (NoAuthError, NoNodeError):
+            return True
+        return not any(entry.id.id.startswith(f"{USER}:") for entry in acl)
 
     def _with_parents(self) -> Iterator[Entry]:
         """The entries to write. A parent that the dump does not list is created just before its first child."""
@@ -153,7 +166,7 @@ class _Loader:
     def _send(self, entry: Entry) -> list[Any]:
         client, acl = self._tree.client, list(entry.acl)
         if entry.path in self._guarded:
-            acl.append(make_digest_acl("znoded-load", self._password, all=True))
+            acl.append(make_digest_acl(USER, self._password, all=True))
             self._extended[entry.path] = None
         if entry.path not in self._existing and entry.path != "/":
             return [client.create_async(entry.path, entry.value, acl or None)]

@@ -22,7 +22,7 @@ from znoded.cli.connection.admin_client import (
     admin_client,
     is_admin_given,
 )
-from znoded.cli.connection.repeats import repeated, when_available
+from znoded.cli.connection.repeats import repeated, repeated_result, when_available
 from znoded.cli.connection.zk_client import Command, Connection, about, connection_options, failure
 from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_of
 from znoded.cli.output import session_text, warn
@@ -91,11 +91,7 @@ class LiveTree:
                     continue
 
     def children(self, path: str) -> list[str]:
-        client = self.client
-        _, (request,), _ = next(
-            repeated(self.connection, client, [path], lambda each: [client.get_children_async(each)])
-        )
-        return sorted(self.connection.result(request))
+        return sorted(repeated_result(self.connection, self.client, lambda: self.client.get_children_async(path)))
 
 
 class PastTree:

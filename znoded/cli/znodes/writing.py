@@ -7,6 +7,7 @@ import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from itertools import islice
 from typing import Any, BinaryIO
 
@@ -14,7 +15,7 @@ import click
 from kazoo.exceptions import ConnectionLoss, NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from kazoo.protocol.states import KazooState
 
-from znoded.cli.connection.repeats import BatchSize, repeated, wait_for_reconnect
+from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result, wait_for_reconnect
 from znoded.cli.connection.zk_client import (
     Command,
     Connection,
@@ -124,7 +125,7 @@ def create_path(connection: Connection, client: Any, path: str) -> None:
         for each in ("/".join(parts[:length]) for length in range(2, len(parts) + 1)):
             with about(each):
                 try:
-                    connection.result(client.create_async(each))
+                    repeated_result(connection, client, partial(client.create_async, each))
                 except NodeExistsError:
                     continue
                 except NoAuthError:  # the parent's ACL is checked before existence
@@ -257,11 +258,12 @@ def write_each(
     *,
     missing_is_done: bool = False,
     may_repeat: bool = False,
+    is_done: Callable[[str], bool] = lambda _path: False,
 ) -> int:
     """Send one write per path, with a progress bar. Returns how many succeeded.
 
     A refusal that concerns one znode is reported, and the others go on. Any other error raises ClickException.
-    With `may_repeat`, the writes go on after a lost connection.
+    With `may_repeat`, the writes go on after a lost connection. `is_done` is asked about a path that is refused.
     """
     connection = tree.connection
     sent = (
@@ -278,7 +280,7 @@ def write_each(
                     connection.result(request)
                     done += 1
                 except (NoNodeError, NoAuthError, NotEmptyError) as error:
-                    if missing_is_done and isinstance(error, NoNodeError):
+                    if (missing_is_done and isinstance(error, NoNodeError)) or is_done(path):
                         done += 1
                         continue
                     if not (path in blocked and isinstance(error, NotEmptyError)):
