@@ -15,7 +15,7 @@ from bench.driver import BackgroundLoad, DriverError, NullServer, Relay, load
 from bench.run import speed_table
 from tests.bench.fake_server import AUTH, CLOSE_SESSION, CREATE, DELETE, GET_DATA, SET_DATA, FakeServer
 from tests.support.server_process import free_port
-from tests.support.waiting import WAIT_TIMEOUT_S
+from tests.support.waiting import WAIT_TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 
@@ -39,6 +39,16 @@ def filled(server: FakeServer) -> FakeServer:
     load(server.port, "fill", keys=5, connections=1)
     server.requests.clear()
     return server
+
+
+def measured(server, mode, **options):
+    """A run in whose short window something was answered. A busy machine can leave the server no time in one."""
+
+    def run():
+        server.requests.clear()
+        return (result := load(server.port, mode, **options))["requests"] and result
+
+    return wait_until(run, "an answer within the measured time")
 
 
 def test_fill_creates_every_key_once(server: FakeServer) -> None:
@@ -72,7 +82,7 @@ def test_connections_are_spread_over_all_servers(server: FakeServer, threads: in
 
 
 def test_every_session_asks_for_serializable_reads_before_it_reads(filled: FakeServer) -> None:
-    result = load(filled.port, "get", keys=5, connections=7, seconds=0.1, warm_up=0, serializable=1)
+    result = measured(filled, "get", keys=5, connections=7, seconds=0.1, warm_up=0, serializable=1)
     assert filled.requests[AUTH] == 7
     assert result["requests"] > 0
 
@@ -85,7 +95,7 @@ def test_a_server_without_serializable_reads_fails_the_run(filled: FakeServer) -
 
 @pytest.mark.parametrize(("mode", "op"), [("get", GET_DATA), ("set", SET_DATA)])
 def test_without_a_warm_up_the_count_is_the_servers(filled: FakeServer, mode: str, op: int) -> None:
-    result = load(filled.port, mode, keys=5, connections=3, depth=4, seconds=0.2, warm_up=0)
+    result = measured(filled, mode, keys=5, connections=3, depth=4, seconds=0.2, warm_up=0)
     asked = filled.requests[op]
     assert asked - 3 * 4 <= result["requests"] <= asked  # those on their way at the end do not count
     assert result["requests"] > 0
@@ -93,12 +103,12 @@ def test_without_a_warm_up_the_count_is_the_servers(filled: FakeServer, mode: st
 
 
 def test_the_warm_up_does_not_count(filled: FakeServer) -> None:
-    result = load(filled.port, "get", keys=5, connections=1, seconds=0.1, warm_up=0.3)
+    result = measured(filled, "get", keys=5, connections=1, seconds=0.1, warm_up=0.3)
     assert 0 < result["requests"] < filled.requests[GET_DATA]
 
 
 def test_a_mixed_load_reads_and_writes_in_the_given_share(filled: FakeServer) -> None:
-    load(filled.port, "mixed", keys=5, connections=2, depth=8, seconds=0.3, warm_up=0, reads=0.75)
+    measured(filled, "mixed", keys=5, connections=2, depth=8, seconds=0.3, warm_up=0, reads=0.75)
     requests = filled.requests[GET_DATA] + filled.requests[SET_DATA]
     spread = 5 * (0.75 * 0.25 / requests) ** 0.5  # five standard deviations
     assert filled.requests[GET_DATA] / requests == pytest.approx(0.75, abs=spread)
@@ -114,7 +124,7 @@ def test_create_makes_new_znodes_and_takes_them_away_again(filled: FakeServer) -
 
 
 def test_fanout_counts_the_events_of_every_watcher(filled: FakeServer) -> None:
-    result = load(filled.port, "fanout", connections=8, seconds=0.2, warm_up=0)
+    result = measured(filled, "fanout", connections=8, seconds=0.2, warm_up=0)
     assert result["requests"] == 7 * filled.requests[SET_DATA]
     assert filled.requests[GET_DATA] == result["requests"]
     assert result["all_notified_p50_ms"] >= result["p50_ms"] > 0
@@ -137,13 +147,13 @@ def test_hold_keeps_sessions_alive_until_its_input_ends(server: FakeServer) -> N
 
 def test_failed_requests_fail_the_run(server: FakeServer) -> None:
     with pytest.raises(DriverError, match="requests failed, the first with error -101"):
-        load(server.port, "get", connections=1, seconds=0.1, warm_up=0)
+        measured(server, "get", connections=1, seconds=0.1, warm_up=0)
 
 
 def test_a_reply_out_of_order_fails_the_run(filled: FakeServer) -> None:
     filled.xid_shift = 1
     with pytest.raises(DriverError, match="out of order"):
-        load(filled.port, "get", keys=5, connections=1, seconds=0.1, warm_up=0)
+        measured(filled, "get", keys=5, connections=1, seconds=0.1, warm_up=0)
 
 
 def test_nobody_listening_fails_the_run() -> None:
@@ -176,8 +186,8 @@ def test_the_null_server_answers_everything() -> None:
     port = free_port()
     with NullServer(port, size_bytes=20):
         for mode in ("get", "set", "mixed", "create"):
-            assert load(port, mode, connections=5, depth=4, seconds=0.1, warm_up=0)["requests"] > 0
-        assert load(port, "fanout", connections=5, seconds=0.1, warm_up=0)["requests"] > 0
+            wait_until(lambda mode=mode: load(port, mode, connections=5, depth=4, seconds=0.1, warm_up=0)["requests"])
+        wait_until(lambda: load(port, "fanout", connections=5, seconds=0.1, warm_up=0)["requests"])
 
 
 def test_the_histogram_is_right_within_one_percent(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.recipes.conftest import TIMEOUT_S
 from tests.recipes.handlers import start
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.recipes import AcquireTimeout, FencedLock, FencedReadLock, Standing, names
@@ -124,7 +125,7 @@ def test_a_znode_that_was_deleted_during_a_reconnect_is_never_safe_again(connect
 
 
 def test_a_deletion_is_noticed_while_a_watcher_of_the_application_hangs(connect, client, path):
-    holder, is_over = connect(), threading.Event()
+    holder, is_over = connect(timeout_s=TIMEOUT_S), threading.Event()
     with FencedLock(holder, path) as lease, ExitStack() as stack:
         stack.callback(is_over.set)
         holder.exists(f"{path}-other", watch=lambda _event: is_over.wait())
@@ -134,10 +135,10 @@ def test_a_deletion_is_noticed_while_a_watcher_of_the_application_hangs(connect,
 
 
 def test_a_lease_whose_watches_are_refused_is_confirmed_by_reads(start_server, connect):
-    client = connect(start_server("tick_ms = 100\n[limits]\nwatches_per_session = 1\n").address)
+    client = connect(start_server("[limits]\nwatches_per_session = 1\n").address, TIMEOUT_S)
     client.get("/", watch=print)
     with FencedLock(client, "/lock") as lease:
-        assert not lease.wait_until_over(2.2), "longer than the session timeout"
+        assert not lease.wait_until_over(1.1 * TIMEOUT_S), "longer than the session timeout"
         client.delete(f"/lock/{max(client.get_children('/lock'), key=len)}")
         assert lease.wait_until_over(WAIT_TIMEOUT_S)
 

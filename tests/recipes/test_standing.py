@@ -53,7 +53,7 @@ def test_a_holder_is_in_jeopardy_without_contact_and_safe_with_it(connect: Conne
 
 def test_silence_is_jeopardy_although_no_connection_broke(connect: Connect, proxy: Proxy, path: str) -> None:
     told = Told()
-    with FencedLock(connect(proxy.address), path, on_standing=told).acquire():
+    with FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=told).acquire():
         proxy.stall()
         assert told.next() is Standing.JEOPARDY
         proxy.mend()
@@ -148,7 +148,7 @@ def test_a_connection_that_breaks_behind_a_confirmation_costs_no_lease(
     connect: Connect, proxy: Proxy, path: str
 ) -> None:
     told = Told()
-    with FencedLock(connect(proxy.address), path, on_standing=told).acquire():
+    with FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=told).acquire():
         proxy.lose_answer_to(Op.SYNC)
         assert told.next() is Standing.JEOPARDY
         assert told.next() is Standing.SAFE
