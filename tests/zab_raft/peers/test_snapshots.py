@@ -103,7 +103,7 @@ def test_a_snapshot_arrives_whole(loop: Loop, pair: tuple[Member, Member], tmp_p
     leader.peers.send_snapshot(message(checkpoint), source)
     loop.run_until(lambda: delivered(leader))
     assert delivered(leader) == [True]
-    assert source.closed
+    loop.run_until(lambda: source.closed)
     assert ("progressed", 2) in leader.handler.events
     assert lagging.handler.arrived[0][0] == message(checkpoint)
     assert installed(lagging, tmp_path / "copy") == content(checkpoint)
@@ -288,7 +288,7 @@ def test_a_snapshot_that_is_not_wanted_is_refused(loop: Loop, pair: tuple[Member
     leader.peers.send_snapshot(message(checkpoint), source)
     loop.run_until(lambda: delivered(leader))
     assert delivered(leader) == [False]
-    assert source.closed
+    loop.run_until(lambda: source.closed)
     assert not lagging.handler.arrived
     checkpoint.close()
 
@@ -302,7 +302,7 @@ def test_a_source_that_cannot_be_read_ends_the_stream(loop: Loop, pair: tuple[Me
         leader.peers.send_snapshot(message(checkpoint), source)
         loop.run_until(lambda: delivered(leader))
     assert delivered(leader) == [False]
-    assert source.closed
+    loop.run_until(lambda: source.closed)
     assert any("for the snapshot to raft id 2" in str(formatEvent(event)) for event in events)
     checkpoint.close()
 
@@ -387,7 +387,7 @@ def test_a_stream_without_progress_is_given_up(
     leader.peers.send_snapshot(message(checkpoint), source)
     loop.run_until(lambda: delivered(leader))
     assert delivered(leader) == [False]
-    assert source.closed
+    loop.run_until(lambda: source.closed)
     checkpoint.close()
 
 
@@ -498,7 +498,7 @@ def test_a_member_that_can_store_nothing_is_given_up(
         leader.peers.send_snapshot(message(checkpoint), source)
         loop.run_until(lambda: delivered(leader))
     assert delivered(leader) == [False]
-    assert source.closed
+    loop.run_until(lambda: source.closed)
 
 
 @pytest.mark.parametrize(
