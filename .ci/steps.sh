@@ -1,4 +1,5 @@
-# Steps with timeouts, in the foreground and in the background, for .ci/run. It sets LOGS_DIR to an empty directory.
+# Steps with timeouts, in the foreground and in the background, for .ci/run. It sets LOGS_DIR to an empty directory,
+# and defines `is_chosen NAME`.
 
 declare -A JOBS=()
 FAILED=()
@@ -8,6 +9,7 @@ RUNNING=
 attempt() {
     local name=$1 minutes=$2 began=$SECONDS status=0
     shift 2
+    is_chosen "$name" || return 0
     printf '\n== %s\n' "$name"
     # timeout passes a signal on to all processes of the command. Only `wait` lets a trap run meanwhile.
     timeout --kill-after=30s "${minutes}m" "$@" </dev/null &

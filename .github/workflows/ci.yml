@@ -18,6 +18,10 @@ jobs:
   ci:
     runs-on: ubuntu-latest
     timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        group: [test, interop, faults]
     container:
       image: debian:bookworm
       # The partition tests make network namespaces, and some tests keep their data in /dev/shm.
@@ -33,7 +37,7 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.group }}
 
   # What an application's developer runs on a laptop. It has not been run on macOS yet.
   macos:

@@ -186,6 +186,7 @@ def filled(way, history_bytes):
 
 @pytest.mark.parametrize("history_bytes", [8 * MIB, 64 * MIB], ids=["beyond the history", "within it"])
 @pytest.mark.parametrize("way", [by_multi, by_overwriting, by_close, by_expiry, by_sweep, *WITH_CHILDREN])
+@pytest.mark.no_cover
 def test_emptying_the_tree_and_storing_that_takes_little_memory(tmp_path, way, history_bytes):
     store = Checkpoint(str(tmp_path), loose_tables=LOOSE_TABLES)
 
@@ -221,6 +222,7 @@ def test_a_proxy_keeps_no_old_copy_of_large_parents():
     assert all(house.stat(path).num_children == 1 for path in PATHS)
 
 
+@pytest.mark.no_cover
 def test_the_end_of_a_session_with_many_small_ephemerals_takes_less_than_they_were_counted_as():
     count = 6000
     with traced_memory():

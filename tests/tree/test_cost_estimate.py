@@ -47,6 +47,14 @@ def test_a_small_write_is_heavy_only_if_it_touches_a_large_znode(house, client, 
     assert costs.of(small) < 1000 < len(LARGE) < costs.of(large)
 
 
+@pytest.mark.parametrize("kind", [Kind.GET, Kind.PUT, Kind.DELETE])
+def test_a_transaction_costs_the_same_at_the_api_and_in_the_throttle(house, client, kind):
+    client.create(b"/large", LARGE)
+    costs, (op, request) = CommandCosts(house.tree), in_txn(kind, b"/large")
+    proposed = command(client, op, request)
+    assert len(LARGE) < costs.of_txn(request) == costs.of(proposed) - len(proposed)
+
+
 def test_a_long_acl_makes_a_write_heavy(house, client):
     client.create(b"/a", acl=(*OPEN, Acl(1, b"digest", b"u" * 50_000 + b":hash")))
     assert not CommandCosts(house.tree).are_light([command(client, *set_data(b"/a"))])

@@ -321,6 +321,7 @@ def test_a_revision_of_many_large_changes_makes_many_blocks() -> None:
         assert value_at(house.tree.history, b"/%d" % number, before + 1) is None
 
 
+@pytest.mark.no_cover
 def test_a_revision_of_very_many_changes_with_an_acl_each_is_stored() -> None:
     """More than a block can number, in one checkpoint before they are packed, and in the next one after it."""
     house, client, checkpoint = kept(64 * MIB)

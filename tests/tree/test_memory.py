@@ -137,6 +137,7 @@ SHAPES = {
 
 
 @pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.no_cover
 def test_the_estimate_covers_what_a_tree_allocates(shape):
     """With so many znodes that the hash tables have just grown."""
     house = at_level()
