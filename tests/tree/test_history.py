@@ -345,6 +345,18 @@ def test_a_revision_of_very_many_changes_with_an_acl_each_is_stored() -> None:
     assert again.history.since(before) == history.since(before)
 
 
+def test_long_acls_count_towards_the_size_of_a_block() -> None:
+    house, client, _ = kept(64 * MIB)
+    for number in range(100):
+        client.create(b"/%d" % number, acl=(Acl(31, b"digest", b"u:%05000d" % number),), flags=EPHEMERAL)
+    before = house.tree.zxid
+    client.close()
+    house.tree.history.log.pack_ahead()
+    _, blocks = house.tree.history.log.kept()
+    sizes_bytes = [block.size_bytes for block in blocks if block.last_revision > before]
+    assert max(sizes_bytes) < 2 * BLOCK_BYTES < sum(sizes_bytes)
+
+
 def test_only_what_changed_is_stored_again() -> None:
     house, client, checkpoint = kept()
     for _ in range(2 * BLOCK_CHANGES + 1):

@@ -33,8 +33,9 @@ CLOCK_SKEW_MS = 5_000
 class Changes:
     """Reads the history one block per turn of the reactor, newest first: only the newest block changes meanwhile."""
 
-    def __init__(self, reads: Reads) -> None:
+    def __init__(self, reads: Reads, is_proxy: bool = False) -> None:
         self._reads = reads
+        self._is_proxy = is_proxy
         self._tree = reads.tree
 
     async def revision(self, call: Call) -> Answer:
@@ -54,8 +55,8 @@ class Changes:
                 message = f"a restore or recovery lost that time; the last revision before it is {gap.last_kept}"
                 raise RouteError(HTTPStatus.GONE, "compacted", message)
         times = {"time_ms": time_ms, "now_ms": now_ms, "oldest_time_ms": oldest_time_ms}
-        limit_bytes = self._tree.options.history_bytes
-        return {"revision": revision, "oldest_revision": history.oldest, "history_limit_bytes": limit_bytes, **times}
+        limit = {"history_limit_bytes": self._tree.options.history_bytes, "is_proxy": self._is_proxy}
+        return {"revision": revision, "oldest_revision": history.oldest, **limit, **times}
 
     async def history(self, call: Call) -> Answer:
         """A page of changes, newest first."""

@@ -150,7 +150,7 @@ def front_end_handlers(server: Server[Any], metrics: Collector, readiness: LookA
         AlarmRoutes(reads, front_end.alarms),
         Znodes(reads),
         Subtree(reads),
-        Changes(reads),
+        Changes(reads, config.is_proxy),
         SubtreeChanges(reads),
         SubtreeSizes(reads),
         Sessions(

@@ -138,7 +138,8 @@ class Words:
     def _envi(self) -> str:
         admin = {"znoded.admin": self.server.admin_url} if self.server.admin_url else {}
         history = {"znoded.history_limit_bytes": str(self.server.history_limit_bytes)}
-        return "Environment:\n" + _lines(environment() | history | admin, "=")
+        proxy = {"znoded.is_proxy": "true"} if self.server.config.is_proxy else {}
+        return "Environment:\n" + _lines(environment() | history | proxy | admin, "=")
 
     def _dirs(self) -> str:
         return _lines(reports.directory_sizes(self.server), ": ")

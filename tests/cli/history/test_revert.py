@@ -18,11 +18,12 @@ from kazoo.security import make_acl, make_digest_acl
 
 from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
+from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history import conditional_writes, deletion_notice, history_limit, revert
+from znoded.cli.history import conditional_writes, history_limit, revert
 from znoded.cli.history.conditional_writes import Writer, multi
 from znoded.cli.znodes import tree_reader, writing
 from znoded.jute.ops import Op
@@ -602,10 +603,26 @@ class TestHistoryLimit:
     @pytest.mark.parametrize(("count", "is_kept"), [(10, True), (25, False)])
     def test_with_an_unknown_limit_the_history_decides_afterwards(self, znoded, client, count, is_kept):
         self.fill(client, count)
-        with patch.object(deletion_notice, "LIMIT_KEY", "absent"), patch.object(history_limit, "LIMIT_FIELD", "absent"):
+        with patch.object(history_limit, "LIMIT_FIELD", "absent"):
             message = znoded("rm", "-r", "/a").err
         assert message.startswith("it may not be possible to undo this")
         assert ("znoded revert" in message, "after all" in message) == (is_kept, not is_kept)
+
+
+@pytest.mark.parametrize("words", ["envi", "srvr"])
+def test_what_is_too_large_for_a_proxy_is_undone_at_a_member(start_server, tmp_path, words):
+    feed = f"127.0.0.1:{free_port()}"
+    member = start_server(f'client.drain_ms = 0\nproxy.listen = "{feed}"')
+    toml = f'history.bytes = "1MiB"\nwords.allow = ["{words}"]'
+    with ProxyProcess(tmp_path / "proxy", [feed], toml) as proxy, connected(proxy.address) as client:
+        for path in "/small", *(f"/a/{number}" for number in range(15)):
+            client.create(path, bytes(100_000), makepath=True)
+        znoded = Znoded(proxy.address, proxy.admin_port)
+        assert znoded("rm", "-r", "/small").err.startswith("the subtree is whole")
+        was, message = state(client), znoded("rm", "-r", "/a").err
+        assert ("this proxy's history is too small" in message, "cannot be undone" in message) == (True, False)
+        Znoded(proxy.address, member.admin_port).ok(*printed(message), "-y")
+        assert state(client) == was
 
 
 def test_rm_names_the_admin_listener_of_its_own_cluster(server, forgetful, client):

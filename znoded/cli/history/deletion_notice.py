@@ -30,12 +30,9 @@ from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.change_size import deletion_bytes
 from znoded.cli.history.history_limit import HistoryLimit
-from znoded.cli.history.undo_command import UndoNotice, present_revision, revert_command
+from znoded.cli.history.undo_command import UndoNotice, present_revision
 from znoded.cli.znodes.tree_reader import LiveTree, Walk
 from znoded.feature_level import BUILD_ID
-
-#: The key of `envi` that has the server's `history.bytes`.
-LIMIT_KEY = "znoded.history_limit_bytes"
 
 
 class _Source(NamedTuple):
@@ -43,7 +40,7 @@ class _Source(NamedTuple):
 
     url: str
     listener: AdminClient | None = None
-    limit_bytes: int | None = None
+    environment: dict[str, str] | None = None
 
 
 @contextmanager
@@ -56,17 +53,14 @@ def deletion_notice(tree: LiveTree, path: str, walk: Walk) -> Iterator[Callable[
     if (source := _find_source(connection, tree.client)) is None:
         yield lambda: None
         return
-    limit = HistoryLimit(source.listener, connection.timeout_s, source.limit_bytes)
-    notice = UndoNotice(connection, limit, deletion_bytes(tree, path, source.listener, limit.size_bytes))
+    limit = HistoryLimit(source.listener, connection.timeout_s, source.environment)
+    notice = UndoNotice(connection, source.url, limit, deletion_bytes(tree, path, source.listener, limit.size_bytes))
     notice.warn()
     first_revision = cache(lambda: present_revision(connection, tree.client))
 
     def show() -> None:
         revision = first_revision()
-        options = ["--to", str(revision), *["--skip-denied"] * bool(walk.denied)]
-        heading = f"the subtree is whole at revision {revision}; to get it back"
-        heading += "" if source.url else f", with the URL of a member's admin listener in {URL_VARIABLE}"
-        notice.begin(heading, revert_command(connection, source.url, path, options), revision)
+        notice.begin(f"the subtree is whole at revision {revision}; to get it back", path, revision, bool(walk.denied))
 
     with notice.checked_afterwards():
         yield show
@@ -81,13 +75,11 @@ def _find_source(connection: Connection, client: Any) -> _Source | None:
     if not is_znoded:
         return None
     named_url = reached(environment.get(ADMIN_KEY, ""), client)
-    announced = environment.get(LIMIT_KEY, "")
-    limit_bytes = int(announced) if announced.isdecimal() else None
     if given := os.environ.get(URL_VARIABLE):
         with suppress(click.ClickException):
             _borrow_tls_files(connection, given)
             admin = admin_client(given, connection.auth, connection.token_dir)
-            source = _Source(admin.url, None, limit_bytes if admin.url == named_url else None)
+            source = _Source(admin.url, None, environment if admin.url == named_url else None)
             try:
                 if has_session(admin, client, DIAGNOSIS_TIMEOUT_S):
                     return source._replace(listener=admin)
@@ -96,11 +88,11 @@ def _find_source(connection: Connection, client: Any) -> _Source | None:
             if not named_url:
                 return source
     if not named_url:
-        return _Source("" if connection.hosts else DEFAULT_URL, None, limit_bytes)
+        return _Source("" if connection.hosts else DEFAULT_URL, None, environment)
     _borrow_tls_files(connection, named_url)
     with suppress(click.ClickException):
-        return _Source(named_url, named_listener(connection, client), limit_bytes)
-    return _Source(named_url, None, limit_bytes)
+        return _Source(named_url, named_listener(connection, client), environment)
+    return _Source(named_url, None, environment)
 
 
 def _borrow_tls_files(connection: Connection, admin_url: str) -> None:

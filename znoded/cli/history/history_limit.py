@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import Any
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.tree.history.log import BLOCK_BYTES, SEGMENT_BYTES, SEGMENTS_LEAST
 
-LIMIT_FIELD = "history_limit_bytes"
+#: Fields of `/znode/revision`. `envi` has them too, behind `znoded.`.
+LIMIT_FIELD, PROXY_FIELD = "history_limit_bytes", "is_proxy"
 #: The smallest `history.bytes`. A server that does not tell its limit, as znoded 0.5, is trusted with no more.
 MIN_LIMIT_BYTES = 1 << 20
 
@@ -16,11 +18,17 @@ MIN_LIMIT_BYTES = 1 << 20
 class HistoryLimit:
     """The limit of the server that a revert would read from."""
 
-    def __init__(self, listener: AdminClient | None, timeout_s: float, announced_bytes: int | None = None) -> None:
-        """Ask the listener, unless the client port has announced the limit."""
+    def __init__(
+        self, listener: AdminClient | None, timeout_s: float, environment: dict[str, str] | None = None
+    ) -> None:
+        """Ask the listener, unless the `envi` of the same server has the limit."""
         self._listener = listener
         self._timeout_s = timeout_s
-        self._known_bytes = announced_bytes or self._ask(LIMIT_FIELD, DIAGNOSIS_TIMEOUT_S)
+        told: dict[str, Any] = {key.removeprefix("znoded."): value for key, value in (environment or {}).items()}
+        if not told.get(LIMIT_FIELD, "").isdecimal():
+            told = self._ask(DIAGNOSIS_TIMEOUT_S)
+        self._known_bytes = int(told[LIMIT_FIELD]) if LIMIT_FIELD in told else None
+        self.is_of_proxy = bool(told.get(PROXY_FIELD))
         self.size_bytes = self._known_bytes or MIN_LIMIT_BYTES
 
     def has_room(self, change_bytes: int) -> bool:
@@ -35,6 +43,8 @@ class HistoryLimit:
         """What to say before a change for which there is no room."""
         if self._known_bytes is None:
             return "it may not be possible to undo this: it is large, and the size of the server's history is unknown"
+        if self.is_of_proxy:
+            return "it may not be possible to undo this: this proxy's history is too small, but a member may keep more"
         limit = f"the server's history of {self._known_bytes / (1 << 20):.1f} MiB (history.bytes)"
         if self.is_exceeded(change_bytes):
             return f"this cannot be undone without a backup: it is larger than {limit}"
@@ -42,11 +52,11 @@ class HistoryLimit:
 
     def keeps(self, revision: int) -> bool | None:
         """Whether the history still has a revision, after all writes so far. None if the server does not tell."""
-        oldest = self._ask("oldest_revision", self._timeout_s)
+        oldest = self._ask(self._timeout_s).get("oldest_revision")
         return None if oldest is None else oldest <= revision
 
-    def _ask(self, field: str, timeout_s: float) -> int | None:
+    def _ask(self, timeout_s: float) -> dict[str, Any]:
         if self._listener is not None:
-            with suppress(AdminError, KeyError):
-                return int(self._listener.json("GET", "/znode/revision", timeout_s=timeout_s)[field])
-        return None
+            with suppress(AdminError):
+                return dict(self._listener.json("GET", "/znode/revision", timeout_s=timeout_s))
+        return {}

@@ -119,8 +119,8 @@ def revert(
             *(["--identity", identity] if identity else []),
             *(["--s3-endpoint", s3_endpoint] if s3_endpoint else []),
         ]
-    undo = None
-    with _lost_member(connection, has_begun=lambda: undo is not None), connection.open() as client, about(path):
+    undo, has_begun = None, False
+    with _lost_member(connection, lambda: has_begun), connection.open() as client, about(path):
         live = LiveTree(connection, client)
         with _before_the_first_write(history):
             if not when_available(connection, lambda: has_session(history, client, connection.timeout_s)):
@@ -144,7 +144,7 @@ def revert(
         skipping = ["--skip-denied"] * skip_denied
         limit = HistoryLimit(history, connection.timeout_s)
         change_bytes = revert_bytes(live, plan, difference.then, difference.now)
-        notice = UndoNotice(connection, limit, change_bytes)
+        notice = UndoNotice(connection, history.url, limit, change_bytes)
         notice.warn()
         if plan and not dry_run:
             if not yes:
@@ -152,8 +152,8 @@ def revert(
                 with _before_the_first_write(history):
                     present = past(present_revision(connection, client))
                     _require_unchanged(now, _read_again(present, live, path))
-            undo = revert_command(connection, history.url, top, ["--to", str(present.revision), *skipping])
-            notice.begin("to undo this", undo, present.revision)
+            has_begun = True
+            notice.begin("to undo this", top, present.revision, skip_denied)
             again = revert_command(connection, history.url, path, [*source, *skipping, *counters.options])
             # The history also holds the change that is reverted, which is about as large.
             saved = _save(difference) if backup is None and not limit.has_room(2 * change_bytes) else None

@@ -67,11 +67,14 @@ def print_command(connection: Connection, heading: str, command: str) -> None:
 class UndoNotice:
     """Prints the command that undoes a change only if the history has room for the change, and otherwise a warning."""
 
-    def __init__(self, connection: Connection, limit: HistoryLimit, change_bytes: int) -> None:
+    def __init__(self, connection: Connection, admin_url: str, limit: HistoryLimit, change_bytes: int) -> None:
         self._connection = connection
-        self._limit = limit
         self._change_bytes = change_bytes
         self._has_room = limit.has_room(change_bytes)
+        self._warning = limit.warning(change_bytes)
+        if limit.is_of_proxy and not self._has_room:  # the command is then for a member, whose limit is unknown
+            admin_url, limit = "", HistoryLimit(None, connection.timeout_s)
+        self._admin_url, self._limit = admin_url, limit
         self._heading = ""
         self._revision = 0
         #: None before the change, and if it cannot be undone.
@@ -80,10 +83,13 @@ class UndoNotice:
     def warn(self) -> None:
         """Say so if there is no room. A dry run does this too."""
         if not self._has_room:
-            warn(self._limit.warning(self._change_bytes))
+            warn(self._warning)
 
-    def begin(self, heading: str, command: str, revision: int) -> None:
+    def begin(self, heading: str, path: str, revision: int, skip_denied: bool) -> None:
         """Note the command before a write, and print it if it is new and there is room."""
+        options = ["--to", str(revision), *["--skip-denied"] * skip_denied]
+        command = revert_command(self._connection, self._admin_url, path, options)
+        heading += "" if self._admin_url else f", with the URL of a member's admin listener in {URL_VARIABLE}"
         if self._has_room and command != self.command:
             print_command(self._connection, heading, command)
         self._heading, self.command, self._revision = heading, command, revision
