@@ -29,7 +29,7 @@ def test_the_token_is_the_czxid_of_the_locks_znode(client: KazooClient, path: st
     with FencedLock(client, path).acquire() as lease:
         assert lease.token == client.exists(lease.node).czxid
         assert lease.standing is Standing.SAFE
-        assert 0 < lease.remaining_s <= 40.0
+        assert 0 < lease.remaining_s <= 30.0
     assert lease.standing is Standing.LOST
     assert lease.remaining_s == 0
     assert queue_of(client, path) == []
@@ -231,14 +231,14 @@ def test_no_lock_is_given_while_nobody_can_say_how_long_it_is_held(
     connect: Connect, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "PAUSE_S", 0.01)
-    client = connect(timeout_s=60.0)  # 40 s are granted
+    client = connect(timeout_s=60.0)  # 30 s are granted
     with monkeypatch.context() as patch:
         patch.setattr(session, "granted_timeout_ms", lambda _client: None)
         with pytest.raises(SessionTimeoutUnknown):
             FencedLock(client, path).acquire()
     wait_until(lambda: not queue_of(client, path))
     with FencedLock(client, path).acquire() as lease:
-        assert lease.remaining_s <= 40.0
+        assert lease.remaining_s <= 30.0
 
 
 @pytest.mark.parametrize(("asked_s", "granted_s"), [(105.0, 40.0), (10.0, 10.0)])

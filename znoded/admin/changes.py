@@ -60,25 +60,29 @@ class Changes:
 
     async def history(self, call: Call) -> Answer:
         """A page of changes, newest first."""
-        tree, path, identities = self._tree, call.znode_path(), call.viewer.identities
+        path = call.znode_path()
         limit = call.number("limit", 1, PAGE_CHANGES_MOST) or PAGE_CHANGES
         before = call.number("before", 1)
         await self._reads.barrier(is_serializable=call.is_serializable)
-        self._reads.require_role(path, identities)
         async with self._reads.large_page():
-            history, revision = tree.history, tree.zxid
-            oldest = max(history.oldest, tree.moves.oldest_revision(path))
-            page = _Page(
-                path, partial(may_see, tree, identities=identities), before or revision + 1, limit, call.is_operator
-            )
-            with history_errors():
-                touches = history.log.touches_of(path, oldest)
-                for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
-                    if key == NEWEST or first_revision(key) < page.before:
-                        page.add(history.log.block(key), max(oldest, history.oldest))
-                        if page.is_full:
-                            break
-                        await self._reads.pause()
+            return await self._page(call, path, before, limit)
+
+    async def _page(self, call: Call, path: bytes, before: int | None, limit: int) -> Answer:
+        tree, identities = self._tree, call.viewer.identities
+        self._reads.require_role(path, identities)
+        history, revision = tree.history, tree.zxid
+        oldest = max(history.oldest, tree.moves.oldest_revision(path))
+        page = _Page(
+            path, partial(may_see, tree, identities=identities), before or revision + 1, limit, call.is_operator
+        )
+        with history_errors():
+            touches = history.log.touches_of(path, oldest)
+            for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
+                if key == NEWEST or first_revision(key) < page.before:
+                    page.add(history.log.block(key), max(oldest, history.oldest))
+                    if page.is_full:
+                        break
+                    await self._reads.pause()
         return {
             "path": path.decode(),
             "revision": revision,

@@ -95,7 +95,7 @@ def history(
     if is_cut and (pages.shown > TERMINAL_CHANGES or pages.has_more):
         warn("there are earlier changes: -n shows more, and a pipe gets all")
     if pages.omitted:
-        warn(f"{counted(pages.omitted, 'change')} not shown, from a transaction that changed it thousands of times")
+        warn(f"{path}: {counted(pages.omitted, 'change')} not shown; one transaction changed it thousands of times")
     if pages.hidden:
         hidden = "some changes are" if recursive else counted(pages.hidden, "change")
         warn(f"{path}: {hidden} hidden by ACLs; --auth gives an identity")
