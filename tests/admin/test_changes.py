@@ -1,4 +1,4 @@
-"""GET /znode/changes and /znode/revision, on a tree without a server."""
+"""GET /znode/changes, /znode/history and /znode/revision, on a tree without a server."""
 
 import random
 from collections import Counter
@@ -9,13 +9,14 @@ from twisted.internet.task import Clock
 
 from tests.admin.harness import SUPER, Admin
 from tests.tree.past import kept, store
-from tests.tree.world import EPHEMERAL, OPEN, only
+from tests.tree.world import EPHEMERAL, OPEN, create, delete, only, set_data
 from znoded.admin import changes, subtree_changes
 from znoded.admin.changes import Changes
 from znoded.admin.subtree_changes import MAX_COMPLETED, MAX_PAUSE_MS, SubtreeChanges
 from znoded.feature_level import Level
 from znoded.http.reads import LARGE_PAGES, Reads
 from znoded.tree.acl import digest_id
+from znoded.tree.history.log import BLOCK_CHANGES
 from znoded.tree.jumps import Gap, Jumps
 
 ANN = (b"digest", digest_id(b"ann:pw"))
@@ -201,3 +202,35 @@ def test_pages_that_wait_for_a_leader_hold_up_no_serializable_one(house):
     for route in ["history", "changes"] * LARGE_PAGES:
         admin.send(f"/znode/{route}?path=/")
     assert admin.json("/znode/history?path=/&consistency=serializable")[0] == 200
+
+
+def history_of(house, path, limit):
+    found, before = [], ""
+    while True:
+        status, page = house.admin.json(f"/znode/history?path={path}&limit={limit}{before}", user=SUPER)
+        assert status == 200, page
+        found += page["changes"]
+        if page["next_before"] is None:
+            return found
+        before = f"&before={page['next_before']}"
+
+
+@pytest.mark.parametrize("limit", [1, 100])
+@pytest.mark.parametrize(("count", "value_bytes"), [(3 * BLOCK_CHANGES, 0), (8, 100_000)])
+def test_a_revision_is_listed_whole_after_it_was_split_into_blocks(house, limit, count, value_bytes):
+    house.ann.create(b"/a")
+    house.ann.multi(create(b"/b"), *[set_data(b"/a", bytes(value_bytes))] * count, delete(b"/b"))
+
+    def answers():
+        return history_of(house, "/a", limit), history_of(house, "/b", limit), listed(house, limit=300)
+
+    whole = of_a, of_b, of_all = answers()
+    assert [change["current"]["stat"]["version"] for change in of_a] == list(range(count, -1, -1))
+    assert [change["kind"] for change in of_b] == ["deleted", "created"]
+    assert len(of_all) == len(of_a) + len(of_b)
+    log = house.tree.history.log
+    log.pack_if_long()
+    assert len(list(log.blocks_after(house.tree.zxid - 1))) > 2
+    assert answers() == whole
+    store(house, house.checkpoint)
+    assert answers() == whole

@@ -19,6 +19,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess
 from tests.tenants.harness import identity
+from znoded.admin.changes import MAX_LISTED
 from znoded.recipes import FencedLock
 
 TIMEOUT_MS = 60_000
@@ -90,6 +91,16 @@ def test_a_default_install_shows_its_traffic_and_has_a_strict_policy(page, expec
     expect(page.locator(".chart").nth(1).locator("path.series-1")).to_have_attribute("d", re.compile("M"))
     page.keyboard.press("3")
     expect(page.locator("main")).to_contain_text("No locks or elections")
+
+
+def test_the_history_counts_the_changes_that_it_cannot_list(page, expect, server, client):
+    multi = client.transaction()
+    multi.create("/often")
+    for _ in range(MAX_LISTED + 1):
+        multi.set_data("/often", b"")
+    multi.commit()
+    page.goto(url(server, "tree/often?view=history"))
+    expect(page.locator("main")).to_contain_text("Not listed: 2 more changes")
 
 
 def test_markup_stays_text_and_changes_show_live_and_as_diffs(page, expect, server, client):

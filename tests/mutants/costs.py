@@ -14,6 +14,9 @@ MUTANTS = [
     Mutant("logins-are-walked", "tree/acl.py", "len(identities) > FEW_IDENTITIES", "False"),
     Mutant("value-under-way-is-free", "tree/cost.py", "written_bytes > SMALL_BYTES", "False"),
 ]
+PAGES = [
+    Mutant("split-revision-is-cut-short", "admin/changes.py", "(key) < before:", "(key) < page.last_revision:"),
+]
 SIMULATED = [
     Mutant(
         "history-causes-no-backpressure",

@@ -98,6 +98,7 @@ TARGETS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTER
 TARGETS += [
     Target("znoded", restores.MUTANTS, restores.TESTS),
     Target("znoded", costs.MUTANTS, ["tests/tree/test_cost_estimate.py", "tests/tree/test_cost_bytes.py"]),
+    Target("znoded", costs.PAGES, ["tests/admin/test_changes.py"]),
     Target("znoded", costs.SIMULATED, ["tests/simulation/test_unstored_history.py"]),
     Target("znoded", memory.MUTANTS, ["tests/tree/test_memory.py"]),
     Target(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from typing import NamedTuple
 from unittest.mock import patch
 
@@ -17,8 +18,10 @@ from znoded.jute.ops import Op, Perm
 from znoded.tree.acl import Acls, allowed
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import WIDE, Change
+from znoded.tree.history.log import BLOCK_CHANGES
 from znoded.tree.history.segment import decode_segment, first_revision
 from znoded.tree.options import TreeOptions
+from znoded.tree.paths import parent_of
 from znoded.tree.tree import Tree
 
 PATHS = [b"/", b"/a", b"/a!", b"/a/b", b"/a/b/c", b"/a/b0", b"/a0", b"/" + b"n" * 210, b"/" + b"n" * 210 + b"/x"]
@@ -34,12 +37,22 @@ class Copy(NamedTuple):
 
 
 class HistoryAgainstCopies(RuleBasedStateMachine):
+    def __init__(self) -> None:
+        super().__init__()
+        self.patches = ExitStack()
+
+    def teardown(self) -> None:
+        self.patches.close()
+
     @initialize(
         block_changes=st.integers(1, 4),
+        split_at=st.sampled_from((BLOCK_CHANGES, 1, 2)),
         segment_bytes=st.integers(1, 1500),
         kept=st.sampled_from((2_000, 8_000, 1 << 20)),
     )
-    def begin(self, block_changes: int, segment_bytes: int, kept: int) -> None:
+    def begin(self, block_changes: int, split_at: int, segment_bytes: int, kept: int) -> None:
+        self.patches.enter_context(patch("znoded.tree.history.log.BLOCK_CHANGES", split_at))
+        self.splits_revisions = split_at < BLOCK_CHANGES
         self.small = block_changes, segment_bytes
         self.options = TreeOptions(history_bytes=kept, history_retention_ms=1_000_000)
         self.house = World(self.options)
@@ -118,10 +131,20 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         self.client.multi(*wishes)
         self.remember()
 
+    @rule(count=st.integers(1, 4))
+    def long_multi(self, count: int) -> None:
+        """Unlike a random one, it mostly succeeds."""
+        self.client.create(b"/a")
+        self.remember()
+        self.multi([create(b"/a/b0"), set_data(b"/a"), set_data(b"/a/b0"), delete(b"/a/b0")] * count)
+
     @rule()
     def end_session(self) -> None:
         self.client.close()
         self.remember()
+        if self.splits_revisions:  # a long one may exceed the size limit until the next checkpoint
+            self.every_revision_is_as_it_was()
+            self.store()
         self.client = Client(self.house, self.client.id + 2)
         self.client = self.house.session(self.client.id)
         self.remember()
@@ -229,7 +252,13 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         assert {path: _own(node) for path, node in nodes.items()} == {
             path: _own(node) for path, node in self.copies[end].nodes.items()
         }
-        last = {change.path: change for change in found}
+        last: dict[bytes, Change] = {}
+        for change in found:
+            last[change.path] = change
+            if change.kind in (ChangeKind.CREATED, ChangeKind.DELETED):
+                of_parent = last.get(parent_of(change.path))
+                if of_parent and of_parent.revision == change.revision:
+                    del last[of_parent.path]  # its Stat is from earlier in the multi
         for path, change in last.items():
             at_its_revision = self.copies.get(change.revision)
             if at_its_revision is not None and path != STATS:

@@ -72,13 +72,12 @@ class Changes:
         self._reads.require_role(path, identities)
         history, revision = tree.history, tree.zxid
         oldest = max(history.oldest, tree.moves.oldest_revision(path))
-        page = _Page(
-            path, partial(may_see, tree, identities=identities), before or revision + 1, limit, call.is_operator
-        )
+        before = before or revision + 1
+        page = _Page(path, partial(may_see, tree, identities=identities), before, limit, call.is_operator)
         with history_errors():
             touches = history.log.touches_of(path, oldest)
             for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
-                if key == NEWEST or first_revision(key) < page.before:
+                if key == NEWEST or first_revision(key) < before:
                     page.add(history.log.block(key), max(oldest, history.oldest))
                     if page.is_full:
                         break
@@ -90,7 +89,7 @@ class Changes:
             "changes": page.changes,
             "hidden": page.hidden,
             "omitted": page.omitted,
-            "next_before": page.before if page.is_full else None,
+            "next_before": page.last_revision if page.is_full else None,
         }
 
 
@@ -105,8 +104,9 @@ class _Page:
         self._is_operator = is_operator
         self._limit = limit
         self._size_bytes = 0
-        self._first_before = before
-        self.before = before
+        self._before = before
+        #: The revision of the change that was taken last. Older blocks may have more of it.
+        self.last_revision = before
         self.changes: list[Answer] = []
         self.hidden = self.omitted = 0
         self.is_full = False
@@ -115,15 +115,15 @@ class _Page:
         """Take the changes of the next older block."""
         places = []
         place = block.own(self._path, block.first_after(oldest))
-        while place is not None and block.revisions[place] < self._first_before:
+        while place is not None and block.revisions[place] < self._before:
             places.append(place)
             place = block.own(self._path, place + 1)
         for place in reversed(places):
             has_enough = len(self.changes) + self.hidden >= self._limit or self._size_bytes >= PAGE_BYTES
-            if has_enough and block.revisions[place] != self.before:
+            if has_enough and block.revisions[place] != self.last_revision:
                 self.is_full = True
                 return
-            self.before = block.revisions[place]
+            self.last_revision = block.revisions[place]
             if not self._may_see(block, place):
                 self.hidden += 1
                 continue
