@@ -624,6 +624,13 @@ def test_what_is_too_large_for_a_proxy_is_undone_at_a_member(start_server, tmp_p
         Znoded(proxy.address, member.admin_port).ok(*printed(message), "-y")
         assert state(client) == was
 
+        client.create("/small", b"kept")
+        with before(writing, "write_each", lambda: [client.set("/a", bytes(100_000)) for _ in range(25)]):
+            _, dropped, message = znoded("rm", "-r", "/small").err.partition("this proxy's history no longer has")
+        assert dropped
+        Znoded(proxy.address, member.admin_port).ok(*printed(message), "-y")
+        assert client.get("/small")[0] == b"kept"
+
 
 def test_rm_names_the_admin_listener_of_its_own_cluster(server, forgetful, client):
     client.create("/a")

@@ -72,10 +72,11 @@ class UndoNotice:
         self._change_bytes = change_bytes
         self._has_room = limit.has_room(change_bytes)
         self._warning = limit.warning(change_bytes)
-        if limit.is_of_proxy and not self._has_room:  # the command is then for a member, whose limit is unknown
-            admin_url, limit = "", HistoryLimit(None, connection.timeout_s)
         self._admin_url, self._limit = admin_url, limit
-        self._heading = ""
+        if limit.is_of_proxy and not self._has_room:
+            self._use_member()
+        self._heading = self._path = ""
+        self._options: list[str] = []
         self._revision = 0
         #: None before the change, and if it cannot be undone.
         self.command: str | None = None
@@ -87,12 +88,11 @@ class UndoNotice:
 
     def begin(self, heading: str, path: str, revision: int, skip_denied: bool) -> None:
         """Note the command before a write, and print it if it is new and there is room."""
-        options = ["--to", str(revision), *["--skip-denied"] * skip_denied]
-        command = revert_command(self._connection, self._admin_url, path, options)
-        heading += "" if self._admin_url else f", with the URL of a member's admin listener in {URL_VARIABLE}"
-        if self._has_room and command != self.command:
-            print_command(self._connection, heading, command)
-        self._heading, self.command, self._revision = heading, command, revision
+        self._heading, self._path, self._revision = heading, path, revision
+        self._options = ["--to", str(revision), *["--skip-denied"] * skip_denied]
+        previous, self.command = self.command, self._make_command()
+        if self._has_room and self.command != previous:
+            self._print(self.command)
 
     @contextmanager
     def checked_afterwards(self) -> Iterator[None]:
@@ -107,9 +107,26 @@ class UndoNotice:
     def _check(self) -> None:
         if self.command is None:
             return
-        if (is_kept := self._limit.keeps(self._revision)) is False:
+        is_kept = self._limit.keeps(self._revision)
+        if is_kept is False and self._limit.is_of_proxy:
+            warn(f"this proxy's history no longer has revision {self._revision}, but a member may keep more")
+            self._use_member()
+            self.command = self._make_command()
+            self._print(self.command, is_certain=False)
+        elif is_kept is False:
             warn(f"this cannot be undone after all: the server's history no longer has revision {self._revision}")
             self.command = None
         elif not self._has_room:
-            condition = "" if is_kept else ", if the history still has that revision"
-            print_command(self._connection, self._heading + condition, self.command)
+            self._print(self.command, is_certain=bool(is_kept))
+
+    def _use_member(self) -> None:
+        """Make the command one for a member, whose URL and limit are unknown."""
+        self._admin_url, self._limit = "", HistoryLimit(None, self._connection.timeout_s)
+
+    def _make_command(self) -> str:
+        return revert_command(self._connection, self._admin_url, self._path, self._options)
+
+    def _print(self, command: str, is_certain: bool = True) -> None:
+        where = "" if self._admin_url else f", with the URL of a member's admin listener in {URL_VARIABLE}"
+        condition = "" if is_certain else ", if the history still has that revision"
+        print_command(self._connection, self._heading + where + condition, command)
