@@ -54,7 +54,7 @@ ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run quick test oldest lint laptop bench interop tools helm control-plane minio newest-python containers kubernetes consumers migration crash drill soak partitions sim seeds replay fencing mutants model docs news dist hooks
+.PHONY: help run quick test oldest lint laptop bench interop tools helm control-plane minio zookeeper newest-python containers kubernetes consumers migration crash drill soak partitions sim seeds replay fencing mutants model docs news dist hooks
 
 help: ## list these targets
 	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -87,11 +87,14 @@ lint: $(VENV)/installed-lint ## check style and types
 laptop: $(VENV)/installed-test ## test the fixtures, the libraries and `znoded serve`, as the workflow does on macOS
 	$(PYTEST) tests/testing tests/platforms tests/client
 
-interop: $(VENV)/installed-interop helm minio $(NODE)/node_modules ## test with the third-party clients and tools that are installed; see tests/interop/README.md
+interop: $(VENV)/installed-interop helm minio zookeeper $(NODE)/node_modules ## test with the third-party clients and tools that are installed; see tests/interop/README.md
 	$(PYTEST) --dist=loadfile --no-loadscope-reorder -m interop tests/interop tests/fencing
 
 # What the tests download beside Python packages.
-tools: helm control-plane minio $(NODE)/node_modules newest-python
+tools: helm control-plane minio zookeeper $(NODE)/node_modules newest-python
+
+zookeeper: $(BIN)/python
+	if command -v java >/dev/null; then $(BIN)/python -m bench.fetch_zookeeper; fi
 
 minio:
 	if command -v micromamba >/dev/null && ! [ -e $(TOOLS)/bin/minio ]; then \

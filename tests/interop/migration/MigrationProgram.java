@@ -22,6 +22,7 @@ import org.apache.zookeeper.CreateMode;
  */
 final class MigrationProgram {
     static final int SESSION_TIMEOUT_MS = Integer.getInteger("sessionTimeoutMs", 40_000);
+    static final int SLOW_STEP_MS = 30_000;
     static final AtomicBoolean inside = new AtomicBoolean();
     static final AtomicLong lastToken = new AtomicLong();
     static final List<String> acknowledged = new CopyOnWriteArrayList<>();
@@ -79,8 +80,23 @@ final class MigrationProgram {
 
         void goesOn(String step) throws Exception {
             int before = turns.get();
+            long describeAtMs = System.currentTimeMillis() + SLOW_STEP_MS;
             while (turns.get() == before || !cache.get("/step").map(node -> step.equals(new String(node.getData()))).orElse(false)) {
                 Thread.sleep(20);
+                if (System.currentTimeMillis() > describeAtMs) {
+                    describeAtMs = Long.MAX_VALUE;
+                    describe(turns.get() - before);
+                }
+            }
+        }
+
+        /** Prints what tells a stale cache from a lost watch, an orphaned contender or a client without a server. */
+        void describe(int newTurns) throws Exception {
+            System.out.println("turns: " + newTurns + ", cached: " + cache.get("/step").map(node -> new String(node.getData())));
+            System.out.println(states + " " + client.getZookeeperClient().getZooKeeper());
+            System.out.println(List.of(getStackTrace()));
+            for (String name : client.getChildren().forPath("/curator-turns")) {
+                System.out.println(name + " " + client.checkExists().forPath("/curator-turns/" + name));
             }
         }
 

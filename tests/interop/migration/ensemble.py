@@ -1,4 +1,4 @@
-"""Real ZooKeeper servers on loopback ports: Debian's 3.8, or the release whose jars ZNODED_ENSEMBLE_JARS names."""
+"""Real ZooKeeper servers on loopback ports: Debian's 3.8, 3.9.5, or the release in ZNODED_ENSEMBLE_JARS."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
+from bench.fetch_zookeeper import find_jars
 from bench.server import four_letter_word
 from tests.interop.java_programs import class_path
 from tests.support.server_process import free_port
@@ -72,8 +73,12 @@ class OldServer:
 class Ensemble:
     """Servers that end with the block. One alone is standalone."""
 
-    def __init__(self, parts, directory, size=3, flags=()):
-        if folder := os.environ.get(JARS_VARIABLE):
+    def __init__(self, parts, directory, size=3, flags=(), is_newest=False):
+        """`is_newest` takes 3.9.5 in place of Debian's release."""
+        folder = os.environ.get(JARS_VARIABLE)
+        if is_newest and not folder:
+            folder = find_jars() or parts.missing("no ZooKeeper 3.9.5: run `make zookeeper`")
+        if folder:
             parts.file(f"{folder}/zookeeper-3*.jar", f"the jars of a ZooKeeper server into {JARS_VARIABLE}={folder}")
         #: 3.4 needs a client port, and Curator 5 does not work with it.
         self.is_3_4 = bool(folder) and any(Path(folder).glob("zookeeper-3.4.*.jar"))

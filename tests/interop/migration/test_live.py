@@ -1,5 +1,6 @@
 """docs/migrate/live.md with three real ZooKeeper servers, there and back, under Kazoo and Curator.
 
+The servers are 3.9.5: a 3.8.0 that rejoins under load logs transactions twice, which can bring deleted locks back.
 With `pytest -s` it prints each command with its output, and how long writes paused.
 """
 
@@ -132,7 +133,7 @@ class Operator:
 @pytest.fixture
 def operator(parts, tmp_path):
     with ExitStack() as stack:
-        ensemble = stack.enter_context(Ensemble(parts, tmp_path))
+        ensemble = stack.enter_context(Ensemble(parts, tmp_path, is_newest=True))
         (tmp_path / "old.cfg").write_text(ensemble.zoo_cfg_with_all_addresses())
         text = f'tick_ms = 2000\n[limits]\nconnections_per_address = 0\n[migrate]\nzoo_cfg = "{tmp_path}/old.cfg"\n'
         cell = CellProcesses(tmp_path, lambda _number: text)
