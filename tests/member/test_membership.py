@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -230,7 +231,7 @@ class TwoOfThree:
 
 
 def test_what_is_known_of_the_cell_can_be_told_as_json() -> None:
-    told = json.loads(json.dumps(members_report(1, TwoOfThree())))
+    told = json.loads(json.dumps(members_report(parse({}), TwoOfThree())))
     assert (told["member"], told["leader"], told["term"]) == (1, 2, 7)
     assert [(each["number"], each["leads"], each["blocks"]) for each in told["members"]] == [
         (1, False, ""),
@@ -239,12 +240,22 @@ def test_what_is_known_of_the_cell_can_be_told_as_json() -> None:
     ]
 
 
+def test_the_own_file_gives_the_zone_only_of_a_member_that_has_not_reported() -> None:
+    class Reporting(TwoOfThree):
+        def members(self) -> list[MemberStatus]:
+            first, second, third = super().members()
+            return [replace(first, zone="reported", priority=0), replace(second, priority=100), third]
+
+    config = parse({"cluster": {"members": {each: {"peer": f"zk{each}:2888", "zone": "listed"} for each in "123"}}})
+    assert [each["zone"] for each in members_report(config, Reporting())["members"]] == ["reported", "", "listed"]
+
+
 def test_of_a_cell_that_was_not_entered_nothing_is_told_but_why() -> None:
     class Waiting(TwoOfThree):
         def members(self) -> list[MemberStatus]:
             raise errors.Refused(errors.Reason.NO_LEADER, "it waits")
 
-    assert members_report(1, Waiting()) == {
+    assert members_report(parse({}), Waiting()) == {
         "error": "no leader is known: it waits; its log names the members that it is waiting for"
     }
 

@@ -31,6 +31,8 @@ INT32_MAX = (1 << 31) - 1
 ELECTION_HEARTBEATS = 4
 #: A command has to fit into a frame of 16 MiB between members, with a batch of others.
 CELL_COMMAND_BYTES_MOST = 14 * MIB
+#: Above 0, so that one member alone can be ranked up or down.
+DEFAULT_PRIORITY = 100
 NETWORKS = values.list_of(values.network, '["192.0.2.7", "10.0.0.0/24"]')
 
 
@@ -217,6 +219,9 @@ class MemberConfig:
     #: Empty: nobody is told where its clients reach it.
     client: str = key(values.optional_address, "")
     role: str = key(values.choice("voter", "learner"), "voter")
+    #: These two are not part of the membership: each member reports those of its own entry to the others.
+    zone: str = key(values.zone, "")
+    priority: int = key(values.integer(0, 255, ""), DEFAULT_PRIORITY)
 
 
 def _read_members(value: object, key: str, problems: list[Problem]) -> dict[int, MemberConfig | None] | None:
@@ -258,6 +263,7 @@ class ProxyConfig:
     upstream: tuple[str, ...] = key(values.list_of(values.address, '["zk1.example.org:2888"]'), ())
     #: None: the host name and the client port.
     name: str | None = key(values.text, None)
+    zone: str = key(values.zone, "")
     max_lag_ms: int = key(values.integer(100, HOUR_MS, "ms"), 5_000)
     #: A port for proxies alone. A member of a cluster takes them at its peer port too.
     listen: str | None = key(values.optional_endpoint, None)
@@ -327,6 +333,18 @@ class Config:
     def is_proxy(self) -> bool:
         """Whether this is the configuration of a proxy."""
         return bool(self.proxy.upstream or self.proxy.cells)
+
+    @property
+    def zone(self) -> str:
+        """The zone of this member or proxy; empty if it has none."""
+        if self.is_proxy:
+            return self.proxy.zone
+        return self.cell.members[self.member].zone if self.cell.members else ""
+
+    @property
+    def priority(self) -> int:
+        """The priority of this member. Among fit members, the one with the highest leads."""
+        return self.cell.members[self.member].priority if self.cell.members else DEFAULT_PRIORITY
 
     @property
     def session_timeout_min_ms(self) -> int:

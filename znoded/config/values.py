@@ -363,6 +363,10 @@ def _optional_address(value: object) -> str:
     return "" if value == "" else _address(value)
 
 
+def _zone(value: object) -> str:
+    return "" if value == "" else _matching(r"[A-Za-z0-9._-]{1,63}")(value)
+
+
 def _backup_destination(value: object) -> str:
     if "://" not in _text(value):
         return _path(value)
@@ -397,6 +401,7 @@ backup_destination = _reader(_backup_destination, "the path of a directory, or s
 http_url = _reader(_matching(r"https?://[^\s/]+/?"), "a URL such as https://s3.example.org:9000")
 age_recipient = _reader(_matching(r"age1[0-9a-z]{58}"), "an age public key, which begins with age1", secret=True)
 host_name = _reader(_host_name, "a host name, without a port")
+zone = _reader(_zone, "a string of up to 63 ASCII letters, digits, dots, hyphens and underscores")
 network = _reader(_network, "an IP address or a network, such as 192.0.2.7, 10.0.0.0/24 or fd00::/64")
 address = _reader(_address, f"HOST:PORT, {HOST_FORM}")
 optional_address = _reader(_optional_address, f'HOST:PORT, {HOST_FORM}, or "" for none')

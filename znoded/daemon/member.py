@@ -247,7 +247,7 @@ def _backups(member: FrontEnd[Replica]) -> Feature:
 def _membership(member: FrontEnd[Replica], zoo_cfg: str | None) -> Feature:
     state, replica = member.state, member.backend
     changes = OperatorChanges(state, member.availability, replica, member.connections, member.reactor)
-    routes = [Members(partial(members_report, state.config.member, replica), changes)]
+    routes = [Members(partial(members_report, state.config, replica), changes)]
     if not state.config.cell.members:
         return Feature(routes=routes)
     files = FileMembership(state, replica, changes, member.reactor, zoo_cfg and os.path.abspath(zoo_cfg))

@@ -136,13 +136,19 @@ class ClusterView(Protocol):
         """All members, as far as they are known here."""
 
 
-def members_report(member: int, cluster: ClusterView) -> dict[str, object]:
+def members_report(config: Config, cluster: ClusterView) -> dict[str, object]:
     """The members, the leader and the term, as the admin listener of this member reports them."""
     try:
-        members = [asdict(status) for status in cluster.members()]
+        members = [asdict(status) | {"zone": _zone_of(status, config)} for status in cluster.members()]
     except core_errors.Refused as refused:
         return {"error": f"{refused}; its log names the members that it is waiting for"}
-    return {"member": member, "leader": cluster.leader, "term": cluster.term, "members": members}
+    return {"member": config.member, "leader": cluster.leader, "term": cluster.term, "members": members}
+
+
+def _zone_of(status: MemberStatus, config: Config) -> str:
+    """The zone that a member reports, or the one in this member's file if it has not reported."""
+    listed = config.cell.members.get(status.number)
+    return listed.zone if listed and status.priority is None else status.zone
 
 
 def _wanted_membership(tree: Tree, wanted: Asked, highest_id: int, may_log: Callable[[], bool]) -> Membership:

@@ -66,7 +66,7 @@ class ReplicaStatus(TreeObserver):
         if not self._availability.serving:
             return view
         return view | {
-            "cluster": members_report(config.member, replica) if config.cell.members else {},
+            "cluster": members_report(config, replica) if config.cell.members else {},
             "fault": replica.stall or replica.disk_fault,
             "leader_changes": replica.timings.leader_changes,
         }

@@ -29,7 +29,7 @@ def as_proxy(config: Config) -> Config:
     """The configuration with which this member follows the others of its file."""
     return replace(
         config,
-        proxy=replace(config.proxy, upstream=_others(config)),
+        proxy=replace(config.proxy, upstream=_others(config), zone=config.zone),
         history=replace(config.history, bytes=min(config.history.bytes, HISTORY_BYTES)),
         migrate=None,
     )

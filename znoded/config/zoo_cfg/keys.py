@@ -213,6 +213,7 @@ NO_EFFECT = {
     r"connectToLearnerMasterLimit|electionAlg|electionPortBindRetry|cnxTimeout|quorumCnxnTimeoutMs|leaderServes|"
     r"observerMasterPort|(group|weight)\..*": ("members replicate with Raft, see [cluster]"),
     r"peerType": "as in ZooKeeper, the role in the server line counts",
+    r"znoded\.(zone|priority)(\..*)?": "it must end in the N of a cluster's server.N line, as in znoded.zone.1",
     r"localSessions.*": "every session is known to all members",
     r"version": "the cluster keeps the version of its membership itself",
     r"(autopurge|snapshot|db)\..*|snapCount|(snapSize|txnLogSize)LimitInKb|preAllocSize|commitLogCount": (

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from znoded.addresses import EVERY_INTERFACE, endpoint_at, listener_key
 from znoded.config.values import shown
 from znoded.config.znoded_data import is_cluster_directory
-from znoded.config.zoo_cfg.translation import Translation, boolean
+from znoded.config.zoo_cfg.translation import Translation, boolean, integer
 from znoded.config.zoo_cfg.weights import check_quorum_is_a_majority
 from znoded.input_files import read_text
 
@@ -102,6 +102,7 @@ def put_members(result: Translation) -> None:
     _drop_shared_client_addresses(members, result)
     for number, member in members.items():
         result.put(f"cluster.members.{number}", member, f"server.{number}")
+        _put_zone_and_priority(number, result)
     if dynamic := result.text("dynamicConfigFile"):
         result.put("cluster.dynamic_file", os.path.abspath(dynamic), "dynamicConfigFile")
     if own := own_line(result):
@@ -110,6 +111,14 @@ def put_members(result: Translation) -> None:
         # `localhost` stays a name here: the other members may resolve it to either loopback address.
         result.put("cluster.listen", endpoint_at(str(line.port), "" if is_everywhere else line.host), key)
     check_quorum_is_a_majority([number for number, line in lines.items() if not line.observer], result)
+
+
+def _put_zone_and_priority(number: int, result: Translation) -> None:
+    """Apply znoded's own keys for one server. ZooKeeper ignores them, so both can start on the same file."""
+    for name, convert in (("zone", str), ("priority", integer)):
+        key = f"znoded.{name}.{number}"
+        if (value := result.get(key, convert)) is not None:
+            result.put(f"cluster.members.{number}.{name}", value, key)
 
 
 def _loopback_of(wildcard: str) -> str:

@@ -97,6 +97,11 @@ class MemberStatus:
     lag_entries: int | None
     blocks: str
     incarnation: str = ""
+    #: As the member itself reports them; `priority` is None if it has not reported.
+    zone: str = ""
+    priority: int | None = None
+    #: Why it is unfit, such as "its fsyncs take 250 ms, and those of a quorum 2 ms"; empty if it is fit.
+    unfit: str = ""
 
 
 def statuses(
