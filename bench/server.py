@@ -47,6 +47,8 @@ class Server(Process):
         self.tls: Tls | None = None
         #: RLIMIT_DATA of the process; 0: none.
         self.memory_limit_bytes = 0
+        #: More variables for the process.
+        self.environment: dict[str, str] = {}
 
     def prepare(self) -> list[str]:
         """Write the files that the process needs, and return its command."""
@@ -57,7 +59,7 @@ class Server(Process):
         return [*(limit if self.memory_limit_bytes else []), *self.prepare()]
 
     def _environment(self) -> dict[str, str]:
-        return super()._environment() | {"PYTHONPATH": str(REPOSITORY)}
+        return super()._environment() | {"PYTHONPATH": str(REPOSITORY)} | self.environment
 
     def serves(self) -> bool:
         """By `srvr`, so that both products are timed to the same point."""

@@ -27,13 +27,13 @@ class Proxy(Server):
 
     def __init__(self, directory: Path, client_port: int, upstream: Sequence[ZnodedMember]) -> None:
         super().__init__(directory / f"proxy-{client_port}", client_port)
-        self._upstream = ",".join(member.peer_address for member in upstream)
+        self.upstream = ",".join(member.peer_address for member in upstream)
 
     def prepare(self) -> list[str]:
         self._config_path.write_text(PROXY_CONFIGURATION)
         return [
             twistd(), "--nodaemon", "--pidfile=", "znoded-proxy", f"--config={self._config_path}", "--admin=",
-            f"--upstream={self._upstream}", f"--client=tcp:{self.port}:interface={LOOPBACK}",
+            f"--upstream={self.upstream}", f"--client=tcp:{self.port}:interface={LOOPBACK}",
         ]  # fmt: skip
 
 
