@@ -122,3 +122,10 @@ def test_an_undo_names_what_is_left_and_what_a_reboot_needs(run, begin, home):
     assert (status, len(left), all(map(os.path.isdir, left))) == (0, 3, True), output
     assert all(text in output for text in ("systemctl enable zookeeper", "systemctl disable znoded"))
     assert not (home / "disk/znoded-log").exists()
+
+
+def test_the_member_keeps_the_zone_and_the_priority_of_its_server(home, begin):
+    with (home / "zoo.cfg").open("a") as file:
+        file.write("znoded.zone.1=a\nznoded.priority.1=7\nznoded.zone.2=b\n")
+    config = load_toml(begin().config_path)
+    assert (config.zone, config.priority) == ("a", 7)

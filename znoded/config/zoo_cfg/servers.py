@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from znoded.addresses import EVERY_INTERFACE, endpoint_at, listener_key
@@ -21,6 +22,8 @@ _HOST = r"\[[^\]]+\]|[^:\[\]]*"
 _PEER = re.compile(rf"({_HOST}):([0-9]{{1,5}}):[0-9]{{1,5}}(?::\s*(participant|observer)\s*)?:*", re.IGNORECASE)
 _CLIENT = re.compile(rf"(?:({_HOST}):)?([0-9]{{1,5}})")
 MEMBER_MOST = 254
+#: The NAME of each key `znoded.NAME.N`, and its converter.
+OWN_KEYS: dict[str, Callable[[str], object]] = {"zone": str, "priority": integer}
 _NUMBER = r"\+?[0-9]{1,18}"
 
 
@@ -115,7 +118,7 @@ def put_members(result: Translation) -> None:
 
 def _put_zone_and_priority(number: int, result: Translation) -> None:
     """Apply znoded's own keys for one server. ZooKeeper ignores them, so both can start on the same file."""
-    for name, convert in (("zone", str), ("priority", integer)):
+    for name, convert in OWN_KEYS.items():
         key = f"znoded.{name}.{number}"
         if (value := result.get(key, convert)) is not None:
             result.put(f"cluster.members.{number}.{name}", value, key)

@@ -19,7 +19,7 @@ from znoded.config import Config, load_zoo_cfg, parse, zoo_cfg
 from znoded.config.values import place_of
 from znoded.config.zoo_cfg import sources
 from znoded.config.zoo_cfg.sasl import jaas_file
-from znoded.config.zoo_cfg.servers import WILDCARDS, server_line
+from znoded.config.zoo_cfg.servers import OWN_KEYS, WILDCARDS, server_line
 from znoded.config.zoo_cfg.translation import Translation
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes, read_text
 from znoded.migrate.errors import MigrationError
@@ -340,7 +340,11 @@ def member_config(plan: Plan, offers: Mapping[int, Offer]) -> Config:
         member = {"peer": f"{host}:{offer.peer_port}", "role": "learner" if line.observer else "voter"}
         if line.client_port is not None:  # Curator takes its addresses from such lines, and from no others
             member["client"] = f"{host if line.client_host in WILDCARDS else line.client_host}:{line.client_port}"
-        members[str(numbers[server])] = member
+        members[str(numbers[server])] = member | {
+            name: convert(plan.keys[key])
+            for name, convert in OWN_KEYS.items()
+            if (key := f"znoded.{name}.{server}") in plan.keys
+        }
     secure = [address_of(each.secure, host_of(server, offers)) for server, each in offers.items() if each.secure]
     migrate = {"zoo_cfg": str(plan.ensemble_dir / "zoo.cfg"), "client_addresses": sorted(secure), "in_place": True}
     return parse(plan.table, {"cluster.members": members, "migrate": migrate}, source=plan.config_path)
