@@ -64,6 +64,15 @@ groups:
         annotations:
           summary: "{{ $value }} leader changes in the last hour"
           runbook_url: docs/reference/runbooks.md#frequent-leader-changes
+      # A member may look fit for a while after its work was moved away, so this asks for more than half of the time.
+      - alert: ZnodedMemberUnfit
+        expr: avg_over_time(znoded_member_unfit[5m]) > 0.5
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is unfit: {{ $labels.cause }}"
+          runbook_url: docs/reference/runbooks.md#member-unfit
       - alert: ZnodedSlowCommits
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(znoded_commit_duration_seconds_bucket[5m]))) > 0.025
         for: 5m

@@ -145,6 +145,24 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedFrequentLeaderChanges", alertstate="firing", severity="warning", job="bad"}'
             value: 1
+  - name: ZnodedMemberUnfit
+    interval: 1m
+    input_series:
+      - series: 'znoded_member_unfit{job="znoded", instance="briefly", cause="cpu"}'
+        values: '0x7 1 1 0x5'
+      - series: 'znoded_member_unfit{job="znoded", instance="bad", cause="cpu"}'
+        values: '0x15'
+      - series: 'znoded_member_unfit{job="znoded", instance="bad", cause="disk_slow"}'
+        values: '0x4 1 1 1 1 0 1x5'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMemberUnfit", alertstate="firing"}
+        eval_time: 7m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMemberUnfit", alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMemberUnfit", alertstate="firing", severity="warning", job="znoded", instance="bad", cause="disk_slow"}'
+            value: 1
   - name: ZnodedSlowCommits
     interval: 1m
     input_series:

@@ -58,6 +58,9 @@ def cluster_metrics(replica: Replica) -> Iterator[Metric]:
     """Of every member of a cluster."""
     yield info("peer_state", PEER_STATES[replica.mode] if replica.reaches_leader else LOOKING)
     yield gauge("quorum_size", len(replica.membership.voters), "members", "Voters", PARENT)
+    for cause in ("disk_full", "disk_slow", "checkpoint", "memory", "cpu", "network"):
+        is_unfit = int(replica.unfit_cause == cause)
+        yield gauge("member_unfit", is_unfit, "0 or 1", "Whether this member is unfit", PARENT, cause=cause)
     digests = replica.digests
     yield from digest_metrics(digests.index, digests.value)
     yield counter("digest_mismatches_count", digests.mismatches, "digests", "Other members' that differed", PARENT)

@@ -187,6 +187,11 @@ class Replica:
         return "the disk hangs, a write to the log does not finish" if hangs else ""
 
     @property
+    def unfit_cause(self) -> str:
+        """Why this member is unfit, as a label of the metric `member_unfit`; empty if it is fit."""
+        return "disk_slow" if self.disk_fault else ""
+
+    @property
     def outstanding(self) -> int:
         """How many of the proposals made here are not applied yet."""
         return self._running.proposals.count if self._running else 0
