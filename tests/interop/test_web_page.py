@@ -9,6 +9,7 @@ import threading
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import asdict
 
 import pytest
 from kazoo.client import KazooClient
@@ -21,6 +22,7 @@ from tests.support.server_process import ServerProcess
 from tests.tenants.harness import identity
 from znoded.admin.changes import MAX_LISTED
 from znoded.recipes import FencedLock
+from znoded.zab_raft.membership.changes import MemberStatus
 
 TIMEOUT_MS = 60_000
 MARKUP = '<img src=x onerror="document.title=1"> & #?%41 ü'
@@ -91,6 +93,22 @@ def test_a_default_install_shows_its_traffic_and_has_a_strict_policy(page, expec
     expect(page.locator(".chart").nth(1).locator("path.series-1")).to_have_attribute("d", re.compile("M"))
     page.keyboard.press("3")
     expect(page.locator("main")).to_contain_text("No locks or elections")
+
+
+def test_an_unfit_member_is_named_and_zones_are_shown_where_set(page, expect, server):
+    members = [asdict(MemberStatus(n, n, "voter", "voter", "", "", n == 1, True, 0, 0, "")) for n in (1, 2, 3)]
+    view = page.request.get(f"http://127.0.0.1:{server.admin_port}/ui/api/cluster").json()
+    view |= {"standalone": False, "cluster": {"leader": 1, "term": 1, "members": members}}
+    page.route("**/ui/api/cluster*", lambda route: route.fulfill(json=view))
+    page.goto(url(server))
+    expect(page.locator("#status")).to_have_text("Live")
+    expect(page.locator("th")).to_have_text(["Member", "Role", "State", "Lag", "Client address", "Peer address"])
+    members[0] |= {"zone": "a", "priority": 100}
+    members[1] |= {"priority": 0, "unfit": "its disk is full"}
+    expect(page.locator("#banner")).to_have_text("Member 2 is unfit: its disk is full.")
+    expect(page.locator("td[data-label=State]").nth(1)).to_have_text("connected unfit its disk is full")
+    expect(page.locator("td[data-label=Zone]")).to_have_text(["a", "–", "–"])
+    expect(page.locator("td[data-label=Priority]")).to_have_text(["100", "0", "–"])
 
 
 def test_the_history_counts_the_changes_that_it_cannot_list(page, expect, server, client):

@@ -54,6 +54,10 @@ class MemberView:
     #: What would leave that proxy without an upstream.
     warning: str = ""
     peer_host: str = ""
+    zone: str = ""
+    priority: int | None = None
+    #: Why it is unfit. Unlike a member with a `problem`, it still counts towards the quorum.
+    unfit: str = ""
 
     @property
     def name(self) -> str:
@@ -245,6 +249,9 @@ def membership_of(admin: AdminClient) -> ClusterView:
             each["lag_entries"],
             each["blocks"] or ("" if each["connected"] else "not connected"),
             peer_host=host_of(each["peer"] or ""),
+            zone=each.get("zone", ""),  # 0.5 reports none of these three
+            priority=each.get("priority"),
+            unfit=each.get("unfit", ""),
         )
         for each in answer["members"]
     ]

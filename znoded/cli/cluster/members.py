@@ -8,13 +8,14 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient, admin_client, admin_flags, admin_options
 
 TIMEOUT_S = 5.0
 #: Longer than a member waits for its leader.
 CHANGE_TIMEOUT_S = 20.0
 NO_PAGE = "this is a standalone server, or not an admin listener"
-HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client", "blocks")
+HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client")
 
 
 @click.group(invoke_without_command=True)
@@ -22,7 +23,7 @@ HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client", "bl
 @click.option("--incarnations", is_flag=True, help="Also show the data directory that each member is bound to.")
 @click.pass_context
 def members(context: click.Context, admin: str, auth: str | None, data_dir: str | None, incarnations: bool) -> int:
-    """Show the members of a cluster and their lag. Exits with 1 if one is unhealthy or there is no leader.
+    """Show the members of a cluster and their lag. Exits with 1 if one is unhealthy or unfit, or none leads.
 
     The subcommands change the members. They need the operator token or the superuser.
     """
@@ -44,7 +45,7 @@ def members(context: click.Context, admin: str, auth: str | None, data_dir: str 
         print()
         for member in answer["members"]:
             print(f"member {member['number']}: incarnation {member.get('incarnation') or 'not recorded'}")
-    return 1 if not _has_leader(answer) or any(member["blocks"] for member in answer["members"]) else 0
+    return 1 if not _has_leader(answer) or any(map(_blocks, answer["members"])) else 0
 
 
 @members.command()
@@ -98,15 +99,27 @@ def _lines(answer: Mapping[str, Any]) -> Iterable[str]:
     """The text for an answer. Raises ClickException if it is from something else."""
     try:
         leads = f"member {answer['leader']} leads" if _has_leader(answer) else "no leader is known"
-        rows = [_row(member) for member in answer["members"]]
+        rows = _table(answer["members"])
         first = f"member {answer['member']} answers; {leads}, in term {answer['term']}"
     except (KeyError, TypeError) as error:
         raise click.ClickException(f"the server is not a cluster member: its response has no {error}") from error
-    widths = [max(map(len, column)) for column in zip(HEADINGS, *rows, strict=True)]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     yield first
     yield ""
-    for row in (HEADINGS, *rows):
+    for row in rows:
         yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+
+
+def _table(listed: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
+    """The headings, and a row for each member. 0.5 reports no `zone`, `priority` or `unfit`."""
+    rows = list(map(_row, listed))
+    more = placement_columns([each.get("zone", "") for each in listed], [each.get("priority") for each in listed])
+    more["blocks"] = list(map(_blocks, listed))
+    return [(*HEADINGS, *more), *((*row, *cells) for row, *cells in zip(rows, *more.values(), strict=True))]
+
+
+def _blocks(member: Mapping[str, Any]) -> str:
+    return "; ".join(filter(None, (member["blocks"], member.get("unfit") and f"unfit: {member['unfit']}")))
 
 
 def _row(member: Mapping[str, Any]) -> Sequence[str]:
@@ -120,5 +133,4 @@ def _row(member: Mapping[str, Any]) -> Sequence[str]:
         "?" if lag is None else str(lag),
         member["peer"],
         member["client"],
-        member["blocks"],
     )

@@ -22,6 +22,7 @@ from znoded.cli.cluster.cluster_view import (
     look,
     proxies_of,
 )
+from znoded.cli.cluster.zones import Voter, placement_columns, survives_zone_loss, zone_summary
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped
@@ -83,7 +84,7 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> int:
     """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
-    So it does while there is an alarm (see znoded alarms).
+    So it does while a member is unfit, or there is an alarm (see znoded alarms).
 
     With --hosts alone it asks only those servers, which may be ZooKeeper. If all that it asks are proxies, it exits
     with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
@@ -93,7 +94,7 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
         complete(view, connection, admin)
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
-    is_healthy = (leader is not None or view.has_only_proxies) and not any(member.problem for member in view.members)
+    is_healthy = (leader is not None or view.has_only_proxies) and not any(map(_fault, view.members))
     cells = cells_of(admin) if admin and view.has_only_proxies else []
     alarms = max(member.count("divergence_alarms") or 0 for member in view.members)
     is_healthy = is_healthy and not alarms and not any(cell.problem for cell in cells)
@@ -109,6 +110,7 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
             "leader": leader and leader.number,
             "term": view.term,
             "failures_tolerated": view.failures_tolerated,
+            "survives_zone_loss": survives_zone_loss(_voters(view)),
             "divergence_alarms": alarms,
             "backpressure": has_backpressure,
             "feature_level": upgrade.level,
@@ -182,8 +184,21 @@ def _print_cluster(view: ClusterView, is_healthy: bool, totals: dict[str, int | 
     facts = [counted(count, name[:-1]) for name, count in totals.items() if count is not None]
     print_wrapped(", ".join([*facts, *sizes]))
     first = int(is_terminal() and all(member.number is None for member in view.members))
-    print_fitted(HEADINGS[first:], (_row(member)[first:] for member in view.members))
-    _print_reasons((member.name, member.problem or member.note) for member in view.members)
+    more = placement_columns([each.zone for each in view.members], [each.priority for each in view.members])
+    rows = ((*_row(member)[first:], *cells) for member, *cells in zip(view.members, *more.values(), strict=True))
+    print_fitted((*HEADINGS[first:], *map(str.upper, more)), rows)
+    _print_reasons((member.name, _fault(member) or member.note) for member in view.members)
+    voters = _voters(view)
+    if verdicts := survives_zone_loss(voters):
+        print_wrapped(f"zones: the cluster {zone_summary(voters)}", "" if all(verdicts.values()) else "yellow")
+
+
+def _voters(view: ClusterView) -> list[Voter]:
+    return [Voter(each.name, each.zone, not each.problem) for each in view.members if each.is_voter]
+
+
+def _fault(member: MemberView) -> str:
+    return "; ".join(filter(None, (member.problem, member.unfit and f"unfit: {member.unfit}")))
 
 
 def _health(problem: str | None, note: str = "") -> Coloured:
@@ -274,7 +289,7 @@ def _row(member: MemberView) -> tuple[object, ...]:
         _latency(figures),
         None if uptime_ms is None else _duration(uptime_ms // 1000),
         f"znoded {member.release}" if member.release else figures.get("version", "").partition("-")[0][:24] or None,
-        _health(member.problem, member.note),
+        _health(_fault(member), member.note),
     )
 
 
@@ -310,4 +325,7 @@ def _fields(member: MemberView) -> dict[str, object]:
         "znoded_version": member.release,
         "problem": member.problem or None,
         "note": member.note or None,
+        "unfit": member.unfit or None,
+        "zone": member.zone or None,
+        "priority": member.priority,
     }

@@ -11,12 +11,14 @@ from znoded.access.tls import settings_of
 from znoded.addresses import Address
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
+from znoded.cli.cluster.zones import Voter, zone_summary
 from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, parse
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.checks import listeners
 from znoded.config.loading import read_toml
 from znoded.config.protections import protection_warnings
 from znoded.config.proxy_file import parse_proxy
+from znoded.config.schema import DEFAULT_PRIORITY
 from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of
@@ -86,6 +88,8 @@ def _proxy_summary(config: Config) -> Iterator[str]:
         yield from _cells_summary(config)
     else:
         yield f"Proxy that follows {_upstream(config)}"
+    if config.zone:
+        yield f"In zone {config.zone}"
     yield "Unless this file sets them, session timeouts, required logins and the check of ACLs are the cluster's"
 
 
@@ -118,6 +122,7 @@ def _member_summary(config: Config) -> Iterator[str]:
     if members:
         numbers = ", ".join(map(str, sorted(members)))
         yield f"Member {config.member} ({members[config.member].role}) of the cluster {numbers}"
+        yield from _placement(config)
     else:
         yield "Standalone, no peer port"
     yield f"Data in {config.data_dir}"
@@ -128,6 +133,19 @@ def _member_summary(config: Config) -> Iterator[str]:
     if backup := config.backup:
         yield f"Backups to {backup.destination}, {'encrypted' if backup.age_recipients else 'unencrypted'}"
     yield f"Session timeouts from {config.session_timeout_min_ms} to {config.session_timeout_max_ms} ms"
+
+
+def _placement(config: Config) -> Iterator[str]:
+    members = config.cell.members
+    if config.zone:
+        yield f"In zone {config.zone}"
+    if any(each.priority != DEFAULT_PRIORITY for each in members.values()):
+        yield "Priorities: " + ", ".join(
+            f"member {number} has {members[number].priority}" for number in sorted(members)
+        )
+    voters = [Voter(f"member {number}", each.zone) for number, each in members.items() if each.role == "voter"]
+    if summary := zone_summary(voters):
+        yield f"The cluster {summary}"
 
 
 def _where(endpoint: str) -> str:

@@ -79,6 +79,8 @@ function condition() {
   const voters = (view.cluster?.members ?? []).filter((member) => member.phase === "voter");
   const healthy = voters.filter((member) => member.connected && !member.blocks).length;
   if (voters.length && healthy <= Math.floor(voters.length / 2) + 1) return ["No redundancy", "warn", `This member sees ${healthy} of ${voters.length} voters in order. One more failure stops the cluster.`];
+  const unfit = (view.cluster?.members ?? []).filter((member) => member.unfit);
+  if (unfit.length) return ["Degraded", "warn", unfit.map((member) => `Member ${member.number} is unfit: ${member.unfit}.`).join(" ")];
   return ["Live", "good"];
 }
 

@@ -41,20 +41,26 @@ export function record(view) {
 }
 
 function members(view) {
-  const rows = (view.cluster.members ?? []).map((member) => {
+  const listed = view.cluster.members ?? [];
+  const more = [];
+  if (listed.some((member) => member.zone)) more.push(["Zone", (member) => member.zone || null]);
+  if (new Set(listed.flatMap((member) => member.priority ?? [])).size > 1) more.push(["Priority", (member) => member.priority]);
+  const rows = listed.map((member) => {
     const isSelf = member.number === view.member;
     const leads = member.leads && view.has_leader;
     const role = member.phase === "voter" ? "follower" : member.phase;
     return [
       [h("b", `Member ${member.number}`), isSelf && h("span.muted", " (this one)")],
       leads ? badge("leader", "accent") : badge(view.has_leader ? role : member.phase),
-      [member.connected ? badge("connected", "good") : badge("unreachable", "bad"), member.connected && member.blocks && ` ${member.blocks}`],
+      [member.connected ? badge("connected", "good") : badge("unreachable", "bad"), member.connected && member.blocks && ` ${member.blocks}`,
+        ...(member.unfit ? [" ", badge("unfit", "warn"), ` ${member.unfit}`] : [])],
+      ...more.map(([, valueOf]) => valueOf(member) ?? h("span.muted", "–")),
       member.lag_entries === null ? h("span.muted", "–") : `${count(member.lag_entries)} entries`,
       h("span.mono", member.client),
       h("span.mono", member.peer),
     ];
   });
-  return card("Members", table(["Member", "Role", "State", "Lag", "Client address", "Peer address"], rows),
+  return card("Members", table(["Member", "Role", "State", ...more.map(([heading]) => heading), "Lag", "Client address", "Peer address"], rows),
     view.cluster.error && note(view.cluster.error),
     view.has_leader && view.cluster.leader !== view.member && note(`Only the leader measures lag: open this page at member ${view.cluster.leader} to see it.`));
 }
