@@ -126,7 +126,9 @@ class History:
     def apply(self, member: Member, entry: Entry, digest: bytes) -> bytes:
         """The member's machine takes an entry; its new digest."""
         require(self.applied.setdefault(entry.index, entry) == entry, "state machine safety", entry)
-        require(member.disk.term(entry.index) == entry.term, "applied entries are durable", f"{entry} is not durable")
+        require(self.committed[entry.index][0] == entry.term, "applied entries are committed", entry)
+        if entry.kind is EntryKind.CONFIGURATION:
+            require(member.disk.term(entry.index) == entry.term, "applied changes are durable", entry)
         require(self.digests[entry.index - 1] == digest, "state machine safety", "another state came before")
         after = hashlib.blake2b(digest + repr(entry).encode(), digest_size=8).digest()
         require(self.digests.setdefault(entry.index, after) == after, "state machine safety", entry)
@@ -155,6 +157,9 @@ class History:
             "progress is monotonic",
             "applied, committed, last",
         )
+        index, disk = node.durably_applied_index, member.disk
+        if index > disk.snapshot.index and log.unstable.snapshot is None:
+            require(disk.term(index) == log.term(index), "durable index is on the disk", index)
         self._check_log(member, seen)
         for index in range(max(seen.commit + 1, log.first_index), node.committed_index + 1):
             entry_term = log.term(index)

@@ -55,6 +55,7 @@ class Simulation:
             tail_bytes=self.chance.choice((30, 300)),
             applying_bytes=self.chance.choice((40, 400)),
             applied_bytes=300 if seed % 3 == 2 else 1 << 30,
+            ahead_bytes=60 if seed % 2 else 1000,
             reads=20,
         )
         self.reached: Counter[str] = Counter()
@@ -274,6 +275,7 @@ class Simulation:
         led, configuration = before.role is Role.LEADER, before.configuration
         member.alive.applied(member.applied)
         after = member.alive.configuration
+        self.reached["applied ahead of the disk"] += member.applied > member.alive.durably_applied_index
         self.reached["eviction"] += member.alive.first_index > member.alive.raft.log.stored.snapshot.index + 1
         self.reached["change"] += after != configuration
         self.reached["joint change"] += after.joint and not configuration.joint
@@ -404,7 +406,9 @@ class Simulation:
         keep_from = self.chance.randint(max(1, snapshot.index - 10), snapshot.index + 1)
 
         def complete() -> None:
-            if snapshot.index > member.disk.snapshot.index:
+            if snapshot.index > member.alive.durably_applied_index:
+                self._on(member, TICK, f"checkpoint {snapshot.index} waits for the log", complete)
+            elif snapshot.index > member.disk.snapshot.index:
                 member.disk.checkpoint(snapshot, digest)
                 member.alive.compact(snapshot, keep_from)
 

@@ -117,12 +117,14 @@ def test_a_late_report_does_not_count_for_what_looks_the_same() -> None:
     node.step(append(1, 4, (1, 1), command(2, 1), commit=2))
     third = take(node)
     assert [ready.entries for ready in (first, second, third)] == [[command(2, 1)], [command(2, 3)], [command(2, 1)]]
+    assert third.committed == [command(2, 1)]
+    node.applied(2)
     node.stored(first)
     assert node.raft.log.stable_index == 1
     node.stored(second)
-    assert node.ready() is None, "what is stored now is the entry of term 3"
+    assert node.durably_applied_index == 1, "what is stored now is the entry of term 3"
     node.stored(third)
-    assert take(node).committed == [command(2, 1)]
+    assert node.durably_applied_index == 2
 
 
 def test_a_tail_is_known_to_be_stable_after_the_term_changed() -> None:

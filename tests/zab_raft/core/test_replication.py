@@ -173,9 +173,10 @@ def test_a_commit_that_the_leaders_own_disk_completes_is_told() -> None:
     assert cell[2].committed_index == 2
 
 
-def test_what_is_committed_is_applied_only_when_it_is_durable_here() -> None:
+def test_a_member_that_may_not_apply_ahead_waits_for_its_disk() -> None:
     cell = Cell()
     cell.elect(1)
+    cell.members[1].node.applies_ahead = False
     cell.members[1].syncs = False
     cell.propose(1, b"a")
     cell.settle()

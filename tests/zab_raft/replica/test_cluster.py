@@ -258,6 +258,8 @@ def test_read_at_a_member_that_lags_waits_until_it_has_applied(quick_path: Path)
     cell = Cell(quick_path).start()
     cell.settle()
     cell[2].log_thread.held = True
+    cell.write(1, size_bytes=cell.segment_bytes // 2)  # as much as it applies without its disk
+    cell.settle()
     written = cell.write(1, 3)
     answers = reads_at(cell[2])
     cell.run(0.5)

@@ -15,7 +15,10 @@ PORTION_ENTRIES = 512
 
 
 class RaftLog:
-    """Always applied <= handed_out <= committed <= last_index, and nothing is handed out before it is durable here."""
+    """Always durably_applied <= applied <= handed_out <= committed <= last_index.
+
+    A committed entry is durable at a quorum, so it may be applied before it is durable here.
+    """
 
     def __init__(self, stored: StoredLog, committed: int) -> None:
         self.stored = stored
@@ -24,6 +27,8 @@ class RaftLog:
         self.committed = max(committed, stored.snapshot.index)
         self.applied = stored.snapshot.index
         self.handed_out = self.applied
+        #: Applied, and durable here. A restart finds exactly these entries, so no file may name a later index.
+        self.durably_applied = self.applied
         if self.committed > self.last_index:
             raise InvariantBroken(f"committed up to {self.committed}, but the log ends at {self.last_index}")
 
@@ -144,6 +149,8 @@ class RaftLog:
 
     def stable_to(self, index: int, term: int) -> None:
         self.unstable.stable_to(index, term)
+        if self.durably_applied < self.applied and not self.unstable.snapshot:
+            self.applied_to(self.applied)
 
     def restore(self, snapshot: Snapshot) -> None:
         """Replace the whole log by the snapshot."""
@@ -156,11 +163,17 @@ class RaftLog:
         """The snapshot became durable and is the machine's state."""
         self.stored.restore(snapshot)
         if self.unstable.snapshot_stable(snapshot.index):
-            self.applied = self.handed_out = snapshot.index
+            self.durably_applied = self.applied = self.handed_out = snapshot.index
 
-    def take_committed(self, most_bytes: int, admit: Callable[[Sequence[Entry]], int] = len) -> list[Entry]:
-        """Entries to apply next, each once: committed, and durable here. `admit` says how many of them."""
-        last = min(self.committed, self.stable_index)
+    def take_committed(
+        self, most_bytes: int, admit: Callable[[Sequence[Entry]], int] = len, ahead_of_disk: bool = False
+    ) -> list[Entry]:
+        """Entries to apply next, each once. `admit` says how many of them.
+
+        A change of the configuration always waits for the disk: a restart must not take it back.
+        """
+        stable_index = self.stable_index
+        last = self.committed if ahead_of_disk else min(self.committed, stable_index)
         if self.unstable.snapshot is not None or last <= self.handed_out:
             return []
         if self.handed_out + 1 < (unread := self.stored.unread).end_index:
@@ -168,6 +181,8 @@ class RaftLog:
             del entries[max(1, _count_within(entries, most_bytes)) :]
         else:
             entries = self.slice(self.handed_out + 1, last + 1, most_bytes)
+        if last > stable_index and (changes := changes_among(entries[max(0, stable_index - self.handed_out) :])):
+            del entries[changes[0].index - self.handed_out - 1 :]
         entries = entries[: admit(entries)]
         self.handed_out += len(entries)
         return entries
@@ -175,8 +190,13 @@ class RaftLog:
     def applied_to(self, index: int) -> None:
         if not self.applied <= index <= self.handed_out:
             raise InvariantBroken(f"applied up to {index}: {self.applied} were, {self.handed_out} were handed out")
-        self.applied = index
-        self.stored.applied_to(index)
+        self.applied, self.durably_applied = index, min(index, self.unstable.offset - 1)
+        self.stored.applied_to(self.durably_applied)
+
+    @property
+    def ahead_bytes(self) -> int:
+        """The size of the entries that are applied and not durable here."""
+        return size_bytes(self.unstable.entries[: self.applied - self.durably_applied])
 
     def changes(self, first_index: int, end_index: int) -> list[Entry]:
         """The changes of the configuration among these entries."""

@@ -9,6 +9,7 @@ The driver's part:
    snapshot is the machine's state from when it is stored. Once all of this is durable, and not before: send
    what is left of `messages_after_sync`, which is `after_sync(ready)`, and call `stored(ready)`.
 4. Apply `committed` in order and call `applied(index)`. Read back what the log has `wanted_from_disk`.
+   These entries need not be durable here yet: store no checkpoint beyond `durably_applied_index`.
 5. Serve `reads` from the applied state as it is now; tell those of `failed_reads` to try again.
 
 A CoreFailure from any call is the end of this member: no further call is taken.
@@ -121,6 +122,9 @@ class Node:
         self._numbers_taken = 0
         self._numbers_stored = 0
         self._applying = Inflights(UNCOUNTED, self.raft.options.applying_bytes)
+        self._ahead = Inflights(UNCOUNTED, self.raft.options.ahead_bytes)
+        #: Whether entries are applied before they are durable here.
+        self.applies_ahead = True
         self._changes: deque[Entry] = deque()
         self._reads: list[tuple[int, int]] = []
         self._failure: CoreFailure | None = None
@@ -177,6 +181,17 @@ class Node:
     @property
     def applied_index(self) -> int:
         return self.raft.log.applied
+
+    @property
+    def durably_applied_index(self) -> int:
+        return self.raft.log.durably_applied
+
+    @property
+    def is_far_ahead_of_disk(self) -> bool:
+        """It has used half of what it may apply, or of what its leader sends it, without a write."""
+        options, ahead = self.raft.options, self._ahead
+        unwritten = len(self.raft.log.unstable.entries)
+        return 2 * ahead.bytes >= options.ahead_bytes or 2 * unwritten >= options.window_messages
 
     @property
     def first_index(self) -> int:
@@ -381,6 +396,7 @@ class Node:
         if ready.entries:
             self.raft.log.stored.append(ready.entries)
         self.raft.stored(ready.hard_state.term, ready.hard_state.vote, *ready.log_end)
+        self._ahead.free_to(self.raft.log.stable_index)
 
     @_unless_failed
     def applied(self, index: int) -> None:
@@ -402,9 +418,14 @@ class Node:
         if self._applying.full:
             return []
         room_bytes = self.raft.options.applying_bytes - self._applying.bytes
-        committed = self.raft.log.take_committed(room_bytes, admit)
+        log = self.raft.log
+        ahead_of_disk = log.committed >= log.unstable.offset and self.applies_ahead and not self._ahead.full
+        committed = log.take_committed(room_bytes, admit, ahead_of_disk)
         if committed:
-            self._applying.add(committed[-1].index, size_bytes(committed))
+            last_index, committed_bytes = committed[-1].index, size_bytes(committed)
+            self._applying.add(last_index, committed_bytes)
+            if last_index >= log.unstable.offset:
+                self._ahead.add(last_index, committed_bytes)
             self._changes += changes_among(committed)
         return committed
 

@@ -11,18 +11,20 @@ class Options:
 
     An election begins when a leader was silent for `election_ticks` to twice as many. At most `window_messages` appends
     with `window_bytes` are on their way to one member, none much above `message_bytes`. `tail_bytes` may be proposed
-    and not committed, `applying_bytes` handed out and not applied, `applied_bytes` applied and still in memory; `reads`
-    may wait. A snapshot that is under way for `snapshot_ticks` without a sign of life has failed.
+    and not committed, `applying_bytes` handed out and not applied, `ahead_bytes` handed out and not durable here,
+    `applied_bytes` applied and still in memory; `reads` may wait. A snapshot that is under way for `snapshot_ticks`
+    without a sign of life has failed.
     """
 
     election_ticks: int = 10
     heartbeat_ticks: int = 1
     snapshot_ticks: int = 100
     message_bytes: int = 1 << 20
-    window_messages: int = 256
+    window_messages: int = 4096
     window_bytes: int = 8 << 20
     tail_bytes: int = 64 << 20
     applying_bytes: int = 64 << 20
+    ahead_bytes: int = 8 << 20
     applied_bytes: int = 256 << 20
     reads: int = 100_000
 

@@ -90,13 +90,13 @@ class StandingRecorder:
         """The configuration or the leadership may have changed. Raises OSError if a wrong record would stay."""
         stored, configuration = self._stored, node.configuration
         meta = self._directory.meta
-        if meta.standalone or not configuration.members or (stored and node.applied_index < stored.at):
+        if meta.standalone or not configuration.members or (stored and node.durably_applied_index < stored.at):
             if stored and stored.pair_term and node.leader not in (NOBODY, node.id, *stored.other_voters):
                 self._store(stored._replace(pair_term=0))
             return
         pair_term = ALL_TERMS if meta.level >= Level.HEALING else node.term
         others = tuple(sorted(configuration.deciders - {node.id}))
-        standing = Standing(meta.cell, node.applied_index, others)
+        standing = Standing(meta.cell, node.durably_applied_index, others)
         if len(others) == 1 and node.id in configuration.voters and not configuration.joint:
             if leads or node.leader == others[0]:
                 standing = standing._replace(pair_term=pair_term, pair_committed=node.committed_end)

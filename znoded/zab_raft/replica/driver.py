@@ -55,6 +55,7 @@ class Driver:
     def halt(self) -> None:
         """An orderly stop has closed the log; only a last checkpoint follows."""
         self.failed = True
+        self.waiters.poke()
 
     def guarded(self, call: Callable[..., object], *arguments: object) -> None:
         """Whatever goes wrong in the core or the machine, this member's state cannot be trusted any more."""

@@ -217,7 +217,7 @@ class RunningReplica:
         node, disk = self.node, self.log.disk
         self._driver.guarded(node.tick)
         self._reads.tick()
-        self.log.notes.tick(node.applied_index)
+        self.log.notes.tick(node.durably_applied_index)
         if node.checkpoint_wanted and not self.checkpointer.is_stuck:
             self.checkpointer.begin()
         self.backpressure.tick(disk.has_room and not self._driver.closed)
@@ -268,6 +268,7 @@ class RunningReplica:
 
     def room_changed(self, has_room: bool) -> None:
         self.log.disk.room_changed(has_room)
+        self.node.applies_ahead = has_room
         self._on_writable(has_room and not self._driver.closed)
         tell_room(has_room, self._directory.log_path)
         self._driver.waiters.poke()

@@ -91,6 +91,8 @@ class Increment(NamedTuple):
 
     snapshot: Snapshot
     cluster: Changes
+    #: Fires when the log is durable as far as the snapshot, which the write waits for; with False if it never will be.
+    logged: Deferred[bool]
 
 
 class CheckpointListener(Protocol):
@@ -126,6 +128,7 @@ class Checkpointer:
         self._machine = machine
         self._pool = pool
         self._busy: Deferred[None] = succeed(None)
+        self._submitted: Deferred[Any] = succeed(None)  # the thread has the checkpoint that was begun last
         self._begun_calls = self._ended_calls = 0
         self._taken_index = 0  # the machine's unstored changes lead on from here, or from a later snapshot
         # Of the machine's `unstored_bytes`: what the checkpoint under way has taken, what waits for the next one, and
@@ -150,9 +153,7 @@ class Checkpointer:
     @property
     def idle(self) -> Deferred[None]:
         """Fires when the checkpoint that is being stored now is stored, or has failed."""
-        idle: Deferred[None] = Deferred()
-        self._busy.addCallback(lambda _none: idle.callback(None))
-        return idle
+        return _after(self._busy)
 
     def in_thread(self, call: Callable[..., T], *arguments: object) -> Deferred[T]:
         """Run the call in the thread that stores, behind what it is doing."""
@@ -178,7 +179,8 @@ class Checkpointer:
             tables = self.store.digest(changes, index)
             return None if tables is None else state_digest(tables, rest)
 
-        return self.in_thread(compute, max(self._taken_index, self.store.index))
+        index = max(self._taken_index, self.store.index)
+        return _after(self._submitted).addCallback(lambda _none: self.in_thread(compute, index))
 
     @inlineCallbacks
     def verify(self) -> Generator[Deferred[Any], Any, bool]:
@@ -233,24 +235,31 @@ class Checkpointer:
     def begin(self) -> Deferred[None]:
         """Begin a checkpoint, unless one is under way or there is nothing to store; fires when the last one ended."""
         if self._busy.called and (increment := self._listener.next_increment()):
-            snapshot = increment.snapshot
-            self._taken_index = snapshot.index
+            self._taken_index = increment.snapshot.index
             self._storing_bytes, self._waiting_bytes, self._burst_bytes = self._machine.unstored_bytes, 0, 0
             damage = self.store.damage
             try:
                 changes = self._machine.take_everything() if damage else self._machine.take_changes()
-                writing = self.in_thread(self._write, {**changes, **increment.cluster}, snapshot, damage)
             except Exception as error:
                 self._listener.checkpoint_crashed(error)  # what changed is not known any more; the log still has it
                 return self.idle
-            self._busy = writing.addCallbacks(
-                lambda _none: self._stored(snapshot), lambda failure: self._failed(failure, changes)
-            )
+            self._busy = Deferred()
+            self._submitted = increment.logged.addCallback(self._submit, increment, changes, damage)
             self._untrimmed_items += sum(map(len, changes.values()))
             if self._untrimmed_items >= TRIMMED_ITEMS:
                 self._untrimmed_items = 0
                 self._busy.addCallback(lambda _none: self.in_thread(malloc_trim))
         return self.idle
+
+    def _submit(self, is_logged: bool, increment: Increment, changes: Changes, damage: CheckpointFailed | None) -> None:
+        busy, snapshot = self._busy, increment.snapshot
+        if is_logged:
+            writing = self.in_thread(self._write, {**changes, **increment.cluster}, snapshot, damage)
+            writing.addCallbacks(lambda _none: self._stored(snapshot), lambda failure: self._failed(failure, changes))
+            writing.chainDeferred(busy)
+        else:
+            self._give_back(changes)
+            busy.callback(None)
 
     def _write(self, changes: Changes, snapshot: Snapshot, damage: CheckpointFailed | None) -> None:
         """In the thread."""
@@ -283,10 +292,13 @@ class Checkpointer:
         if self._is_due and self._timer.active():
             self._timer.reset(0)  # so much was applied meanwhile, and maybe nothing will be soon
 
-    def _failed(self, failure: Failure, changes: Changes) -> None:
+    def _give_back(self, changes: Changes) -> None:
         self._storing_bytes = 0
         self._machine.restore_changes(changes)
         self._waiting_bytes = self._machine.unstored_bytes
+
+    def _failed(self, failure: Failure, changes: Changes) -> None:
+        self._give_back(changes)
         self.is_stuck = self.has_failed = True
         if failure.check(CheckpointFailed):
             _log.error("{error}; retrying", error=failure.getErrorMessage())
@@ -298,12 +310,20 @@ class Checkpointer:
         self.is_stuck = False
         self._waiting_bytes = self._machine.unstored_bytes  # a snapshot may have replaced the state
         self.begin()
+        self.has_failed &= not self._busy.called or self.is_stuck  # or nothing is left to store
         if self._reactor.seconds() - self._scrubbed_s >= SCRUB_INTERVAL_S:
             self._scrubbed_s = self._reactor.seconds()
             self.in_thread(self._scrub)
 
     def _schedule(self) -> None:
         self._timer = self._reactor.callLater(self._options.checkpoint_interval_ms / 1000, self._in_turn)
+
+
+def _after(deferred: Deferred[Any]) -> Deferred[None]:
+    """Fires after the callbacks that `deferred` has now, and does not hold up later ones."""
+    after: Deferred[None] = Deferred()
+    deferred.addCallback(lambda _result: after.callback(None))
+    return after
 
 
 def rewrite(store: Checkpoint, tables: Changes, index: int, term: int, loose_tables: Collection[bytes]) -> None:

@@ -70,17 +70,6 @@ def test_entries_are_acknowledged_when_they_are_durable(quick_path: Path) -> Non
     cell.run_until(lambda: set(written) <= set(cell[1].journal.effects))
 
 
-def test_nothing_is_applied_before_it_is_durable_here(quick_path: Path) -> None:
-    cell = Cell(quick_path).start()
-    cell.settle()
-    cell[1].log_thread.held = True
-    written = cell.propose(1, 3)
-    cell.run_until(lambda: set(written) <= set(cell[2].journal.effects))  # a slow leader holds up nobody else
-    assert not set(written) & set(cell[1].journal.effects)
-    cell[1].log_thread.release()
-    cell.check()
-
-
 def test_slow_disk_of_a_follower_makes_no_election(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     cell.settle()

@@ -15,13 +15,14 @@ def checkpoint_beyond_the_applied(raft):
     raft.log.stored.snapshot = raft.log.stored.snapshot._replace(index=raft.log.applied + 1)
 
 
-def apply_what_is_not_durable(raft):
-    raft.log.last_index = raft.log.committed = raft.log.handed_out = raft.log.last_index + 1
+def count_as_durable(raft):
+    log = raft.log
+    log.last_index = log.committed = log.handed_out = log.applied = log.durably_applied = log.last_index + 1
     raft.log.term = lambda _index: raft.term
 
 
 def take_the_commit_back(raft):
-    raft.log.applied = raft.log.handed_out = raft.log.committed = raft.log.committed - 1
+    raft.log.durably_applied = raft.log.applied = raft.log.handed_out = raft.log.committed = raft.log.committed - 1
 
 
 def take_the_term_back(raft):
@@ -45,7 +46,7 @@ def vote_early(raft):
     [
         (apply_beyond_the_commit, "indexes are out of order"),
         (checkpoint_beyond_the_applied, "indexes are out of order"),
-        (apply_what_is_not_durable, "applied before it is durable"),
+        (count_as_durable, "counts as durable before it is"),
         (take_the_commit_back, "commit index went back"),
         (take_the_term_back, "was taken back"),
         (vote_twice, "was taken back"),

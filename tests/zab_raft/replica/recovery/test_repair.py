@@ -172,6 +172,9 @@ def test_follower_whose_disk_hangs_stalls_and_no_change_counts_on_it(cell: Cell)
     cell.run(5)
     assert not any(each.replica.stall for each in cell.running), "an idle cell is not stalled"
     cell[2].log_thread.held = True
+    cell.write(1, size_bytes=cell.segment_bytes // 2)  # as much as it applies without its disk
+    cell.run(5)
+    assert not cell[2].replica.stall
     cell.write(1)
     cell.run_until(lambda: "the disk hangs" in cell[2].replica.stall, 5)
     assert [bool(status.blocks) for status in cell[1].replica.members()] == [False, True, False]

@@ -76,7 +76,7 @@ class Checkpoints:
             if self.arrival:
                 raise CheckpointFailed("no backup was made: a snapshot of the leader is put in place just now")
             yield self.checkpointer.begin()
-            if self.checkpointer.is_stuck or not self._driver.is_sound:
+            if self.checkpointer.is_stuck or self._driver.failed:
                 raise CheckpointFailed("no backup was made: the checkpoint cannot be stored")
 
     @inlineCallbacks
@@ -92,8 +92,15 @@ class Checkpoints:
         if snapshot is None or (snapshot.index <= self._store.index and not self._store.damage):
             return None
         self._timings.checkpoint_began()
-        self._saving_bytes = self._node.raft.log.stored.unsaved_bytes
-        return Increment(snapshot, self._members.cluster.changes())
+        log = self._node.raft.log
+        self._saving_bytes = log.stored.unsaved_bytes + log.ahead_bytes
+        return Increment(snapshot, self._members.cluster.changes(), self._logged(snapshot.index))
+
+    def _logged(self, index: int) -> Deferred[bool]:
+        """Fires when the log is durable up to `index`; with False if it is closed or replaced by a snapshot first."""
+        log = self._node.raft.log
+        waiting = self._driver.wait_until(lambda: log.durably_applied >= index or bool(log.unstable.snapshot), None)
+        return waiting.addCallback(lambda _none: log.durably_applied >= index)
 
     def checkpoint_crashed(self, error: BaseException) -> None:
         self._driver.fail(error)

@@ -23,10 +23,17 @@ class Invariants:
     def check_state(self) -> None:
         """Before anything of a Ready is sent, stored or applied."""
         raft, log, (term, vote) = self._raft, self._raft.log, self._seen
-        if not log.stored.snapshot.index <= log.applied <= log.handed_out <= log.committed <= log.last_index:
+        if (
+            not log.stored.snapshot.index
+            <= log.durably_applied
+            <= log.applied
+            <= log.handed_out
+            <= log.committed
+            <= log.last_index
+        ):
             raise self._broken("the indexes are out of order")
-        if log.handed_out > self._durable_index:
-            raise self._broken("an entry is applied before it is durable")
+        if log.durably_applied > self._durable_index:
+            raise self._broken("an entry counts as durable before it is")
         if log.committed < self._committed_index:
             raise self._broken(f"the commit index went back from {self._committed_index}")
         if raft.term < term or (raft.term == term and vote and raft.vote != vote):

@@ -179,9 +179,9 @@ class NoteSchedule:
         self._written: SyncNote | None = None
         self._ticks_behind = 0
 
-    def tick(self, applied_index: int) -> None:
-        """What is applied is both committed and durable here."""
-        note = self._log.durable.committed(applied_index)
+    def tick(self, committed_index: int) -> None:
+        """The entries up to `committed_index` are durable here."""
+        note = self._log.durable.committed(committed_index)
         if note != self._written:
             self._ticks_behind += 1
             if note == self._seen or self._ticks_behind >= BUSY_TICKS:
