@@ -57,7 +57,7 @@ RELEASED = {
     },
     5: {
         "commands": "SET_MEMORY=-80",
-        "peer frames": "MEMORY=30 WRITE_RATE=31 SURVEY=32",
+        "peer frames": "MEMORY=30 REPORT=31 SURVEY=32",
         "feed frames": "SURVEY=32",
         "tables": "meta.history_time meta.voter_memory",
     },

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-_SEND, _RECEIVE, _WATCHDOG = "peers/snapshot_send.py", "peers/snapshot_receive.py", "replica/checkpoints/watchdog.py"
+_SEND, _RECEIVE, _METER = "peers/snapshot_send.py", "peers/snapshot_receive.py", "replica/fitness/meter.py"
 
 SIMULATED = [
     Mutant(
@@ -14,8 +14,8 @@ SIMULATED = [
         "return self._send_snapshot(member, progress)",
     ),
     Mutant("unreadable-entry-is-tried-for-ever", "core/leadership.py", "self._log.stored.forget_to(index)", "pass"),
-    Mutant("leader-without-checkpoint-stays", _WATCHDOG, " or self._checkpointer.has_failed", ""),
-    Mutant("hung-checkpoint-is-not-noticed", _WATCHDOG, "self._hangs() or ", ""),
+    Mutant("leader-without-checkpoint-stays", _METER, " or self._checkpointer.has_failed", ""),
+    Mutant("hung-checkpoint-is-not-noticed", _METER, "is_hung or ", ""),
     Mutant(
         "log-is-not-kept-for-a-transfer",
         "replica/loop/log_writer.py",
@@ -53,7 +53,6 @@ SIMULATED = [
     Mutant("fruitless-connections-go-on", _SEND, "self._fruitless_connections += 1", "pass"),
 ]
 MUTANTS = [
-    Mutant("leadership-goes-round", _WATCHDOG, "self._given_up += 1", "pass"),
     Mutant(
         "replaced-entry-is-read",
         "storage/log_reader.py",

@@ -481,11 +481,12 @@ MUTANTS = [
         "        if self.leadership or index <= self.log.committed or index > self.log.last_index:\n",
     ),
     Mutant(
-        "entries-are-applied-before-they-are-durable",
+        "changes-are-applied-before-they-are-durable",
         "log.py",
-        "        last = min(self.committed, self.stable_index)\n",
-        "        last = self.committed\n",
+        "if last > stable_index and (changes",
+        "if False and (changes",
     ),
+    Mutant("applied-counts-as-durable", "log.py", "min(index, self.unstable.offset - 1)", "index"),
     Mutant(
         "match-goes-back",
         "progress.py",

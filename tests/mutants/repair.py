@@ -29,6 +29,6 @@ MUTANTS = [
     ),
     Mutant("second-repair-lowers-the-floor", "replica/recovery/repair.py", ", repair.promises.floor)", ", NO_FLOOR)"),
     Mutant("lost-tail-is-forgotten", "replica/recovery/repair.py", "REJOINS = LostTail | ", "REJOINS = "),
-    Mutant("stall-is-not-noticed", "replica/leadership/health.py", "self.is_stalled = True", "pass"),
+    Mutant("stall-is-not-noticed", "replica/fitness/meter.py", "= is_stuck, committed", "= False, committed"),
     Mutant("stalled-follower-is-counted-on", "membership/changes.py", "if progress.is_stalled:", "if False:"),
 ]

@@ -10,6 +10,7 @@ from tests.mutants import (
     core,
     costs,
     digests,
+    fitness,
     healing,
     leases,
     log,
@@ -96,6 +97,10 @@ LEASES = Target(
 TIMEOUTS = Target("znoded", timeouts.MUTANTS, timeouts.TESTS)
 TARGETS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]
 TARGETS += [
+    Target(
+        "znoded", fitness.MUTANTS, ["tests/zab_raft/replica/fitness", "tests/zab_raft/replica/loop/test_apply_ahead.py"]
+    ),
+    *(Target("znoded", mutants, [fitness.SCRIPTS + name]) for name, mutants in fitness.SIMULATED.items()),
     Target("znoded", restores.MUTANTS, restores.TESTS),
     Target("znoded", costs.MUTANTS, ["tests/tree/test_cost_estimate.py", "tests/tree/test_cost_bytes.py"]),
     Target("znoded", costs.PAGES, ["tests/admin/test_changes.py"]),
@@ -114,7 +119,6 @@ TARGETS += [
         catch_up.MUTANTS,
         [
             "tests/zab_raft/storage/test_log_reader.py",
-            "tests/zab_raft/replica/checkpoints/test_watchdog.py",
             "tests/zab_raft/replica/checkpoints/test_snapshots.py",
             "tests/zab_raft/peers/test_snapshots.py",
         ],

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-HANDOVER = "zab_raft/replica/leadership/handover.py"
-HEALTH = "zab_raft/replica/leadership/health.py"
+METER = "zab_raft/replica/fitness/meter.py"
 LANES = "zab_raft/peers/lanes.py"
 LIVENESS = "zab_raft/peers/liveness.py"
 HOST_NAMES = "zab_raft/peers/host_names.py"
@@ -15,14 +14,10 @@ UPSTREAM = "proxy/upstream.py"
 TESTS = [
     "tests/zab_raft/peers/test_liveness.py",
     "tests/zab_raft/peers/test_host_names.py",
-    "tests/zab_raft/replica/leadership/test_health.py",
     "tests/proxy/test_slow_links.py",
 ]
 
 MUTANTS = [
-    Mutant("waiting-for-a-commit-is-a-stall", HEALTH, "self._ticks = min(self._ticks, self._election_ticks)", "pass"),
-    Mutant("slow-disks-hang", HEALTH, " + self._slack_ticks", ""),
-    Mutant("slow-leader-hands-over-to-its-like", HEALTH, " + self._excused_ticks", ""),
     Mutant("silent-incoming-connection-stays", LIVENESS, "self._silent_checks + 1 if", "0 if"),
     Mutant("slow-old-member-is-cut-for-ever", LIVENESS, "self._timeout.next()", "pass"),
     Mutant("connect-timeout-is-fixed", "zab_raft/peers/dialler.py", ", timeouts.of(address))", ")"),
@@ -38,8 +33,7 @@ MUTANTS = [
 SIMULATED = [
     Mutant("slow-expiry-closes-all-connections", "server/monitors/leader.py", " + self._disk_slack_ms()", ""),
     Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", "-self._raft.pace.slack_ticks", "0"),
-    Mutant("full-disk-takes-the-leadership", HANDOVER, " or raft_id in self._disk_faults", ""),
-    Mutant("slow-disks-are-a-stall", HEALTH, " + node.raft.pace.slack_ticks", ""),
+    Mutant("full-disk-is-not-reported", METER, "not log.has_room", "False"),
     Mutant("link-without-receipts-stays", LANES, " or (self._control and self._overtaking.is_dead)", ""),
     Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),
     Mutant("late-vote-is-lost", RAFT, "Tally(pre_vote=True, election=election)", "Tally(pre_vote=True)"),

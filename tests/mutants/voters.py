@@ -54,7 +54,7 @@ MUTANTS = [
         "if (standing := read_st",
         "if (standing := 0 and read_st",
     ),
-    Mutant("standing-goes-back", "membership/standing.py", "node.applied_index < stored.at", "False"),
+    Mutant("standing-goes-back", "membership/standing.py", "node.durably_applied_index < stored.at", "False"),
     Mutant("two-voters-wait-for-each-other", "replica/startup/startup.py", "partner=partner", "partner=None"),
     Mutant("partner-needs-no-log", "core/raft.py", "min(self.floor, self._partner.committed)", "LogEnd()"),
     Mutant("anybody-is-the-partner", "core/raft.py", " and self._partner.member == candidate", ""),

@@ -32,7 +32,8 @@ class HandReplica:
     """A log that commits by hand."""
 
     mode = "standalone"
-    stall = disk_fault = ""
+    stall = disk_fault = unfit_cause = ""
+    grade = 0
     disk_slack_ms = backlog_bytes = backlog_limit_bytes = unstored_bytes = unstored_limit_bytes = 0
     has_backpressure = False
     standalone = True

@@ -123,7 +123,7 @@ class Backpressure:
             return
         disk, counted = machine.voter.disk, replica.backlog_bytes
         found = size_bytes([each for each in disk.entries if stored.snapshot.index < each.index <= stored.last_index])
-        if disk.snapshot.index == stored.snapshot.index and not replica._running.log.queue.oldest:
+        if disk.snapshot.index == stored.snapshot.index and replica._running.log.queue.began_s is None:
             require(
                 counted == found,
                 "backlog is counted",

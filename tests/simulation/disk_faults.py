@@ -11,7 +11,6 @@ from tests.simulation.disk import SECTOR_BYTES
 from tests.simulation.trouble import ELECTION_MS
 from tests.zab_raft.core.history import require
 from tests.zab_raft.damage import flip_byte, flip_stored_value, zero_bytes
-from znoded.zab_raft.replica.leadership.health import BAD_DISK_ELECTIONS, STALL_ELECTIONS
 from znoded.zab_raft.storage.segment import SegmentReader
 from znoded.zab_raft.storage.sync_note import NOTE_FILE, read_note
 
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
 
 #: Time for a hung leader to hand over, and for any hung member to notice that it has stalled.
-NOTICE_S = 2 * (BAD_DISK_ELECTIONS + STALL_ELECTIONS) * ELECTION_MS / 1000
+NOTICE_S = 16 * ELECTION_MS / 1000
 #: A member that has run undisturbed for so long after a write must know that the write was synced.
 NOTED_S = 1.5
 #: The share of runs in which all machines lose power at once.
@@ -179,7 +178,7 @@ class DiskFaults:
             flip_byte(path, chance.randrange(records[-1].offset, records[-1].end))
 
     def hang_for_long(self, machine: Machine) -> None:
-        """In a calm cell with busy clients: the member must lose its clients, its leadership and the leader's trust."""
+        """With busy clients: once it is behind, it must lose its clients, the lead and the leader's trust."""
         simulation = self._simulation
         voters = machine.replica.configuration.voters
         if len(voters) < 3:
@@ -193,7 +192,12 @@ class DiskFaults:
 
         self.hang(machine)
         simulation.is_quiet = False
-        simulation._await("write past the hung disk", lambda: self._is_behind(machine) or are_two_out())
+        node = machine.replica._running.node
+        deadline_s = simulation.world.now_s + 40
+        while not (self._is_behind(machine) and (node._ahead.full or machine.replica.stall)) and not are_two_out():
+            require(simulation.world.now_s < deadline_s, "liveness", "no write past the hung disk")
+            simulation.features.backpressure._write(1000)  # it goes on without its disk for so many bytes
+            simulation.let_pass(0.1)
         simulation.let_pass(NOTICE_S, until=are_two_out)
         if are_two_out():
             return

@@ -15,6 +15,7 @@ from tests.simulation.moves import Moves
 from tests.simulation.outages import Outages
 from tests.simulation.rules import Rules
 from tests.simulation.settings import Settings
+from tests.simulation.sick_members import SickMembers
 from tests.simulation.tenants import Tenant
 from znoded.config import Config
 
@@ -39,6 +40,7 @@ class Features:
         self.api = ApiHolders(simulation)
         self.settings = Settings(simulation, simulation.settings_may_differ)
         self.memory = Memory(simulation)
+        self.sick = SickMembers(simulation)
         self.rules = Rules(simulation)
         self.tenant = Tenant(simulation, self.rules, simulation.may_have_tenant)
         self.moves = Moves(simulation, self.rules, self.tenant.exists)
@@ -68,11 +70,13 @@ class Features:
     def end_trouble(self) -> None:
         self.blocked_streams.end_trouble()
         self.catch_up.mend()
+        self.sick.mend()
 
     def finish(self) -> None:
         """In a calm cluster, end what is under way."""
         self.lost_data.check()
         self.memory.finish()
         self.moves.finish()
+        self.sick.await_preferred_leader()
         self.blocked_streams.finish()
         Outages(self._simulation).finish()

@@ -94,6 +94,8 @@ class Machine:
         self.path = simulation.directory / f"member-{number}"
         self.disk = Disk()
         self.rate = 1.0
+        #: How much of a core its process uses.
+        self.cpu_share = 0.1
         self.wall_offset_s = simulation.clocks.first_offset_s()
         #: The feature level that its version supports.
         self.level: int = CURRENT
@@ -254,7 +256,11 @@ class Machine:
             replace(options, storage=storage, log_backlog_bytes=self.simulation.trouble.log_backlog_bytes),
             partial(self._make_peers, self.process, config, reactor),
             Environment(
-                self.disk.files, partial(self._make_log_thread, self.process), make_pool, self.world.random_below
+                self.disk.files,
+                partial(self._make_log_thread, self.process),
+                make_pool,
+                self.world.random_below,
+                lambda: self.cpu_share * reactor.seconds(),
             ),
         )
         self.replica.decided = partial(self.simulation.sessions.decided, self)

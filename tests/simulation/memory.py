@@ -1,9 +1,9 @@
 """Members with little memory for the tree, which changes while they run. `rules` checks each write against the limit.
 
 - logged memory was reported: the log gives a voter only a figure that it has had, and keeps that while it is a voter,
-  whoever leads
+  whoever leads, unless the tree is too large for it
 - logged memory is current: in a calm cluster every member holds the present figures of the voters, and those of nobody
-  else
+  else. Only a minority that the tree nearly fills may be left out
 - more memory lifts the limit: when the voters get more memory, the tree grows again
 """
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 #: Of the runs in which the members' settings differ.
 ODDS = 0.5
 CHANGE_EVERY_S = 1.0
-PLENTY = 1 << 30
+TINY, PLENTY = 100, 1 << 30
 #: 0 is a member that has the limit switched off.
 ROOMS = (0, 6_000, 9_000, 14_000, PLENTY, PLENTY)
 
@@ -46,16 +46,23 @@ class Memory:
         self._rooms: dict[int, int] = {}
         self._reported: defaultdict[int, set[int]] = defaultdict(set)
         self._logged: dict[int, int] = {}
-        self._estimate = 0
+        self._estimate = self._largest_estimate = 0
         #: The limit that the tree was last found within one znode of.
         self._full_at: int | None = None
-        self._has_plenty = False
+        self.has_plenty = False
 
     def room_of(self, number: int) -> int:
         if number not in self._rooms:
-            self._rooms[number] = PLENTY if self._has_plenty else self._chance.choice(ROOMS)
+            self._rooms[number] = PLENTY if self.has_plenty else self._chance.choice(ROOMS)
         self._reported[number].add(self._rooms[number])
         return self._rooms[number]
+
+    def shrink(self, number: int) -> None:
+        """The member is too small for any tree."""
+        self._rooms[number] = TINY
+
+    def unshrink(self) -> None:
+        self._rooms = {number: room for number, room in self._rooms.items() if room != TINY}
 
     def start(self) -> None:
         if self.is_limited:
@@ -72,6 +79,7 @@ class Memory:
 
     def applied(self, tree: Tree, step: Step) -> None:
         logged, estimate = tree.voter_memory, memory.estimate(tree)
+        self._largest_estimate = max(self._largest_estimate, estimate)
         for number, room_bytes in logged.items():
             require(
                 room_bytes in self._reported[number],
@@ -87,7 +95,7 @@ class Memory:
                 f"the memory of member {number} is lost at zxid {tree.zxid}",
             )
             require(
-                not is_voter or 0 in self._reported[number],
+                not is_voter or min(self._reported[number]) < self._largest_estimate,
                 "logged memory was reported",
                 f"voter {number} loses its memory limit",
             )
@@ -104,7 +112,7 @@ class Memory:
             return
         simulation = self._simulation
         simulation._await("memory of the voters in the log", self._is_logged)
-        self._has_plenty = True
+        self.has_plenty = True
         self._rooms.clear()
         simulation._await(
             "more memory in the log", self._is_logged
@@ -118,4 +126,8 @@ class Memory:
         membership = leader.replica.membership
         voters = [membership.members[each].number for each in membership.voters] or [leader.number]
         wanted = {number: self.room_of(number) for number in voters if self.room_of(number)}
+        left_out = wanted.keys() - leader.tree.voter_memory.keys()
+        if 2 * len(left_out) < len(voters):
+            least_bytes = memory.estimate(leader.tree) / 0.9
+            wanted = {number: room for number, room in wanted.items() if number not in left_out or room >= least_bytes}
         return all(each.tree.voter_memory == wanted for each in simulation.machines.values() if each.is_in_cluster)

@@ -53,6 +53,8 @@ class Network:
         self.cuts: set[tuple[int, int]] = set()
         #: The largest frame that passes each blocked way. With 0 it cannot be dialled either.
         self.blocks: dict[tuple[int, int], int] = {}
+        #: By member number: what it adds to the time of each frame that it sends or gets.
+        self.distances_s: dict[int, float] = {}
         self.ends: dict[int, WorldPeers] = {}
         self.sent = sent
         self.received = received

@@ -1,6 +1,6 @@
 """Progress while only one quorum is healthy: all other members stay broken, and no operator helps.
 
-- quorum makes progress: every member of that quorum is ready, and gets a write committed
+- quorum makes progress: every member of that quorum is ready, and a client that knows only it writes and reads
 """
 
 from __future__ import annotations
@@ -10,21 +10,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from twisted.python.failure import Failure
-
 from tests.simulation.blocked_streams import MAX_FRAME_BYTES
 from tests.simulation.readiness import Probes
-from znoded.jute.ops import Op
-from znoded.server.sessions.local_session import LocalSession
+from tests.simulation.sick_members import SICKNESSES, TimedClient
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
     from tests.simulation.simulation import Simulation
-    from tests.simulation.world import Process
 
 #: The share of runs with this check.
 ODDS = 0.6
-WRITE_TIMEOUT_MS = 2_000
 
 
 class OneQuorum:
@@ -34,8 +29,6 @@ class OneQuorum:
         self._simulation = simulation
         self._chance = random.Random(f"{simulation.seed} one quorum")
         self._healthy: list[Machine] = []
-        self._writing: dict[Machine, Process | None] = {}
-        self._written: set[Machine] = set()
 
     def check(self) -> bool:
         """At the end of the trouble. True if it has left faults to be mended."""
@@ -47,7 +40,12 @@ class OneQuorum:
         for machine in others:
             self._break(machine)
         probes = Probes(simulation)
-        simulation._await("progress of one quorum", lambda: not self._is_quorum() or self._has_progressed(probes))
+        clients = {each: TimedClient(simulation, each, stays=True) for each in self._healthy}
+        simulation._await(
+            "progress of one quorum", lambda: not self._is_quorum() or self._has_progressed(probes, clients)
+        )
+        for client in clients.values():
+            client.close()
         simulation.reached["progress beside broken members"] += bool(others) and self._is_quorum()
         return True
 
@@ -79,36 +77,18 @@ class OneQuorum:
         faults: dict[str, Callable[[], object]] = {
             "is off": partial(machine.end, is_heard=False),
             "is paused": lambda: machine.runs and machine.pause(),
-            "has a hung disk": partial(disks.hang, machine),
             "has a full disk": partial(disks.fill, machine),
             "is cut off": partial(network.cut, *outbound, *inbound),
             "is not heard": partial(network.block, outbound, 0),
             "hears nobody": partial(network.block, inbound, 0),
             "loses large frames": partial(network.block, outbound, MAX_FRAME_BYTES[0]),
-        }
+        } | {f"is sick ({each})": partial(simulation.features.sick.sicken, machine, each) for each in SICKNESSES}
         name = self._chance.choice(list(faults))
         simulation.world.note(f"{number} {name} from now on")
         faults[name]()
 
-    def _has_progressed(self, probes: Probes) -> bool:
+    def _has_progressed(self, probes: Probes, clients: dict[Machine, TimedClient]) -> bool:
         members = [each for each in self._healthy if not each.is_former_member]  # a change under way may remove one
         for machine in members:
             machine.start()  # as its supervisor would
-            if machine.serves and machine not in self._written and self._writing.get(machine) is not machine.process:
-                self._writing[machine] = machine.process
-                machine.run(partial(self._write, machine))
-        return self._written.issuperset(members) and probes.all_ready(members)
-
-    def _write(self, machine: Machine) -> None:
-        """A session is opened and closed."""
-        member = machine.member
-        session = LocalSession(member.state, member.availability, member.connections, member.reactor, WRITE_TIMEOUT_MS)
-
-        def ended(result: object) -> None:
-            member.reactor.callLater(0, session.stop)
-            del self._writing[machine]
-            if not isinstance(result, Failure):
-                self._written.add(machine)
-
-        session.start()
-        session.write(b"", b"", Op.CLOSE_SESSION).addBoth(ended)
+        return all(clients[each].has_written_and_read for each in members) and probes.all_ready(members)

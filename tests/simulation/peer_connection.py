@@ -12,12 +12,18 @@ from znoded.feature_level import Level
 from znoded.zab_raft.peers.connection import BULK_UNACKNOWLEDGED_MS, UNACKNOWLEDGED_MS
 from znoded.zab_raft.peers.lanes import Receipts
 from znoded.zab_raft.peers.liveness import SilenceWatch
+from znoded.zab_raft.peers.wire import FrameKind
 
 if TYPE_CHECKING:
     from tests.simulation.network import Link
 
 LENGTH_BYTES = 4
 RECEIPT_DELAY_S = 0.001
+
+
+def _size_on_the_way(frame: bytes) -> int:
+    """Sizes are scaled down here. Where only large frames are lost, a report gets through as a heartbeat does."""
+    return 1 if frame[LENGTH_BYTES : LENGTH_BYTES + 1] == bytes([FrameKind.REPORT]) else len(frame)
 
 
 class Connection:
@@ -49,7 +55,8 @@ class Connection:
 
     def send(self, frame: bytes) -> bool:
         world = self._network.world
-        self._last_arrival_s = max(world.now_s + self._network.delay_s(), self._last_arrival_s)
+        distance_s = max(self._network.distances_s.get(each, 0.0) for each in self._link.way)
+        self._last_arrival_s = max(world.now_s + self._network.delay_s() + distance_s, self._last_arrival_s)
         world.at_time(self._last_arrival_s, self._link.name, partial(self._arrive, frame))
         return True
 
@@ -78,7 +85,7 @@ class Connection:
             return
         if self.held or link.way in network.cuts:
             self.held.append(frame)
-        elif len(frame) > network.blocks.get(link.way, len(frame)):
+        elif _size_on_the_way(frame) > network.blocks.get(link.way, len(frame)):
             self.held.append(frame)
             network.world.at(self._unacknowledged_s, f"{link.name} times out", partial(self._time_out, frame))
         elif other.is_open:

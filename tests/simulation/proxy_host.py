@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 from unittest.mock import patch
@@ -37,12 +38,15 @@ async def _open_no_port(*_arguments: object) -> None:
 class ProxyHost:
     """To clients it is like a `Machine`, so its proxy is called `member`. `upstreams` are numbers of servers."""
 
+    is_former_member = False
+
     def __init__(self, proxies: Proxies, number: int, upstreams: list[int]) -> None:
         self.proxies = proxies
         self.simulation = proxies.simulation
         self.world = self.simulation.world
         self.number = number
         self.upstreams = upstreams
+        self.zone = ""
         self.rate = proxies.chance.uniform(1 / self.simulation.trouble.skew, 1.0)
         self.wall_offset_s = 0.0
         self.up, self.down = Direction(), Direction()
@@ -101,6 +105,7 @@ class ProxyHost:
     def _run(self, process: Process) -> None:
         proxies = self.proxies
         config = proxy_config(self.number, self.upstreams, proxies.backlog_bytes, self.simulation.config_of(1))
+        config = replace(config, proxy=replace(config.proxy, zone=self.zone))
         reactor = ProcessReactor(process, self._wants_to_end)
         make_upstream = partial(Upstream, shuffle=proxies.chance.shuffle)
         with patch("socket.gethostname", lambda: "proxy"):  # its length decides how long a status takes

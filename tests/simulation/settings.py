@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 ODDS = 0.5
 #: How likely a member has its own value for a key.
 KEY_ODDS = 0.35
+#: Of those runs, the share with zones and priorities.
+PLACES_ODDS = 0.3
 EDIT_EVERY_S = 1.5
 #: Many are smaller than a file may say, so that a short run reaches them.
 VALUES: dict[str, tuple[Any, ...]] = {
@@ -57,6 +59,13 @@ class Settings:
         self.differ = may_differ and has_own_settings(simulation.seed)
         self._values: dict[int, dict[str, Any]] = {}
         self._in_force: object = None
+        #: The zone and the priority of members.
+        self.places: dict[int, tuple[str, int]] = {}
+        chance = random.Random(f"{simulation.seed} places")
+        if self.differ and chance.random() < PLACES_ODDS:
+            self.places = {number: (chance.choice("ab"), chance.choice((0, 100, 200))) for number in range(1, 7)}
+            for host in simulation.proxies.hosts.values():
+                host.zone = chance.choice("abc")
 
     def of(self, number: int, config: Config) -> Config:
         if self.differ and number not in self._values:
@@ -66,6 +75,10 @@ class Settings:
             table, _, name = key.rpartition(".")
             changes = {table: replace(getattr(config, table), **{name: value})} if table else {name: value}
             config = replace(config, **changes)
+        if number in self.places and (own := config.cell.members.get(number)):
+            zone, priority = self.places[number]
+            members = {**config.cell.members, number: replace(own, zone=zone, priority=priority)}
+            config = replace(config, cell=replace(config.cell, members=members))
         return config
 
     def start(self) -> None:

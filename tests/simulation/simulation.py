@@ -175,6 +175,7 @@ class Simulation:
         maybe_slow_down(self)
         self.features.catch_up.finish()
         self.features.backpressure.finish()
+        self.features.sick.finish()
 
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         deadline_s = self.world.now_s + RECOVERY_S

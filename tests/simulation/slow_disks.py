@@ -73,10 +73,13 @@ class SlowDisks:
         return leader if leader and leader.replica.term == max(terms) else None
 
     def watch(self, leader: Machine) -> None:
-        """It stays, and commits what clients ask for."""
+        """It stays, unless another has a higher priority, and commits what clients ask for."""
         simulation = self._simulation
         term, zxid = leader.replica.term, leader.tree.zxid
         simulation.let_pass(WATCHED_WRITES * self._write_s, until=lambda: not leader.leads)
+        if not leader.leads and simulation.features.sick.is_outranked(leader):
+            self.watch(self.elected())
+            return
         require(
             leader.leads and leader.replica.term == term,
             "progress on slow disks",

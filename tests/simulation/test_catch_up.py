@@ -13,7 +13,6 @@ from tests.zab_raft.damage import flip_byte
 from znoded.zab_raft.peers import snapshot_send
 from znoded.zab_raft.peers.incoming_state import IncomingState
 from znoded.zab_raft.replica import options
-from znoded.zab_raft.replica.checkpoints.watchdog import TRY_ELECTIONS
 from znoded.zab_raft.storage import checkpoint
 from znoded.zab_raft.storage.segment import SegmentReader
 
@@ -117,7 +116,7 @@ def test_leadership_does_not_go_round_when_no_member_can_checkpoint(play):
         term = run.leader().replica.term
         for machine in machines:
             catch_up.fail(machine)
-        catch_up.write(6 * TRY_ELECTIONS * machines[0].member.config.cell.election_ms / 1000)
+        catch_up.write(48 * machines[0].member.config.cell.election_ms / 1000)
         assert max(machine.replica.term for machine in machines) - term <= len(machines)
 
     play(steps)

@@ -39,7 +39,7 @@ def test_the_seeds_keep_every_invariant_and_reach_every_situation() -> None:
         "client sent away for lag", "connection kept at a change", "one-way link", "large frames lost",
         "stalled peer connection", "stalled client connection", "stalled proxy connection",
         "large writes of a proxy lost", "API lock held", "other settings in force", "backup", "restore", "recovery",
-        "wipe", "resize by command", "standalone", "given-up member is told", "request queued",
+        "wipe", "resize by command", "standalone", "given-up member is told", "request queued", "sick member",
     }  # fmt: skip
     for seed in range(SEEDS + SPARE_SEEDS):
         if seed < SEEDS or wanted:

@@ -97,6 +97,7 @@ class FrontEnd(Generic[BackendT]):
     ) -> None:
         self.state, self.availability, self.backend, self.reactor = state, availability, backend, reactor
         self.leases, self.words, self.role, self.observers = leases, words, role, hooks.observers
+        self._tick_features = hooks.tick
         self.listeners, self._on_listening = ports.listeners, ports.on_listening
         self.tree, self.sessions, self.watches = state.tree, state.sessions, state.watches
         self.admission, self.stats, self.clients = state.admission, state.stats, state.clients
@@ -328,6 +329,7 @@ class FrontEnd(Generic[BackendT]):
         now_ms = self.state.monotonic_ms()
         self.leases.renew()
         self.leader_monitor.look(now_ms)
+        self._tick_features()
         self.expiry_log.report_new(self.admission.connections)
         self.coalescer.expire_burst()
 

@@ -92,6 +92,7 @@ class Server(Generic[BackendT]):
             admit=router.guard(state, throttle.admit) if router else throttle.admit,
             quota_allows=self.tenancy.may_watch,
             router=router,
+            tick=self.shedding.tick,
         )
         status = ServerStatus(state, availability, hosting.listeners, state.clients, role.status)
         number = state.number if hosting.number is None else hosting.number

@@ -51,6 +51,8 @@ def replica_options(config: Config) -> ReplicaOptions:
         log_backlog_bytes=buffer_bytes(config, LOG_BACKLOG_BYTES),
         waiting_bytes=buffer_bytes(config, WAITING_BYTES),
         hold_level=config.hold_feature_level,
+        priority=config.priority,
+        zone=config.zone,
     )
 
 

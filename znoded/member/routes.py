@@ -141,6 +141,7 @@ class Leader:
         await self._reads.barrier()
         before, term = replica.leader, replica.term
         if target == before:
+            replica.transfer_leadership(target)  # so that it keeps the leadership
             return {"previous": before, "leader": before, "term": term}
         voters = [each for each in replica.members() if each.phase == "voter" and not each.leads]
         if target is not None and all(each.number != target for each in voters):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping
 
 from znoded.feature_level import Level
 from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
@@ -13,10 +13,23 @@ from znoded.zab_raft.replica.replica import Replica
 
 REPORT_INTERVAL_S = 0.5
 _REPORT_BYTES = 7
+#: A voter that sets no limit yet begins to when the tree takes less than this share of its room.
+ENTRY_SHARE = 0.9
+
+
+def limiting(rooms: Mapping[int, int], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
+    """Of all voters' rooms, those that limit the tree. A minority that is too small for it already limits nothing."""
+    sizes = sorted((size or memory.NO_LIMIT for size in rooms.values()), reverse=True)
+    quorum_bytes = sizes[len(sizes) // 2]
+    return {
+        number: size
+        for number, size in rooms.items()
+        if size and (size >= quorum_bytes or tree_bytes <= size * (1 if number in logged else ENTRY_SHARE))
+    }
 
 
 class VoterMemory:
-    """A voter's figure stays in the tree, whoever leads, until it reports another or is no longer a voter.
+    """A voter's figure stays in the tree, whoever leads, until it reports another, is too small or is no voter.
 
     `room_bytes()` is this member's; 0 sets no limit.
     """
@@ -41,7 +54,9 @@ class VoterMemory:
 
     def _report(self) -> None:
         if self._replica.has_leader:
-            self._replica.bus.send(FrameKind.MEMORY, self._room_bytes().to_bytes(_REPORT_BYTES))
+            room_bytes = self._room_bytes()
+            self._replica.note_memory(is_lacking=0 < room_bytes < memory.estimate(self._tree))
+            self._replica.bus.send(FrameKind.MEMORY, room_bytes.to_bytes(_REPORT_BYTES))
 
     def _reported(self, raft_id: int, report: bytes) -> None:
         replica, tree = self._replica, self._tree
@@ -57,7 +72,8 @@ class VoterMemory:
         if raft_id in numbers:
             self._reports[numbers[raft_id]] = int.from_bytes(report)
         known = tree.voter_memory | self._reports
-        wanted = {numbers[each]: size for each in voters if (size := known.get(numbers[each]))}
+        rooms = {numbers[each]: known.get(numbers[each], 0) for each in voters}
+        wanted = limiting(rooms, tree.voter_memory, memory.estimate(tree))
         if self._proposed == tree.voter_memory:
             self._proposed = None
         is_due = self._proposed is None and wanted != tree.voter_memory

@@ -2,6 +2,7 @@
 
 An upstream that confirms no read for an election timeout is replaced, but only once another one has confirmed one. The
 new one continues the stream where it stopped and gets all open proposals and reads again, so clients notice nothing.
+In the same way a proxy moves to a member that is fitter, or in its own zone.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
+from znoded.backoff import Backoff
 from znoded.config import Config, ConfigError
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.metrics.histogram import Histogram
@@ -30,6 +32,8 @@ from znoded.proxy.search import SPARE_S, Addresses, Search
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
 from znoded.tree.cost import CommandCosts
+from znoded.zab_raft.replica.fitness.ranking import FAR, FIT, UNFIT
+from znoded.zab_raft.replica.fitness.report import LASTING_S, WINDOW_S
 from znoded.zab_raft.replica.waiters import Waiters
 
 log = Logger()
@@ -82,6 +86,7 @@ class Upstream:
     ) -> None:
         self.addresses = Addresses(state.config.proxy.upstream)
         self.writable = False
+        self.grade = FIT
         #: How often the upstream was replaced, and how many snapshots were loaded.
         self.changes = self.snapshots = 0
         #: How often it had no upstream that confirms reads, its start included, and how long those times lasted.
@@ -109,6 +114,8 @@ class Upstream:
         self._committed_s = 0.0  # when commands last arrived
         self._settled_s = 0.0  # until then a new upstream is given time
         self._vain_changes = 0  # upstreams given up since one last served well
+        self._looks = Backoff(LASTING_S, 4 * LASTING_S)  # between two searches for a better upstream
+        self._looks_until_s = 0.0
 
     # ---- what it is
 
@@ -339,7 +346,9 @@ class Upstream:
         self._follow_membership()
         if self._link is not None and self._link.is_receiving_frame():
             self._frame_advanced(self._link)
-        if self._wants_another:
+        if any(self._drawbacks) and len(self.addresses.all) > 1 and self._looks.is_due(now_s):
+            self._looks_until_s = now_s + WINDOW_S
+        if self._wants_another or now_s < self._looks_until_s:
             self._search.dial_next()
             self._choose()
         else:
@@ -388,6 +397,16 @@ class Upstream:
         is_poor = self._is_late or is_slow or not (self.writable or self._is_closed)
         return is_poor and self._reactor.seconds() > self._settled_s
 
+    @property
+    def _drawbacks(self) -> tuple[bool, ...]:
+        """Of the upstream in use, while that confirms reads."""
+        welcome = None if self._is_late or self._link is None else self._link.welcome
+        return self._drawbacks_of(self.grade, welcome.zone) if welcome else ()
+
+    def _drawbacks_of(self, grade: int, zone: str) -> tuple[bool, ...]:
+        """The worst first."""
+        return grade >= UNFIT, self.config.zone not in ("", zone), grade == FAR
+
     def _give_time(self) -> None:
         """A change discards a frame that is under way. On a slow link, a large one would never get through."""
         backoff = min(1 << max(0, self._vain_changes - 1), MAX_BACKOFF_ELECTIONS)
@@ -403,8 +422,6 @@ class Upstream:
 
     def _choose(self) -> None:
         """Take the first candidate that will do. One that needs a snapshot waits a moment for a better one."""
-        if not self._wants_another:
-            return
         now_s, index = self._reactor.seconds(), self._copy.position.log_index
         is_alone = len(self.addresses.all) == 1
         for link in self._search.candidates:
@@ -413,6 +430,12 @@ class Upstream:
             is_last_resort = not self._copy.cluster or is_alone or now_s - link.welcomed_s > SPARE_S / 2
             if why := self._why_not_cluster(link.welcome):
                 self._search.reject(link, why)
+            elif not self._wants_another:
+                is_better = self._drawbacks_of(link.welcome.grade, link.welcome.zone) < self._drawbacks
+                may_be_below = link.welcome.proxy_id and self.config.proxy.listen
+                if is_better and is_seamless and link.welcome.writable and not may_be_below:
+                    self._subscribe(link, link.welcome)
+                    return
             elif self._is_as_busy(link, now_s):
                 continue
             elif (is_seamless or is_last_resort) if self._is_late else (is_seamless and link.welcome.writable):
@@ -448,7 +471,7 @@ class Upstream:
         if old := self._leave():
             old.close()
             self._vain_changes += 1
-        self._link = link
+        self._link, self.grade, self._looks_until_s = link, FIT, 0.0
         self._give_time()
         self.writable = welcome.writable and not self._is_closed
         link.on_frame = partial(self._received, link)
@@ -493,6 +516,7 @@ class Upstream:
             self._committed(reader.long(), wire.decode_list(reader))
         elif kind == Kind.CONFIRMED:
             self._confirmed(link, *reader.unpack(wire.CONFIRMED))
+            self._graded(wire.rest(reader)[0] if reader.remaining else FIT)
         elif kind == Kind.ASSIGNED:
             self._proposals.assigned(*reader.unpack(wire.ASSIGNED))
         elif kind == Kind.USAGE:
@@ -547,6 +571,12 @@ class Upstream:
         if not self._is_late:
             self._leader_reached()
         self._probe()
+
+    def _graded(self, grade: int) -> None:
+        """A worker cannot leave its parent, so its clients have to; those of a proxy stay."""
+        if self.grade < UNFIT <= grade:
+            self._looks.reset()
+        self.grade = grade if self._state.is_worker else min(grade, UNFIT)
 
     def _confirmed(self, link: Link, number: int, writable: bool, *summary: int) -> None:
         if summary != wire.summary(self._state.tree):

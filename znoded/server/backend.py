@@ -66,6 +66,10 @@ class Backend(Protocol):
         """Why committed commands do not arrive here although there may be a leader; empty if they do."""
 
     @property
+    def grade(self) -> int:
+        """How fit the member is that this process is or follows: one of the grades of `fitness.ranking`."""
+
+    @property
     def outstanding(self) -> int:
         """How many of the commands proposed here are not applied yet."""
 

@@ -185,6 +185,10 @@ class Handshake:
         if live is not None and live.session_id in state.tree.moves.ending:
             connection.abort()  # not told that it has expired until it has, and its ephemerals are gone
             return
+        if live is not None and live.session_id in availability.sent_away:
+            availability.sent_away.remove(live.session_id)
+            connection.abort()
+            return
         if live is not None:
             self.resumes.heard(connection, live)  # or its expiry could overtake the attach
         if (availability.has_storm or len(self.new_sessions)) and connection.client_has_closed:

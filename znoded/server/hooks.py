@@ -83,3 +83,5 @@ class Hooks:
     #: Whether the tenants' quotas allow watches on these paths; the flag is set for watches that are restored.
     quota_allows: Callable[[Iterable[bytes], bool], bool]
     router: Router | None
+    #: Called with each regular session report.
+    tick: Callable[[], None]

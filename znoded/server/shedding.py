@@ -1,4 +1,4 @@
-"""A process' part in `znoded rebalance`: it counts its connections, and drains the few that it is told to."""
+"""Moves clients to other servers: the few that `znoded rebalance` names, and all from a member that is failing."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 from twisted.logger import Logger
 
+from znoded.backoff import Backoff
 from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import DRAINING, Availability
 from znoded.server.backend import Backend
@@ -17,6 +18,8 @@ from znoded.server.drain import Drain, Drainable
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.tree.sessions import Session
+from znoded.zab_raft.replica.fitness.ranking import FAILING, UNFIT
+from znoded.zab_raft.replica.fitness.report import LASTING_S, MAX_PAUSE_S
 
 #: The topics of the survey.
 COUNT, SHED = "count connections", "shed connections"
@@ -27,6 +30,8 @@ GRACE_MS = 1_000
 #: Of a session's ephemerals, so many are looked at.
 PATHS_SEEN = 16
 SEQUENCE_DIGITS = 10
+#: The session timeout that a client needs for each try to reconnect: Java's may wait 2 s, and pings after a third.
+TIMEOUT_PER_TRY_MS = 4_000
 
 log = Logger()
 
@@ -56,6 +61,8 @@ class Shedding:
         self._availability = availability
         self._backend = backend
         self._reactor = reactor
+        self._moved: set[int] = set()
+        self._pause = Backoff(LASTING_S, MAX_PAUSE_S)
         survey.on(COUNT, self._count, members_only=True)
         survey.on(SHED, self._shed, members_only=True)
 
@@ -100,8 +107,33 @@ class Shedding:
         chosen: list[Sheddable] = [*clients, *random.sample(of_api, min(len(of_api), api_count))]
         if chosen:
             log.info("closing {count} client connections for a rebalance", count=len(chosen))
-            Drain(self._reactor, chosen, question["within_ms"], GRACE_MS).done.addCallback(lambda _: _abort(chosen))
+            self._drain(chosen, question["within_ms"])
         return {"sessions": [each.session_id for each in clients], "api_connections": len(chosen) - len(clients)}
+
+    def tick(self) -> None:
+        """Move each session away from a failing member, once: a client that comes back has nowhere else to go."""
+        grade = self._backend.grade
+        if grade < UNFIT:
+            self._availability.sent_away.clear()
+        if grade < FAILING or self._fault or not self._pause.is_due(self._reactor.seconds()):
+            return
+        connections = self._connections()
+        self._moved &= {each.session_id for each in connections}
+        sessions = {
+            each.id: each for each in self._movable(connections, TIMEOUT_PER_TRY_MS) if each.id not in self._moved
+        }
+        self._moved |= sessions.keys()
+        self._availability.sent_away = {
+            each.id for each in sessions.values() if each.timeout_ms >= 2 * TIMEOUT_PER_TRY_MS
+        }
+        clients = [each for each in connections if each.session_id in sessions]
+        if chosen := [*clients, *(self.api.movable() if self.api else ())]:
+            text = "closing {count} client connections: this member is unfit, and others serve them faster"
+            log.warn(text, event="clients_moved", count=len(chosen))
+            self._drain(chosen, GRACE_MS)
+
+    def _drain(self, connections: Sequence[Sheddable], within_ms: int) -> None:
+        Drain(self._reactor, connections, within_ms, GRACE_MS).done.addCallback(lambda _: _abort(connections))
 
 
 def _holds(ephemerals: Collection[bytes]) -> str:
@@ -111,7 +143,7 @@ def _holds(ephemerals: Collection[bytes]) -> str:
     return "ephemerals" if ephemerals else "nothing"
 
 
-def _abort(connections: list[Sheddable]) -> None:
+def _abort(connections: Sequence[Sheddable]) -> None:
     for each in connections:
         if not each.is_closed:
             each.abort()

@@ -5,11 +5,9 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.zab_raft.pump import PumpReactor
 from tests.zab_raft.replica.journal import member, original
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.replica.leadership.elections import FIRST_DELAY_S, RANK_DELAY_S, Candidacy
 from znoded.zab_raft.replica.loop.log_writer import CATCHING_UP_FACTOR, Retention
 from znoded.zab_raft.replica.loop.own_proposals import GIVEN_BYTES_LIMIT, ChangeRequest, OwnProposals, Proposal
 from znoded.zab_raft.replica.members.cluster_state import ClusterState, decode_configuration, encode_configuration
@@ -107,19 +105,6 @@ def test_retention_keeps_more_for_a_member_that_catches_up_but_not_without_a_lim
         retention.written(index, 30 * CATCHING_UP_FACTOR)
     assert retention.keep_from(200, 35) == 171
     assert retention.keep_from(200, 201) == 191 + 10
-
-
-def test_members_stand_one_after_the_other_until_there_is_a_leader() -> None:
-    clock = PumpReactor()
-    stood: list[float] = []
-    candidacy = Candidacy(clock, lambda: stood.append(round(clock.seconds(), 3)))
-    candidacy.announce(rank=1, ranks=2)
-    clock.pump([0.001] * 120)
-    assert stood == [FIRST_DELAY_S + RANK_DELAY_S]
-    candidacy.withdraw()
-    clock.pump([0.001] * 1000)
-    assert len(stood) == 1
-    assert not clock.getDelayedCalls()
 
 
 @given(IDS, IDS, IDS, IDS, st.booleans(), st.integers(0, 1 << 60))

@@ -176,7 +176,17 @@ class Downstream:
             if membership and config.cell.members and not config.is_proxy
             else []
         )
-        welcome = Welcome(backend.cluster_id, oldest_index, backend.writable, settings, True, feed.proxy_id, members)
+        welcome = Welcome(
+            backend.cluster_id,
+            oldest_index,
+            backend.writable,
+            settings,
+            True,
+            feed.proxy_id,
+            members,
+            backend.grade,
+            config.zone,
+        )
         self.is_welcomed = True
         self.send_now(wire.encode_welcome(welcome))
 
@@ -290,6 +300,8 @@ class Downstream:
 
     def _send_confirmed(self, number: int) -> None:
         record = wire.CONFIRMED.pack(number, self._counts_on_room, *wire.summary(self._state.tree))
+        if grade := self._feed.backend.grade:
+            record += bytes([grade])
         self.send_now(wire.encode(Kind.CONFIRMED, record))
 
     def _assigned(self, request: int, session_id: int) -> None:

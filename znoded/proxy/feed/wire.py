@@ -27,6 +27,7 @@ from znoded.config.schema import FRAME_BYTES_MOST, MIB
 from znoded.feature_level import Level
 from znoded.jute.primitives import INT, LONG, JuteError, Reader
 from znoded.tree.tree import Tree
+from znoded.zab_raft.replica.fitness.ranking import FIT
 
 #: A frame takes no more items once it has this many bytes.
 CHUNK_BYTES = MIB
@@ -37,7 +38,8 @@ MAX_TEXT_CHARACTERS = 200
 WORKER = "worker "
 
 _HEAD = Struct(">iB")
-#: The number of the read; whether the upstream takes writes; its `summary`.
+#: The number of the read; whether the upstream takes writes; its `summary`. A byte with its grade follows
+#: unless that is `FIT`.
 CONFIRMED = Struct(">q?qqq")
 #: A CONFIRMED with this number confirms no read: it says that the proxy's frame is still arriving.
 NO_READ = 0
@@ -134,6 +136,8 @@ class Welcome(NamedTuple):
     proxy_id: int
     #: The numbers of all members, if the upstream is a member of a cluster.
     members: Sequence[int] = ()
+    grade: int = FIT
+    zone: str = ""
 
 
 class ProxyStatus(NamedTuple):
@@ -216,9 +220,11 @@ def decode_welcome(reader: Reader) -> Welcome:
     match fields := _json(reader):
         case {"cluster": str(cluster), "oldest_index": int(oldest), "writable": bool(writable), "settings": dict(keys)}:
             takes_reports = fields.get("takes_reports") is True
-            members = fields.get("members", [])
-            if isinstance(members, list) and all(isinstance(number, int) for number in members):
-                return Welcome(cluster, oldest, writable, keys, takes_reports, fields.get("proxy_id", 0), members)
+            members, grade, zone = fields.get("members", []), fields.get("grade", FIT), str(fields.get("zone", ""))
+            if isinstance(members, list) and all(isinstance(number, int) for number in (*members, grade)):
+                return Welcome(
+                    cluster, oldest, writable, keys, takes_reports, fields.get("proxy_id", 0), members, grade, zone
+                )
     raise JuteError("invalid welcome frame")
 
 

@@ -13,7 +13,7 @@ FIRST_LATENCY_ELECTIONS = 3
 class Pace:
     """The recent commit latency in whole ticks: 0 on good disks. It rises at once, and halves with each fast commit.
 
-    It is the latency of a quorum, so it excuses no member that is slower than the others.
+    It is the latency of a quorum, so it excuses no member that is slower than the others. An idle cluster forgets it.
     """
 
     def __init__(self, election_ticks: int) -> None:
@@ -22,12 +22,17 @@ class Pace:
         self._max_ticks = MAX_LATENCY_ELECTIONS * election_ticks
         self._first_ticks = FIRST_LATENCY_ELECTIONS * election_ticks
         self._latency_ticks = 0
-        self._timed_index = self._committed = 0
+        self._timed_index = self._committed = self._idle_ticks = 0
 
     @property
     def slack_ticks(self) -> int:
         """What to add to a timeout that waits for a disk."""
         return LATENCIES * self._latency_ticks
+
+    @property
+    def commit_ticks(self) -> int:
+        """The recent latency, or the wait for the next commit if that is longer."""
+        return max(self._latency_ticks, self.waiting_ticks)
 
     def tick(self, committed: int, last_index: int) -> None:
         """A tick under a leader. One entry is timed at a time."""
@@ -38,6 +43,9 @@ class Pace:
             self.waiting_ticks += 1
         else:
             self._timed_index, self.waiting_ticks = last_index, 0
+            self._idle_ticks += 1
+            if self._idle_ticks > self._max_ticks:
+                self._latency_ticks = 0
 
     def interrupt(self) -> None:
         """The leader is lost: the time until the next one says nothing about the disks."""
@@ -53,4 +61,5 @@ class Pace:
         return LATENCIES * min(ticks, limit_ticks)
 
     def _add(self, ticks: int) -> None:
+        self._idle_ticks = 0
         self._latency_ticks = min(max(ticks, self._latency_ticks // 2), self._max_ticks)

@@ -35,7 +35,7 @@ from znoded.zab_raft.peers.liveness import Requests, silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
 #: Frames of the control connection, besides the messages of the core that carry no entries.
-CONTROL_KINDS = frozenset({FrameKind.TELL, FrameKind.WRITE_RATE})
+CONTROL_KINDS = frozenset({FrameKind.TELL, FrameKind.REPORT})
 #: Of each connection, and of the control frames that are held back.
 QUEUE_BYTES_LIMIT = 32 << 20
 #: A later version may add to a receipt.

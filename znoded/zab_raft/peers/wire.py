@@ -69,8 +69,8 @@ class FrameKind(IntEnum):
     DIGEST_VERDICT = 25
     #: Bytes, for the leader: the memory that the sender has for the tree.
     MEMORY = 30
-    #: Bytes, for every member: how fast writes may be while a checkpoint is behind.
-    WRITE_RATE = 31
+    #: Bytes, for every member: the sender's fitness `Report`.
+    REPORT = 31
     #: Bytes, for one member: a question of a `ClusterSurvey`, or the answers to one.
     SURVEY = 32
 
@@ -86,7 +86,7 @@ FRAME_LEVELS: dict[FrameKind, Level] = {
     FrameKind.APPLICANT: Level.SAFETY,
     FrameKind.DIGEST_VERDICT: Level.SAFETY,
     FrameKind.MEMORY: Level.HEALING,
-    FrameKind.WRITE_RATE: Level.HEALING,
+    FrameKind.REPORT: Level.HEALING,
     FrameKind.SURVEY: Level.HEALING,
 }
 #: Frames of bytes that the `PeerBus` sends to the leader. It sends the others to all members.

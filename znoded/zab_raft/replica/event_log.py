@@ -1,4 +1,4 @@
-"""The log lines about elections, step-downs, backpressure and snapshots. It only observes: the core does no I/O."""
+"""The log lines about elections, fitness, backpressure and snapshots. It only observes: the core does no I/O."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.replica.fitness.ranking import Rank
 
 LINES_PER_MINUTE = 60
 BACKPRESSURE_LINES_PER_MINUTE = 4
@@ -112,10 +113,27 @@ class EventLog:
     def _leaderless_ms(self) -> int:
         return round((self._seconds() - self._leaderless_since_s) * 1000)
 
-    def cannot_checkpoint(self) -> None:
-        """This leader tries to hand over."""
-        text = "the checkpoint cannot be written: handing the leadership over. Check the disk"
-        self._elections.warn(text, event="checkpoint_handover")
+    # ---- fitness
+
+    def fitness_changed(self, cause: str, why: str) -> None:
+        """Both are empty if this member is fit again."""
+        if cause:
+            self._elections.warn("this member is unfit: {why}", event="member_unfit", cause=cause, why=why)
+        else:
+            self._elections.info("this member is fit again", event="member_fit")
+
+    def handing_over(self, target: int, own: Rank, theirs: Rank) -> None:
+        """This leader tries to hand over to a voter that ranks better."""
+        if own.cause == "network":
+            text = "severe packet loss to the other voters: handing the leadership over"
+            self._elections.warn(text, event="lossy_leader")
+        elif own.fault == 1:
+            text = "the checkpoint cannot be written: handing the leadership over. Check the disk"
+            self._elections.warn(text, event="checkpoint_handover")
+        preference = "has a higher priority" if theirs.priority > own.priority else "is nearer to a quorum"
+        why = "is in better health" if own.order[:2] > theirs.order[:2] else preference
+        text = "handing the leadership over to member {member}, which {why}"
+        self._elections.info(text, event="leader_handover", member=self._number_of(target), why=why)
 
     # ---- backpressure
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from hashlib import sha256
@@ -59,6 +60,13 @@ class ReplicaOptions:
     waiting_bytes: int = WAITING_BYTES
     #: See `Levels.hold`.
     hold_level: int = 0
+    priority: int = 0
+    zone: str = ""
+
+    @property
+    def time_scale(self) -> float:
+        """The factor for the periods over which fitness is judged."""
+        return max(1.0, self.election_ms / 1000)
 
     @property
     def standalone(self) -> bool:
@@ -111,9 +119,10 @@ class ReplicaOptions:
 
 
 class Environment(NamedTuple):
-    """A replica's files, threads and randomness. A simulation replaces them."""
+    """A replica's files, threads, randomness and CPU clock. A simulation replaces them."""
 
     files: Files = Files()
     make_log_thread: Callable[..., LogThread] = LogThread
     make_pool: Callable[[], ThreadPool] = checkpoint_pool
     random_below: Callable[[int], int] = random.SystemRandom().randrange
+    cpu_s: Callable[[], float] = time.process_time

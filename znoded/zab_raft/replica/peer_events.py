@@ -10,7 +10,6 @@ from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.driver import Driver
-from znoded.zab_raft.replica.leadership.handover import DISK_FAULT
 from znoded.zab_raft.replica.running import RunningReplica
 
 #: A TELL frame that asks the leader to hand over: this, then the number of the successor or nothing. It is shorter than
@@ -43,10 +42,8 @@ class PeerEvents:
         elif isinstance(record, bytes):
             if kind is not FrameKind.TELL:
                 self._bus.deliver(raft_id, kind, record)
-            elif record == DISK_FAULT:
-                to.handover.disk_fault_reported(raft_id)
             elif node.role is Role.LEADER and len(record) <= 2 and record.startswith(TRANSFER_REQUEST):
-                to.transfer_leadership(record[1] if len(record) > 1 else None)
+                to.handover.requested(record[1] if len(record) > 1 else None)
             elif node.role is Role.LEADER:
                 self._bus.deliver(raft_id, kind, record)
             return  # the core has no part in it
@@ -58,6 +55,7 @@ class PeerEvents:
         if (to := self._running) is None:
             return
         to.members.forget_file_report(raft_id)
+        to.fitness.reconnected(raft_id)
         to.snapshots.counts.connected(raft_id)
         if raft_id == to.node.leader:
             to.elections.leader_reached()

@@ -19,6 +19,7 @@ from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SyncCounts
 from znoded.zab_raft.replica.driver import Driver
+from znoded.zab_raft.replica.fitness.ranking import FAR, FIT
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.options import Environment, ReplicaOptions
@@ -167,9 +168,9 @@ class Replica:
         if self._is_being_repaired and not self.applied_index:
             return "this member is being repaired and waits for a snapshot from the leader"
         running = self._running
-        if running is None or not running.stalls.is_stalled:
+        if running is None or not running.meter.is_stalled:
             return self.digests.doubt
-        cause = self.disk_fault or ("" if running.log.disk.has_room else "the disk is full")
+        cause = self.disk_fault or ("" if running.log.has_room else "the disk is full")
         if not cause and running.backpressure.refuses_entries:
             cause = "its checkpoint is too far behind"
         if not cause and (fault := self._startup.peers.fault(running.node.leader)):
@@ -183,13 +184,25 @@ class Replica:
     @property
     def disk_fault(self) -> str:
         """Says that a write to the log hangs; empty if none does."""
-        hangs = self._running and self._running.log.disk.hangs
+        hangs = self._running and self._running.meter.hangs
         return "the disk hangs, a write to the log does not finish" if hangs else ""
 
     @property
+    def grade(self) -> int:
+        """See `Backend`. It has lasted, and still holds. All requests go to the leader, so that is never too far."""
+        if (running := self._running) is None:
+            return FIT
+        grade = min(running.fitness.verdicts[running.node.id].grade, running.fitness.ranks[running.node.id].grade)
+        return FIT if grade == FAR and self.leads else grade
+
+    @property
     def unfit_cause(self) -> str:
-        """Why this member is unfit, as a label of the metric `member_unfit`; empty if it is fit."""
-        return "disk_slow" if self.disk_fault else ""
+        """A key of `ranking.CAUSES`; empty while this member is fit."""
+        return self._running.fitness.verdicts[self._running.node.id].cause if self._running else ""
+
+    def note_memory(self, is_lacking: bool) -> None:
+        """Whether the state is too large for this member, for its report."""
+        self._joined.meter.lacks_memory = is_lacking
 
     @property
     def outstanding(self) -> int:
@@ -238,7 +251,7 @@ class Replica:
 
     def members(self) -> list[MemberStatus]:
         """What this member knows of all, for the operator: at the leader, also how far each one is."""
-        return self._joined.members.statuses()
+        return list(map(self._joined.fitness.described, self._joined.members.statuses()))
 
     def level_of(self, raft_id: int) -> int:
         """The feature level that another member supports; 0 while there is no connection to it."""
@@ -431,9 +444,9 @@ class Replica:
         self._startup.peers.levels.require(level)
 
     def transfer_leadership(self, number: int | None) -> None:
-        """Ask the leader to hand over to this voter, by default to the most current one. The request may be lost."""
+        """Ask the leader to hand over to this voter, by default to the best other one. The request may be lost."""
         if self._joined.node.role is Role.LEADER:
-            self._joined.transfer_leadership(number)
+            self._joined.handover.requested(number)
         else:
             self.tell_leader(TRANSFER_REQUEST + bytes([] if number is None else [number]))
 

@@ -15,12 +15,12 @@ from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.checkpoints import Checkpoints
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransfer, SyncCounts
-from znoded.zab_raft.replica.checkpoints.watchdog import CheckpointWatchdog
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.fitness.fitness import Fitness
+from znoded.zab_raft.replica.fitness.meter import Meter
 from znoded.zab_raft.replica.leadership.elections import Elections
-from znoded.zab_raft.replica.leadership.handover import Handover, LossyLeader
-from znoded.zab_raft.replica.leadership.health import StallDetector
+from znoded.zab_raft.replica.leadership.handover import Handover
 from znoded.zab_raft.replica.loop.applier import Applier
 from znoded.zab_raft.replica.loop.backpressure import Backpressure
 from znoded.zab_raft.replica.loop.log_reads import LogReads
@@ -67,7 +67,7 @@ class RunningReplica:
     ) -> None:
         """Raises OSError."""
         node, options, directory, peers = recovered.node, recovered.options, recovered.directory, recovered.peers
-        reactor, machine, election_ticks = driver.reactor, application.machine, options.core.election_ticks
+        reactor, machine = driver.reactor, application.machine
         self.node = node
         self.is_being_repaired = recovered.is_being_repaired
         self._reactor = reactor
@@ -83,6 +83,7 @@ class RunningReplica:
 
         self.members = members = MembershipTracker(node, recovered.cluster, peers, directory, options, application)
         events = EventLog(reactor, members.number, options.standalone)
+        self.fitness = fitness = Fitness(node, options, peers, events, reactor.seconds)
         self.proposals = proposals = Proposals(
             node,
             driver,
@@ -98,11 +99,12 @@ class RunningReplica:
             members,
             proposals=proposals,
             peers=peers,
+            fitness=fitness,
             application=application,
             events=events,
             timings=timings,
         )
-        self.handover = Handover(node, driver, peers, environment.random_below)
+        self.handover = Handover(node, driver, members, fitness, events, environment.random_below)
         self.log = log = LogWriter(recovered, driver, environment.make_log_thread, self)
         self.checkpointer = checkpointer = Checkpointer(
             reactor, options.storage, recovered.store, machine, environment.make_pool()
@@ -123,11 +125,15 @@ class RunningReplica:
         )
         self.digests = Digests(digest_status, application, driver, peers, members, checkpoints)
         self.backpressure = Backpressure(
-            node, options, throttle=proposals.throttle, checkpointer=checkpointer, peers=peers, bus=bus, events=events
+            node,
+            options,
+            throttle=proposals.throttle,
+            checkpointer=checkpointer,
+            peers=peers,
+            reports=fitness.reports,
+            events=events,
         )
-        self.stalls = StallDetector(election_ticks, reads.add)
-        self._lossy_leader = LossyLeader(election_ticks, peers.lossy, self.handover.hand_over)
-        self._watchdog = CheckpointWatchdog(election_ticks, checkpointer, events, self.handover.hand_over)
+        self.meter = Meter(node, reactor, options, log, checkpointer, environment.cpu_s)
         self._log_reads = LogReads(node, driver, directory.log_path, environment.make_pool(), events)
         applier = Applier(
             driver,
@@ -151,6 +157,7 @@ class RunningReplica:
             applier=applier,
             timings=timings,
         )
+        bus.on(FrameKind.REPORT, fitness.reported)
         bus.on(FrameKind.CONFIGURED, members.file_reported)
         bus.on(FrameKind.APPLICANT, members.take_applicant)
 
@@ -160,6 +167,8 @@ class RunningReplica:
         self.checkpointer.start(self.checkpoints)
         self._log_reads.pool.start()
         self.members.changed()
+        if not self._options.standalone:
+            self.meter.start()
         self._schedule_tick()
         self._on_writable(not self._driver.closed)
         if self.node.configuration.voters == {self.node.id}:
@@ -173,18 +182,11 @@ class RunningReplica:
     def has_begun_term(self) -> bool:
         return self.members.leads and not self.proposals.waiting and self.node.applied_index == self.node.last_index
 
-    def transfer_leadership(self, number: int | None) -> None:
-        """At the leader: hand over to the voter with this number, by default to the most current one."""
-        if number is None:
-            self.handover.resign()
-        else:
-            self.handover.hand_over_to(self.members.membership.raft_id(number))
-
     def drained(self) -> Deferred[None]:
         """A standalone member waits for a slow disk. Nobody waits for a checkpoint, so not for the throttle."""
         own = self.proposals.own
         if self._options.standalone:
-            return self._driver.wait_until(lambda: not own or not self.log.disk.has_room, timeout_s=None)
+            return self._driver.wait_until(lambda: not own or not self.log.has_room, timeout_s=None)
         return self._driver.wait_until(lambda: not own, STOP_TIMEOUT_S)
 
     @inlineCallbacks
@@ -194,6 +196,7 @@ class RunningReplica:
         self.handover.resign()
         yield self._driver.wait_until(lambda: not self.handover.is_handing_over, STOP_TIMEOUT_S)
         self.elections.withdraw()
+        self.meter.stop()
         if self._tick_timer and self._tick_timer.active():
             self._tick_timer.cancel()
         yield self._peers.stop()
@@ -214,28 +217,26 @@ class RunningReplica:
         self._schedule_tick()
         if self._driver.failed:
             return
-        node, disk = self.node, self.log.disk
+        node = self.node
         self._driver.guarded(node.tick)
         self._reads.tick()
         self.log.notes.tick(node.durably_applied_index)
         if node.checkpoint_wanted and not self.checkpointer.is_stuck:
             self.checkpointer.begin()
-        self.backpressure.tick(disk.has_room and not self._driver.closed)
+        self.backpressure.tick(self.log.has_room and not self._driver.closed)
         self.members.admit(node)
         if self.members.leads:
             self.elections.upgrade.tick(node)
         self._driver.guarded(self.digests.tick, node, self.members.leads)
-        # A disk that hangs is as good as a full one: others commit without it, and only its member waits for it.
-        disk.tick(self.log.queue.oldest, node.raft.pace)
-        self.handover.tick(disk.hangs or not disk.has_room or self._watchdog.cannot_checkpoint)
-        if disk.is_time_to_hand_over:
-            self.handover.hand_over()
+        leaders = self.fitness.reports.get(node.leader)
+        measured = self.meter.tick(
+            leaders.committed_index if leaders else 0, self.reaches_leader and not self._options.standalone
+        )
         if not self._options.standalone:
-            self._lossy_leader.tick(node)
-            self._watchdog.tick(node)
+            self.fitness.tick(self.backpressure.with_rates(measured))
+            self.handover.tick()
             self.snapshots.tick()
             self._log_reads.tick()
-            self.stalls.tick(node, self.reaches_leader)
         if self.is_being_repaired and node.applied_index and not node.is_below_floor:
             self.is_being_repaired = False
             self.checkpointer.in_thread(finish_repair, self._directory)
@@ -267,13 +268,10 @@ class RunningReplica:
         self.snapshots.install(ready)
 
     def room_changed(self, has_room: bool) -> None:
-        self.log.disk.room_changed(has_room)
-        self.node.applies_ahead = has_room
+        self.log.has_room = self.node.applies_ahead = has_room
         self._on_writable(has_room and not self._driver.closed)
         tell_room(has_room, self._directory.log_path)
         self._driver.waiters.poke()
-        if not has_room:
-            self.handover.hand_over()
 
 
 def signs_of_life(node: Node) -> list[Heartbeat | HeartbeatResponse]:

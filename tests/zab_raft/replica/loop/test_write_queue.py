@@ -17,7 +17,7 @@ class Disk:
     def __init__(self) -> None:
         self.batches: list[Readies] = []
         self.installing: list[Ready] = []
-        self.writer = WriteQueue(self._append, self.installing.append)
+        self.writer = WriteQueue(self._append, self.installing.append, lambda: 0.0)
         self._numbers = 0
 
     def _append(self, batch: Batch) -> None:

@@ -132,7 +132,7 @@ class Checkpoints:
         One that is catching up does not lose it with its connection: a slow link may be a bad one too.
         """
         node = self._node
-        oldest_index = node.raft.log.oldest_index if self._log.disk.has_room else node.last_index + 1
+        oldest_index = node.raft.log.oldest_index if self._log.has_room else node.last_index + 1
         return {
             raft_id: progress
             for raft_id, progress in node.progress.items()

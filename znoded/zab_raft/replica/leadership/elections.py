@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+from twisted.internet.interfaces import IDelayedCall
 
-from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.fitness.fitness import Fitness
 from znoded.zab_raft.replica.leadership.upgrade import Upgrade
 from znoded.zab_raft.replica.loop.proposals import Proposals
 from znoded.zab_raft.replica.machine import Application
@@ -20,31 +19,9 @@ from znoded.zab_raft.replica.timings import Timings
 
 #: The others have to have noticed the leader's end, too: before, they refuse their votes.
 FIRST_DELAY_S = 0.005
-#: How much later than the one before it each member stands: enough for an election among members that are near.
+#: How much later than the one before it each member stands, beside the two round trips of an election.
 RANK_DELAY_S = 0.05
 ROUNDS = 3
-
-
-class Candidacy:
-    """Staggers the campaigns after a leader's end: calls `stand` in this member's turn, for a few rounds."""
-
-    def __init__(self, reactor: Reactor, stand: Callable[[], None]) -> None:
-        self._reactor = reactor
-        self._stand = stand
-        self._timers: list[Any] = []
-
-    def announce(self, rank: int, ranks: int) -> None:
-        """The leader is gone. This member is the one of this rank, from 0, of so many that may stand."""
-        self.withdraw()
-        for turn in range(rank, ranks * ROUNDS, ranks):
-            self._timers.append(self._reactor.callLater(FIRST_DELAY_S + turn * RANK_DELAY_S, self._stand))
-
-    def withdraw(self) -> None:
-        """There is a leader, or this member must not stand."""
-        for timer in self._timers:
-            if timer.active():
-                timer.cancel()
-        self._timers.clear()
 
 
 class Elections:
@@ -58,6 +35,7 @@ class Elections:
         *,
         proposals: Proposals,
         peers: Peers,
+        fitness: Fitness,
         application: Application,
         events: EventLog,
         timings: Timings,
@@ -71,7 +49,8 @@ class Elections:
         self._listener = application.leader
         self._events = events
         self._timings = timings
-        self._candidacy = Candidacy(driver.reactor, self._stand)
+        self._fitness = fitness
+        self._campaigns: list[IDelayedCall] = []
         self._told_leader = (NOBODY, 0)
         self._seen: object = None
 
@@ -100,16 +79,19 @@ class Elections:
         if node.role is not Role.LEADER:
             self._peers.end_snapshots()
         if node.leader != NOBODY:
-            self._candidacy.withdraw()
+            self.withdraw()
             self._driver.wake()
         self._listener.leader_changed(self._members.number(node.leader), node.term)
 
     def replace_leader(self, node: Node) -> None:
         """The leader is known to lead no more: the voters stand in turn, without waiting for an election timeout."""
-        others = sorted(node.configuration.voters - {node.leader})
+        others = self._fitness.campaign_order(node.configuration.voters - {node.leader})
         node.forget_leader()
         if node.id in others:
-            self._candidacy.announce(others.index(node.id), len(others))
+            self.withdraw()
+            step_s = RANK_DELAY_S + 2 * self._fitness.longest_distance_s
+            for turn in range(others.index(node.id), len(others) * ROUNDS, len(others)):
+                self._campaigns.append(self._driver.reactor.callLater(FIRST_DELAY_S + turn * step_s, self._stand))
 
     def _stand(self) -> None:
         node = self._node
@@ -132,5 +114,8 @@ class Elections:
         self._driver.wake()
 
     def withdraw(self) -> None:
-        """This member stops or has failed, and must not stand."""
-        self._candidacy.withdraw()
+        """Do not stand: there is a leader, or this member stops or has failed."""
+        for timer in self._campaigns:
+            if timer.active():
+                timer.cancel()
+        self._campaigns.clear()

@@ -7,31 +7,23 @@ unless the quorum needs it: it lags, and slows nobody down.
 
 from __future__ import annotations
 
-from struct import Struct
+from collections.abc import Mapping
 
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.quorum import EVERYTHING, joint_committed
 from znoded.zab_raft.peers.peers import Peers
-from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.fitness.report import UNLIMITED, Report
 from znoded.zab_raft.replica.loop.throttle import Throttle
 from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 
-UNLIMITED = EVERYTHING
 #: If no checkpoint ends, writes use half of the room that is left in this time, and two thirds in twice as long.
 HALVING_S = 2
-#: In election timeouts: how long a report holds, which is as long as a silent leader is followed; and how often a
-#: checkpoint that failed is tried again, whatever the checkpoint interval is.
-REPORT_ELECTIONS = 2
+#: A checkpoint that failed is tried again after so many election timeouts, whatever the checkpoint interval is.
 RETRY_ELECTIONS = 5
-
-#: A `FrameKind.WRITE_RATE`: the sender's own rate in bytes a second. What follows counts from a leader: the quorum's
-#: rate, and the index that a voter at its limit must have for the quorum to need it.
-_REPORT = Struct(">qqq")
 
 
 def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
@@ -41,7 +33,7 @@ def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
 
 
 class Backpressure:
-    """Exchanges write rates with the other members over the `bus`, and sets the pace of the `throttle`."""
+    """Sets the pace of the `throttle` by the write rates in the members' `reports`."""
 
     def __init__(
         self,
@@ -51,7 +43,7 @@ class Backpressure:
         throttle: Throttle,
         checkpointer: Checkpointer,
         peers: Peers,
-        bus: PeerBus,
+        reports: Mapping[int, Report],
         events: EventLog,
     ) -> None:
         self._node = node
@@ -63,15 +55,12 @@ class Backpressure:
         self._throttle = throttle
         self._checkpointer = checkpointer
         self._peers = peers
-        self._bus = bus
+        self._reports = reports
         self._events = events
         self._ticks = 0
         self._own_rate = self._leader_rate = self._quorum_rate = UNLIMITED
         self._needed_from_index = EVERYTHING
-        self._leader_ticks_left = 0
-        self._reports: dict[int, tuple[int, int]] = {}  # by raft id: its rate, and the tick at which that lapses
-        self._was_limited = self._was_refusing = self._has_told = False
-        bus.on(FrameKind.WRITE_RATE, self.reported)
+        self._was_limited = self._was_refusing = False
 
     @property
     def is_limited(self) -> bool:
@@ -94,15 +83,11 @@ class Backpressure:
             and (stored.last_index < self._needed_from_index or node.id not in node.configuration.deciders)
         )
 
-    def reported(self, raft_id: int, report: bytes) -> None:
-        if len(report) < _REPORT.size:
-            return
-        rate, quorum_rate, needed_from_index = (max(0, each) for each in _REPORT.unpack_from(report))
-        lasts_ticks = REPORT_ELECTIONS * self._election_ticks
-        self._reports[raft_id] = rate, self._ticks + lasts_ticks
-        if raft_id == self._node.leader:
-            self._leader_rate, self._quorum_rate, self._leader_ticks_left = rate, quorum_rate, lasts_ticks
-            self._needed_from_index = needed_from_index
+    def with_rates(self, report: Report) -> Report:
+        """This member's report, with the rates as of the last tick."""
+        return report._replace(
+            write_rate=self._own_rate, quorum_rate=self._quorum_rate, needed_from_index=self._needed_from_index
+        )
 
     def tick(self, is_writable: bool) -> None:
         """On a full disk nothing leaves the throttle: it would stand in the log's queue before the reconnects."""
@@ -112,17 +97,13 @@ class Backpressure:
         self._own_rate = min(
             write_rate(backlog_bytes, self._limit_bytes), write_rate(unstored_bytes, self._unstored_limit_bytes)
         )
-        self._reports = {raft_id: each for raft_id, each in self._reports.items() if each[1] > self._ticks}
         if node.leading_term:
             self._leader_rate, self._quorum_rate = self._own_rate, self._best_quorum_rate()
             self._needed_from_index = EVERYTHING if self._quorum_rate else self._best_quorum_index()
-            self._leader_ticks_left = REPORT_ELECTIONS * self._election_ticks
-        elif self._leader_ticks_left:
-            self._leader_ticks_left -= node.leader != NOBODY  # the next leader is most likely no better off
-        else:
-            self._leader_rate = self._quorum_rate = UNLIMITED
-            self._needed_from_index = EVERYTHING
-        self._report()
+        elif node.leader != NOBODY:  # without one the rates stay: the next leader is most likely no better off
+            report = self._reports.get(node.leader, Report())
+            self._leader_rate, self._quorum_rate = report.write_rate, report.quorum_rate
+            self._needed_from_index = report.needed_from_index
         self._hasten_checkpoint()
         rate = min(self._leader_rate, self._quorum_rate, self._max_rate)
         self._throttle.tick(rate * self._tick_s if is_writable else 0, self.is_limited or self._checkpointer.is_behind)
@@ -130,10 +111,7 @@ class Backpressure:
 
     def _best_quorum_rate(self) -> int:
         """A voter that stores nothing cannot take the place of one that is behind."""
-        node = self._node
-        configuration = node.configuration
-        rates = {each: self._reports.get(each, (UNLIMITED,))[0] for each in configuration.deciders}
-        rates[node.id] = self._own_rate
+        configuration, rates = self._node.configuration, self._voter_rates()
         worst = min(rates.values())
         if worst == UNLIMITED:
             return worst
@@ -157,29 +135,22 @@ class Backpressure:
             if not (progress.is_silent or progress.is_stalled) and self._peers.connected(each)
         }
 
-    def _report(self) -> None:
-        """While there is something to say, and once more."""
-        has_news = self._own_rate < UNLIMITED or bool(self._node.leading_term and self.is_limited)
-        if has_news or self._has_told:
-            self._bus.send(
-                FrameKind.WRITE_RATE, _REPORT.pack(self._own_rate, self._quorum_rate, self._needed_from_index)
-            )
-        self._has_told = has_news
-
     def _hasten_checkpoint(self) -> None:
         is_retry_due = self._ticks % (RETRY_ELECTIONS * self._election_ticks) == 0
         if self._own_rate < UNLIMITED and (is_retry_due or not self._checkpointer.is_stuck):
             self._checkpointer.begin()
 
-    def _voters_behind(self) -> list[int]:
+    def _voter_rates(self) -> dict[int, int]:
         node = self._node
-        rates = {raft_id: rate for raft_id, (rate, _) in self._reports.items()} | {node.id: self._own_rate}
-        return [each for each in node.configuration.deciders if rates.get(each, UNLIMITED) < UNLIMITED]
+        rates = {raft_id: each.write_rate for raft_id, each in self._reports.items()} | {node.id: self._own_rate}
+        return {each: rates.get(each, UNLIMITED) for each in node.configuration.deciders}
 
     def _log_changes(self, backlog_bytes: int) -> None:
         is_limited, is_refusing = self.is_limited, self.refuses_entries
         if is_limited != self._was_limited:
-            self._events.backpressure(is_limited, self._voters_behind())
+            self._events.backpressure(
+                is_limited, [each for each, rate in self._voter_rates().items() if rate < UNLIMITED]
+            )
         if is_refusing and not self._was_refusing:
             self._events.backlog_full(backlog_bytes)
         self._was_limited, self._was_refusing = is_limited, is_refusing

@@ -10,7 +10,6 @@ from typing import Protocol
 
 from znoded.zab_raft.core.node import Ready
 from znoded.zab_raft.replica.driver import Driver
-from znoded.zab_raft.replica.leadership.health import DiskMonitor
 from znoded.zab_raft.replica.startup.startup import Recovered
 from znoded.zab_raft.storage.log import Batch, Log, Readies
 from znoded.zab_raft.storage.log_thread import LogThread
@@ -43,16 +42,16 @@ class LogListener(Protocol):
 
 
 class LogWriter:
-    """The log thread and the parts that feed and watch it."""
+    """The log thread and the parts that feed it."""
 
     def __init__(
         self, recovered: Recovered, driver: Driver, make_thread: Callable[..., LogThread], listener: LogListener
     ) -> None:
         log, options = recovered.log, recovered.options
         self.thread = make_thread(log, driver.reactor, listener.written, listener.room_changed, driver.fail)
-        self.queue = WriteQueue(self.thread.append, listener.install)
+        self.queue = WriteQueue(self.thread.append, listener.install, driver.reactor.seconds)
         self.notes = NoteSchedule(log, self.thread.note)
-        self.disk = DiskMonitor(options.core.election_ticks)
+        self.has_room = True
         self.retention = Retention(options.tail_bytes)
         for write in recovered.writes:
             self.retention.written(*write)
@@ -108,8 +107,14 @@ class WriteQueue:
     A snapshot is put in place alone: it waits for what is under way, and what comes later waits until `installed`.
     """
 
-    def __init__(self, append: Callable[[Batch], None], install: Callable[[Ready], None]) -> None:
+    def __init__(
+        self, append: Callable[[Batch], None], install: Callable[[Ready], None], seconds: Callable[[], float]
+    ) -> None:
         self.is_installing = False
+        #: Since when the log thread is at its present write; None if it has none.
+        self.began_s: float | None = None
+        self._ended_s = self._took_s = 0.0
+        self._seconds = seconds
         self._append = append
         self._install = install
         self._waiting: deque[Ready] = deque()
@@ -121,10 +126,13 @@ class WriteQueue:
         """A snapshot waits for its turn, or is being put in place."""
         return self.is_installing or any(ready.snapshot for ready in self._waiting)
 
-    @property
-    def oldest(self) -> Readies | None:
-        """The write that the log thread is at; None if there is none."""
-        return self._under_way[0] if self._under_way else None
+    def write_s(self, since_s: float) -> float | None:
+        """The longer duration of the present write and the one before it; None if there was none since that time."""
+        is_recent = self._ended_s > since_s or self._ended_s == self.began_s
+        durations_s = [self._took_s] if is_recent else []
+        if self.began_s is not None:
+            durations_s.append(self._seconds() - self.began_s)
+        return max(durations_s, default=None)
 
     def add(self, ready: Ready) -> None:
         """Have this stored."""
@@ -134,6 +142,8 @@ class WriteQueue:
     def written(self, batch: Readies) -> None:
         """The oldest write is durable."""
         self._under_way.popleft()
+        self._ended_s = now_s = self._seconds()
+        self._took_s, self.began_s = now_s - (self.began_s or 0.0), now_s if self._under_way else None
         self._write()
 
     def installed(self) -> None:
@@ -161,6 +171,8 @@ class WriteQueue:
             readies.append(self._waiting.popleft())
         batch = Readies.of_readies(readies)
         self._stored_vote = readies[-1].hard_state[:2]
+        if not self._under_way:
+            self.began_s = self._seconds()
         self._under_way.append(batch)
         self._append(batch)
 

@@ -1,0 +1,70 @@
+"""The rules by which clients do not notice one sick member."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+FITNESS, METER, RANKING = (f"zab_raft/replica/fitness/{name}.py" for name in ("fitness", "meter", "ranking"))
+HANDOVER = "zab_raft/replica/leadership/handover.py"
+NODE, RUNNING = "zab_raft/core/node.py", "zab_raft/replica/running.py"
+SHEDDING, UPSTREAM = "server/shedding.py", "proxy/upstream.py"
+
+MUTANTS = [
+    Mutant("waiting-for-a-commit-is-a-stall", METER, "applied < committed", "applied < node.last_index"),
+    Mutant("slow-disks-hang", METER, " + raft.pace.slack_ticks", ""),
+    Mutant("slow-leader-hands-over-to-its-like", RANKING, "max(other.fsync_ms, other.commit_ms)", "other.fsync_ms"),
+    Mutant("majority-is-unfit", RANKING, "fit_voters.pop(raft_id, None)", "pass"),
+    Mutant("pace-never-fades", "zab_raft/core/pace.py", "self._idle_ticks > self._max_ticks", "False"),
+    Mutant("apply-runs-ahead-without-a-bound", NODE, " and not self._ahead.full", ""),
+    Mutant("apply-runs-ahead-of-a-full-disk", RUNNING, " = self.node.applies_ahead", ""),
+    Mutant("note-names-unwritten-entries", RUNNING, "node.durably_applied_index", "node.applied_index"),
+]
+
+SCRIPTS = "tests/simulation/test_sick_members.py::test_"
+#: By the script that has to notice them.
+SIMULATED = {
+    "clients_do_not_notice_one_sick_member[slow disk-follower]": [
+        Mutant("apply-waits-for-the-own-disk", NODE, "self.applies_ahead = True", "self.applies_ahead = False"),
+        Mutant("proxy-stays-at-an-unfit-member", UPSTREAM, "return grade >= UNFIT,", "return False,"),
+        Mutant("measurements-never-fade", METER, "samples.popleft()", "break"),
+    ],
+    "clients_do_not_notice_one_sick_member[little CPU-leader]": [
+        Mutant("clients-stay-at-a-failing-member", SHEDDING, "grade < FAILING or", "True or"),
+        Mutant("unfit-leader-stays", RUNNING, "self.handover.tick()", "pass"),
+        Mutant("samples-keep-step-with-a-quota", METER, "(0.5 + phase)", "1"),
+    ],
+    "clients_do_not_notice_one_sick_member[far away-leader]": [
+        Mutant("distant-leader-stays", RANKING, "min(self.grade, FAR)", "0"),
+        Mutant("proxy-stays-at-a-distant-member", UPSTREAM, "grade == FAR", "False"),
+    ],
+    "clients_do_not_notice_one_sick_member[little memory-follower]": [
+        Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "size >= quorum_bytes", "True"),
+    ],
+    "all_clients_leave_a_failing_member_except_one_that_knows_no_other": [
+        Mutant("moved-client-comes-straight-back", "server/handshake.py", " in availability.sent_away", " in ()"),
+        Mutant("client-is-moved-again-and-again", SHEDDING, "self._moved |= sessions.keys()", "pass"),
+    ],
+    "nobody_moves_without_a_quorum_that_is_better_off[busy-1]": [
+        Mutant("busy-member-is-sick", RANKING, "MARGIN_MS and not _is_busier(own, other)", "MARGIN_MS"),
+    ],
+    "a_short_sickness_moves_nothing": [Mutant("every-blip-counts", FITNESS, "(is_certain or", "(True or")],
+    "a_distant_or_sick_member_is_not_elected[end-no checkpoint]": [
+        Mutant("lowest-id-stands-first", FITNESS, "(ranks.get(each, _ABSENT).order, each)", "each"),
+    ],
+    "a_leader_that_blocks_all_writes_yields_at_once_each_time": [
+        Mutant("blocking-leader-backs-off", HANDOVER, "(is_sick and blocks)", "False"),
+    ],
+    "the_highest_priority_leads_unless_it_is_unfit_or_the_operator_has_chosen_another": [
+        Mutant("priority-is-ignored", RANKING, "-self.priority", "0"),
+        Mutant("operators-choice-is-undone", HANDOVER, "fitness.chosen != (node.id, node.term)", "True"),
+    ],
+    "handovers_to_a_preferred_member_that_keeps_crashing_back_off": [
+        Mutant("leadership-goes-round", HANDOVER, "Backoff(LASTING_S, MAX_PAUSE_S)", "Backoff(0, 0)"),
+    ],
+    "a_proxy_follows_the_member_of_its_zone_while_that_is_fit": [
+        Mutant("proxy-ignores-its-zone", UPSTREAM, 'self.config.zone not in ("", zone)', "False"),
+    ],
+    "power_cuts_at_a_member_that_is_ahead_of_its_disk_lose_nothing": [
+        Mutant("checkpoint-passes-the-log", "zab_raft/storage/checkpointer.py", "increment.logged.", "succeed(True)."),
+    ],
+}

@@ -1,0 +1,209 @@
+"""One member stays sick beside a healthy quorum, and no operator helps.
+
+- clients do not notice a sick member: after a while, writes and reads that began at any server are as fast as a healthy
+  quorum allows, and no session is lost. Only the clients of a distant member may be slow
+- sick member is named: it does not lead, and the others name it and no other; until it is healthy again
+- preferred member leads: in a calm cluster a voter of the highest priority comes to lead
+"""
+
+from __future__ import annotations
+
+import random
+from collections import defaultdict
+from itertools import cycle
+from statistics import median
+
+from tests.simulation import calls
+from tests.simulation.client import REGISTERS, Client
+from tests.zab_raft.core.history import require
+from znoded.jute.ops import CreateFlags, Op
+from znoded.tree import memory
+
+#: The share of runs that end so.
+ODDS = 0.2
+#: From the onset until clients must be fast again, and how long they are then watched.
+SETTLE_S, WATCH_S = 12.0, 1.5
+DELAY_S = 0.05
+PAUSE_S = 0.1
+#: What `status` has to say of each.
+SICKNESSES = {
+    "slow disk": "fsyncs",
+    "hung disk": "fsyncs",
+    "little CPU": "CPU",
+    "no checkpoint": "checkpoint",
+    "little memory": "memory",
+    "far away": "",
+}
+NOT_NOTICED, NAMED = "clients do not notice a sick member", "sick member is named"
+
+
+class TimedClient(Client):
+    """Takes a lock, reads, and releases it, over and over. It begins at `server`, and if it `stays`, knows no other."""
+
+    def __init__(self, simulation, server, stays=False):
+        super().__init__(simulation, 100 + server.number, is_serializable=False, is_admin=True)
+        self.timeout_ms, self.only_server = 8000, server
+        self.took_s = defaultdict(list)
+        self.errors = set()
+        self.connections = 0
+        self._stays, self._is_done = stays, False
+        path = b"/e%d" % self.number
+        self._steps = cycle(
+            [
+                lambda: calls.create(path, self._value(), CreateFlags.EPHEMERAL),
+                lambda: calls.read(Op.EXISTS, REGISTERS[0], False),
+                lambda: calls.delete(path),
+            ]
+        )
+        self.start()
+
+    @property
+    def has_written_and_read(self):
+        return self.took_s.keys() == {"write", "read"}
+
+    def close(self):
+        self._is_done = True
+        if self.is_connected:
+            self._ask(calls.close_session())
+        else:
+            self.die()
+
+    def _connect(self):
+        if self._is_done:
+            self.die()
+        super()._connect()
+
+    def _respond(self, payload):
+        super()._respond(payload)
+        self.connections += 1
+        if not self._stays:
+            self.only_server = None
+
+    def _act_later(self):
+        if not self._is_done:
+            self.world.at(self.world.chance.uniform(0.2, 1.8) * PAUSE_S, "acts", self._act)
+
+    def _act(self):
+        if self.is_idle and not self._is_done:
+            self._ask(next(self._steps)())
+        self._act_later()
+
+    def _answered(self, call):
+        super()._answered(call)
+        if call.is_done and call.op in (Op.CREATE, Op.DELETE, Op.EXISTS):
+            self.took_s["write" if call.is_write else "read"].append(self.world.now_s - call.began_s)
+        if call.is_write and call.error:
+            self.errors.add(call.error)
+
+
+class SickMembers:
+    """Draws from a chance of its own."""
+
+    def __init__(self, simulation):
+        self._simulation = simulation
+        self._chance = random.Random(f"{simulation.seed} sick member")
+        self._starved = set()
+
+    def sicken(self, machine, sickness):
+        simulation = self._simulation
+        simulation.world.note(f"{machine.number} is sick: {sickness}")
+        if sickness == "slow disk":
+            machine.disk.write_s = max(0.25, 15 * simulation.trouble.write_s)
+        elif sickness == "hung disk":
+            simulation.disk_faults.hang(machine)
+        elif sickness == "little CPU":
+            self._starved.add(machine)
+            self._starve(machine, machine.process)
+        elif sickness == "no checkpoint" and machine.has_entered:
+            simulation.features.catch_up.fail(machine)
+        elif sickness == "little memory":
+            simulation.features.memory.shrink(machine.number)
+        elif sickness == "far away":
+            simulation.network.distances_s[machine.number] = DELAY_S
+
+    def _starve(self, machine, process):
+        """As under a CPU quota, it runs for 10 ms in each 100."""
+        if machine in self._starved and process is not None and machine.process is process:
+            world = self._simulation.world
+            process.is_paused, machine.trouble_s = True, world.now_s
+            world.at(0.09, "gets the CPU", process.resume)
+            world.at(0.1, "loses the CPU", lambda: self._starve(machine, process))
+
+    def mend(self):
+        self._starved.clear()
+        self._simulation.network.distances_s.clear()
+        self._simulation.features.memory.unshrink()
+
+    def named(self):
+        """What the leader says of unfit members."""
+        leader = self._simulation.leader()
+        return leader and {each.number: each.unfit for each in leader.replica.members() if each.unfit}
+
+    def await_preferred_leader(self):
+        def leads():
+            if not self._simulation._has_leader():
+                return False
+            leader = self._simulation.leader()
+            is_chosen = leader.replica._running.fitness.chosen == (leader.voter.id, leader.replica.term)
+            return is_chosen or not self.is_outranked(leader)
+
+        self._simulation._await("preferred leader", leads)
+
+    def is_outranked(self, leader):
+        voters = [each for each in self._simulation._running() if each.voter.id in leader.replica.configuration.voters]
+        return any(each.member.config.priority > leader.member.config.priority for each in voters)
+
+    def finish(self):
+        """The last stage of some runs. A flipped bit that is found only now would be a second fault."""
+        simulation, chance, leader = self._simulation, self._chance, self._simulation.leader()
+        if chance.random() >= ODDS or leader is None or len(leader.replica.configuration.voters) < 3:
+            return
+        if simulation.disk_faults.victim is None:
+            is_limited = simulation.features.memory.is_limited
+            sickness = chance.choice([each for each in SICKNESSES if each != "little memory" or is_limited])
+            self.check(chance.choice((leader, chance.choice(simulation._running()))), sickness)
+
+    def check(self, machine, sickness):
+        """Returns the clients, by the number of the server at which they began."""
+        simulation = self._simulation
+        clients = {each.number: TimedClient(simulation, each) for each in simulation.servers if each.serves}
+        simulation._await("clients at all servers", lambda: all(each.has_written_and_read for each in clients.values()))
+        self.sicken(machine, sickness)
+        simulation.features.catch_up.write(0.25)
+        simulation.let_pass(SETTLE_S)
+        for client in clients.values():
+            client.took_s.clear()
+            client.errors.clear()
+        simulation.let_pass(WATCH_S)
+        for client in clients.values():
+            self._check_client(client, machine, sickness)
+            client.close()
+        named, words = self.named(), SICKNESSES[sickness]
+        require(not machine.leads or self._is_preferred_from_afar(machine, sickness), NAMED, f"it leads: {sickness}")
+        require(named is not None and list(named) == [machine.number] * bool(words), NAMED, f"{sickness}: {named}")
+        require(words in named.get(machine.number, ""), NAMED, f"{sickness}: {named}")
+        tree = simulation.leader().tree
+        require(memory.estimate(tree) < tree.memory_limit_bytes, NOT_NOTICED, "a small voter stops all creates")
+        simulation.reached["sick member"] += 1
+        simulation._end_trouble()
+        simulation._await("fit members", lambda: self.named() == {})
+        return clients
+
+    def _is_preferred_from_afar(self, machine, sickness):
+        """By a priority or by the operator, which both go before the distance."""
+        others = [each.member.config.priority for each in self._simulation._running() if each is not machine]
+        is_chosen = machine.replica._running.fitness.chosen == (machine.voter.id, machine.replica.term)
+        return sickness == "far away" and machine.leads and (is_chosen or machine.member.config.priority > min(others))
+
+    def _check_client(self, client, machine, sickness):
+        simulation = self._simulation
+        who = f"client {client.number} beside member {machine.number} ({sickness})"
+        require(client.sessions == 1, NOT_NOTICED, f"{who} lost its session")
+        require(client.has_written_and_read and client.is_connected, NOT_NOTICED, f"{who} is not served")
+        is_there = client.line.machine_number == machine.number
+        if (is_there and sickness == "far away") or self._is_preferred_from_afar(machine, sickness):
+            return
+        bound_s = 0.035 + 4 * simulation.trouble.write_s
+        for kind, took_s in client.took_s.items():
+            is_fast = median(took_s) < bound_s and max(took_s) < 10 * bound_s
+            require(is_fast, NOT_NOTICED, f"a {kind} of {who} takes {median(took_s):.3f} s, up to {max(took_s):.3f} s")

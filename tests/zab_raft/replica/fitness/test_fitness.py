@@ -1,0 +1,109 @@
+"""Replicas that measure themselves and hand over: slow disks, packet loss, and members of older releases."""
+
+import pytest
+
+from tests.zab_raft.replica.harness import Cell
+from znoded.feature_level import Level
+from znoded.zab_raft.core.messages import AppendRequest
+from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.replica.fitness.report import RATES
+
+
+@pytest.fixture
+def cell(quick_path):
+    cell = Cell(quick_path, level=Level.HEALING).start()
+    cell.run(0.5)
+    return cell
+
+
+def lose_packets(member, *raft_ids):
+    member._peers.lossy = lambda: set(raft_ids)
+
+
+def report_as_0_5(cell, number):
+    for other in cell.running:
+        fitness = other.replica._running.fitness
+        fitness.reconnected(number)
+    send = cell[number]._peers.send
+    cell[number]._peers.send = lambda to, kind, record: send(
+        to, kind, record[: RATES.size] if kind is FrameKind.REPORT else record
+    )
+
+
+def test_disks_that_are_all_slow_are_no_fault_and_an_idle_cluster_forgets_them(cell):
+    for is_first in (True, False):
+        for each in cell.running:
+            each.log_thread.held = True
+        cell.propose(1)
+        cell.run(8)
+        assert {bool(each.replica.disk_fault) for each in cell.running} == {is_first}  # nobody knows that it will end
+        assert not any(each.replica.stall or each.replica.unfit_cause for each in cell.running)
+        for each in cell.running:
+            each.log_thread.release()
+        cell.run(0.3)
+    assert cell[1].replica.leads
+    assert cell[1].replica.disk_slack_ms
+    cell.run_until(lambda: not cell[1].replica.disk_slack_ms, 35)
+
+
+def test_a_verdict_fades_without_any_write(cell):
+    cell[2].log_thread.held = True
+    cell.write(1)
+    cell.run_until(lambda: "its fsyncs take" in cell[3].replica.members()[1].unfit, 4)
+    cell[2].log_thread.release()
+    cell.run_until(lambda: not cell[2].replica.unfit_cause and not cell[3].replica.members()[1].unfit, 8)
+
+
+def test_a_member_that_gets_no_entries_finds_out_that_it_has_stalled(cell):
+    cell[2].replica._running.node.raft._handlers[AppendRequest] = lambda request: None
+    cell.write(1)
+    cell.run_until(lambda: cell[2].replica.stall, 4)
+
+
+def test_a_leader_hands_over_at_once_if_it_alone_loses_packets_to_its_quorum(cell):
+    lose_packets(cell[1], 2)
+    cell.run(7)
+    assert cell[1].replica.leads
+    lose_packets(cell[1], 2, 3)
+    cell.run_until(lambda: cell[2].replica.leads or cell[3].replica.leads, 0.5)
+
+
+def test_with_packet_loss_everywhere_the_leader_stays(cell):
+    for each in reversed(cell.running):
+        lose_packets(each, 1, 2, 3)
+        cell.run(0.2)
+    cell.run(7)
+    assert cell[1].replica.leads
+
+
+def test_loss_that_follows_the_leadership_moves_it_ever_more_rarely(cell):
+    for each in cell.running:
+        each._peers.lossy = lambda each=each: {1, 2, 3} if each.replica.leads else set()
+    cell.run(80)
+    term = cell[1].replica.term
+    cell.run(40)
+    assert cell[1].replica.term <= term + 3
+
+
+@pytest.mark.parametrize("fault", ["full", "hung"])
+def test_a_leader_with_a_bad_disk_hands_over_to_an_older_member(cell, fault):
+    report_as_0_5(cell, 2)
+    report_as_0_5(cell, 3)
+    cell.run(7)
+    assert cell[1].replica.leads
+    assert cell[1].replica.members()[1].priority is None
+    if fault == "full":
+        cell[1].log_thread.on_writable(False)
+    else:
+        cell[1].log_thread.held = True
+        cell.write(2)
+    cell.run_until(lambda: cell[2].replica.leads or cell[3].replica.leads, 4)
+
+
+def test_beside_an_older_member_all_stand_in_its_order(cell):
+    fitness = cell[2].replica._running.fitness
+    cell[2].log_thread.on_writable(False)
+    cell.run(0.3)
+    assert fitness.campaign_order(frozenset({2, 3})) == [3, 2]
+    report_as_0_5(cell, 3)
+    assert fitness.campaign_order(frozenset({2, 3})) == [2, 3]

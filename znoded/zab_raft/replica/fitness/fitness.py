@@ -1,0 +1,179 @@
+"""Exchanges reports with the other members, and keeps of their ranking what has lasted."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Hashable
+from dataclasses import replace
+
+from znoded.zab_raft.core.messages import NOBODY
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.core.quorum import joint_committed
+from znoded.zab_raft.membership.changes import MemberStatus
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.replica.event_log import EventLog
+from znoded.zab_raft.replica.fitness.ranking import FAILING, FAR, FIT, UNFIT, Rank, rank
+from znoded.zab_raft.replica.fitness.report import (
+    LASTING_S,
+    RATES,
+    SEVERE_LOSS,
+    SOME_LOSS,
+    UNREACHABLE,
+    WINDOW_S,
+    Report,
+)
+from znoded.zab_raft.replica.options import ReplicaOptions
+
+
+class Fitness:
+    """By raft id, its own too: the recent `reports`, the `ranks` that follow, and the `verdicts` that have lasted."""
+
+    def __init__(
+        self, node: Node, options: ReplicaOptions, peers: Peers, events: EventLog, seconds: Callable[[], float]
+    ) -> None:
+        self.reports = {node.id: Report(priority=options.priority, zone=options.zone)}
+        self.ranks = self.verdicts = rank(self.reports, node.configuration)
+        #: The raft id that an operator has last made the leader, and for which term.
+        self.chosen = NOBODY, 0
+        self._node = node
+        self._peers = peers
+        self._events = events
+        self._seconds = seconds
+        self._scale = options.time_scale
+        self._window_ticks = round(WINDOW_S * self._scale * 1000 / options.heartbeat_ms)
+        self._ticks, self._ticked_s, self._step_s = 0, seconds(), 0.0
+        #: The tick and the time of each one's last report. It ages by ticks: a busy member has not read the next one.
+        self._heard: dict[int, tuple[int, int]] = {}
+        #: Of the members that send whole reports.
+        self._round_trips_ms: dict[int, deque[int]] = {}
+        self._scores: dict[Hashable, tuple[float, bool]] = {}
+        self._last_scores = self._scores
+
+    # ---- reports
+
+    def reported(self, raft_id: int, payload: bytes) -> None:
+        now_ms = round(self._seconds() * 1000)
+        if report := Report.decode(payload):
+            round_trips_ms = self._round_trips_ms.setdefault(raft_id, deque(maxlen=self._window_ticks))
+            if report.echo_ms:
+                round_trips_ms.append(max(0, now_ms - report.echo_ms))
+            if report.chosen_term > self.chosen[1]:
+                self.chosen = self._node.id, report.chosen_term
+        elif len(payload) >= RATES.size:
+            report = Report(*RATES.unpack_from(payload))
+        else:
+            return
+        self.reports[raft_id], self._heard[raft_id] = report, (self._ticks, now_ms)
+
+    def reconnected(self, raft_id: int) -> None:
+        """The member may run elsewhere now, or another release."""
+        self._round_trips_ms.pop(raft_id, None)
+
+    def tick(self, measured: Report) -> None:
+        """Send this member's report, and rank all."""
+        node, now_s, lossy = self._node, self._seconds(), self._peers.lossy()
+        self._ticks += 1
+        self._last_scores, self._scores = self._scores, {}
+        self._step_s, self._ticked_s = min(now_s - self._ticked_s, self._scale), now_s  # one long pause does not last
+        for raft_id, (tick, _) in list(self._heard.items()):
+            if self._ticks - tick > self._window_ticks:
+                del self._heard[raft_id], self.reports[raft_id]
+        loss = self._to_quorum(lambda each: SEVERE_LOSS if each in lossy else SOME_LOSS * bool(self._peers.fault(each)))
+        self.reports[node.id] = measured._replace(distance_ms=self._to_quorum(self._round_trip_ms), loss=loss)
+        for raft_id in sorted(node.configuration.members - {node.id}):
+            self.send_to(raft_id)
+        self._judge(self.reports | dict.fromkeys(self._older_members(), _assumed(self.reports[node.id])))
+
+    def send_to(self, raft_id: int) -> None:
+        now_ms, theirs = round(self._seconds() * 1000), self.reports.get(raft_id)
+        report = self.reports[self._node.id]._replace(
+            sent_ms=now_ms,
+            echo_ms=theirs.sent_ms + now_ms - self._heard[raft_id][1] if theirs and theirs.sent_ms else 0,
+            chosen_term=self.chosen[1] if self.chosen[0] == raft_id else 0,
+        )
+        self._peers.send(raft_id, FrameKind.REPORT, report.encode())
+
+    def _older_members(self) -> list[int]:
+        """Those that are connected and send no whole report: they run znoded 0.5 or older."""
+        return list(filter(self._peers.connected, self._node.configuration.members - self._round_trips_ms.keys()))
+
+    def _round_trip_ms(self, raft_id: int) -> int:
+        """The least one, since the others also waited in queues."""
+        if not self._peers.connected(raft_id) or (raft_id in self._round_trips_ms and raft_id not in self.reports):
+            return UNREACHABLE
+        return min(self._round_trips_ms.get(raft_id, ()), default=0)
+
+    def _to_quorum(self, cost_of: Callable[[int], int]) -> int:
+        """The highest cost within the cheapest quorum."""
+        node, configuration = self._node, self._node.configuration
+        negated = {each: -cost_of(each) for each in configuration.deciders if each != node.id}
+        return max(0, -joint_committed(configuration.voters, configuration.outgoing, negated))
+
+    # ---- the ranking
+
+    def _judge(self, reports: dict[int, Report]) -> None:
+        before, self.verdicts = self.verdicts, {}
+        self.ranks = rank(reports, self._node.configuration)
+        for raft_id, now in self.ranks.items():
+            is_certain = reports[raft_id].hangs or reports[raft_id].is_full
+            held = [
+                each for each in (FAR, UNFIT, FAILING) if self.lasts((raft_id, each), now.grade >= each, is_certain)
+            ]
+            grade, named = max(held, default=FIT), now if now.cause else before.get(raft_id, now)
+            cause, why = (named.cause, named.why) if grade >= UNFIT else ("", "")
+            self.verdicts[raft_id] = Rank(grade, now.fault, now.priority, cause, why)
+        if (own := self.verdicts[self._node.id]).cause != before[self._node.id].cause:
+            self._events.fitness_changed(own.cause, own.why)
+
+    def lasts(self, key: Hashable, holds: bool, is_certain: bool = False) -> bool:
+        """True from when a condition has held for `LASTING_S` more than it has not, until the reverse. Once a tick."""
+        score_s, has_lasted = self._last_scores.get(key, (0.0, False))
+        score_s += self._step_s if holds else -self._step_s
+        if holds and (is_certain or score_s >= LASTING_S * self._scale):
+            score_s, has_lasted = LASTING_S * self._scale, True
+        if score_s > 0:
+            self._scores[key] = score_s, has_lasted
+        return has_lasted and score_s > 0
+
+    def worst_rank(self, raft_id: int) -> Rank:
+        """The present rank or the one that has lasted. A member that does not report comes last."""
+        return max(self.ranks[raft_id], self.verdicts[raft_id]) if raft_id in self.ranks else _ABSENT
+
+    def campaign_order(self, voters: frozenset[int]) -> list[int]:
+        """By the latest reports, which all have alike. An older member stands by its raft id, so then all do."""
+        ranks = rank(self.reports, self._node.configuration) if voters.isdisjoint(self._older_members()) else {}
+        return sorted(voters, key=lambda each: (ranks.get(each, _ABSENT).order, each))
+
+    @property
+    def longest_distance_s(self) -> float:
+        """Of the fit voters to their quorums."""
+        fit = (
+            each
+            for each in self._node.configuration.voters & self.reports.keys()
+            if self.worst_rank(each).grade < UNFIT
+        )
+        return max({0, *(self.reports[each].distance_ms for each in fit)} - {UNREACHABLE}) / 1000
+
+    def described(self, status: MemberStatus) -> MemberStatus:
+        """With what the member reports, if it does."""
+        report, verdict = self.reports.get(status.raft_id), self.verdicts.get(status.raft_id)
+        if report is None or verdict is None or status.raft_id in self._older_members():
+            return status
+        return replace(status, zone=report.zone, priority=report.priority, unfit=verdict.why)
+
+
+_ABSENT = Rank(FAILING, fault=3, priority=0)
+
+
+def _assumed(own: Report) -> Report:
+    """An older member is taken to be as fast and as near as this one, and to have none of its faults."""
+    fsync_ms = 0 if own.hangs else own.fsync_ms
+    return Report(
+        write_rate=own.write_rate,
+        fsync_ms=fsync_ms,
+        commit_ms=own.commit_ms,
+        lag_ms=own.lag_ms,
+        distance_ms=own.distance_ms,
+        priority=own.priority,
+    )

@@ -1,0 +1,117 @@
+"""Measures this member for its report: its disk, its reactor, and whether it applies what the cluster commits."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from statistics import median_low
+
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+
+from znoded.net.reactor.interface import Reactor
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.replica.fitness.report import WINDOW_S, Report
+from znoded.zab_raft.replica.loop.log_writer import LogWriter
+from znoded.zab_raft.replica.options import ReplicaOptions
+from znoded.zab_raft.storage.checkpointer import Checkpointer
+
+_log = Logger()
+
+#: A log write that takes so many election timeouts hangs, and a member that applies nothing for so long has stalled.
+#: The cluster's `Pace` is added: a member that is as slow as the others has no fault of its own.
+STALL_ELECTIONS = 3
+#: A checkpoint that does not advance for so many hangs.
+HUNG_ELECTIONS = 20
+#: Varies the time between samples. At a fixed one they would keep step with the period of a CPU quota, and miss it.
+GOLDEN_RATIO = 0.618034
+
+
+class Meter:
+    """`cpu_s()` is the CPU time of this process."""
+
+    def __init__(
+        self,
+        node: Node,
+        reactor: Reactor,
+        options: ReplicaOptions,
+        log: LogWriter,
+        checkpointer: Checkpointer,
+        cpu_s: Callable[[], float],
+    ) -> None:
+        self.hangs = False
+        #: It stays so until the member has caught up.
+        self.is_stalled = False
+        self.lacks_memory = False
+        self._node = node
+        self._reactor = reactor
+        self._options = options
+        self._log = log
+        self._checkpointer = checkpointer
+        self._cpu_s = cpu_s
+        self._timer: IDelayedCall | None = None
+        #: The time, the CPU time, how late the sample was, and the duration of the log write at that time, if any.
+        self._samples: deque[tuple[float, float, float, float | None]] = deque([(reactor.seconds(), cpu_s(), 0, None)])
+        self._progress: dict[str, tuple[object, int]] = {}
+        self._goal_index = 0
+
+    def start(self, phase: float = 0.0) -> None:
+        """Take samples, on average one each heartbeat."""
+        delay_s = (0.5 + phase) * self._options.heartbeat_ms / 1000
+        self._timer = self._reactor.callLater(delay_s, self._sample, self._reactor.seconds() + delay_s, phase)
+
+    def stop(self) -> None:
+        if self._timer and self._timer.active():
+            self._timer.cancel()
+
+    def _sample(self, due_s: float, phase: float) -> None:
+        self.start((phase + GOLDEN_RATIO) % 1)
+        now_s, samples = self._reactor.seconds(), self._samples
+        samples.append((now_s, self._cpu_s(), now_s - due_s, self._log.queue.write_s(since_s=samples[-1][0])))
+        while samples[1][0] < now_s - WINDOW_S * self._options.time_scale:
+            samples.popleft()
+
+    def tick(self, leaders_commit: int, reaches_leader: bool) -> Report:
+        """The measured part of the report. Without a leader no member makes progress, so none stalls."""
+        node, log, raft = self._node, self._log, self._node.raft
+        stall_ticks = STALL_ELECTIONS * raft.options.election_ticks + raft.pace.slack_ticks
+        self._note_hang(self._stuck_ticks("log", log.queue.began_s if log.has_room else None) >= stall_ticks)
+        applied, committed = node.applied_index, max(node.committed_index, raft.confirmed_index, leaders_commit)
+        is_stuck = (
+            self._stuck_ticks("apply", applied if reaches_leader and applied < committed else None) >= stall_ticks
+        )
+        if is_stuck or applied >= self._goal_index:
+            self.is_stalled, self._goal_index = is_stuck, committed
+        is_late = self._stuck_ticks("goal", self._goal_index if applied < self._goal_index else None) > 0
+        is_hung = (
+            self._stuck_ticks("checkpoint", self._checkpointer.steps) >= HUNG_ELECTIONS * raft.options.election_ticks
+        )
+        times_s, cpu_s, lags_s, writes_s = zip(*self._samples, strict=True)
+        return Report(
+            committed_index=node.committed_index,
+            fsync_ms=round(1000 * median_low([each for each in writes_s if each is not None] or [0])),
+            commit_ms=raft.pace.commit_ticks * self._options.heartbeat_ms,
+            lag_ms=round(1000 * sorted(lags_s)[len(lags_s) * 3 // 4]),
+            cpu_percent=round(100 * (cpu_s[-1] - cpu_s[0]) / (times_s[-1] - times_s[0] or 1)),
+            priority=self._options.priority,
+            is_full=not log.has_room,
+            hangs=self.hangs,
+            cannot_checkpoint=is_hung or self._checkpointer.has_failed,
+            lacks_memory=self.lacks_memory,
+            is_behind=is_late or self.is_stalled or (self.hangs and node.is_far_ahead_of_disk),
+            zone=self._options.zone,
+        )
+
+    def _stuck_ticks(self, work: str, position: object) -> int:
+        """For how many ticks this work has been at the same position. None: there is no such work."""
+        before, ticks = self._progress.get(work, (None, 0))
+        ticks = ticks + 1 if position is not None and position == before else 0
+        self._progress[work] = position, ticks
+        return ticks
+
+    def _note_hang(self, hangs: bool) -> None:
+        if hangs and not self.hangs:
+            _log.error("The disk hangs: a write to the log has not finished for several election timeouts")
+        elif self.hangs and not hangs:
+            _log.info("The disk responds again")
+        self.hangs = hangs

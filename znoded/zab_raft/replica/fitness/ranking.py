@@ -1,0 +1,93 @@
+"""Ranks the members by their reports, as a pure function. Safety and availability never depend on the result.
+
+A member is unfit only beside a quorum of fit voters that are clearly better off, so at most a minority is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from znoded.zab_raft.core.configuration import Configuration
+from znoded.zab_raft.core.quorum import VoteResult, joint_vote
+from znoded.zab_raft.replica.fitness.report import SEVERE_LOSS, UNLIMITED, UNREACHABLE, Report
+
+#: Grades. Proxies prefer the lowest, and clients are moved from a member that is `FAILING`.
+FIT, FAR, UNFIT, FAILING = range(4)
+#: A latency is clearly worse above so many times the other plus the margin; a distance above twice the other plus its.
+FACTOR, MARGIN_MS, DISTANCE_MARGIN_MS = 4, 20, 5
+#: A process that uses less of a core is not slowed down by its load.
+IDLE_PERCENT = 15
+
+
+class Rank(NamedTuple):
+    grade: int
+    #: 2 with a full disk or no way to a quorum, 1 without checkpoints. As the leader it would block all writes.
+    fault: int
+    priority: int
+    #: Of an unfit member: a key of `CAUSES`, and the same in words.
+    cause: str = ""
+    why: str = ""
+
+    @property
+    def order(self) -> tuple[int, bool, int, int]:
+        """The lowest should lead."""
+        return self.fault, self.grade >= UNFIT, -self.priority, min(self.grade, FAR)
+
+
+def _has_slower_disk(own: Report, other: Report) -> bool:
+    """A busy reactor learns late of a finished write, and a disk that is as slow as a commit holds nobody up."""
+    return own.fsync_ms > FACTOR * (max(other.fsync_ms, other.commit_ms) + own.lag_ms) + MARGIN_MS
+
+
+def _is_busier(own: Report, other: Report) -> bool:
+    """Then its load explains what it lacks, and would move with the clients."""
+    return own.cpu_percent > max(IDLE_PERCENT, other.cpu_percent)
+
+
+def _lacks_cpu(own: Report, other: Report) -> bool:
+    return own.lag_ms > FACTOR * other.lag_ms + MARGIN_MS and not _is_busier(own, other)
+
+
+def _has_worse_checkpoint(own: Report, other: Report) -> bool:
+    is_slower = own.write_rate < other.write_rate == UNLIMITED and not _is_busier(own, other)
+    return (own.cannot_checkpoint or is_slower) and not other.cannot_checkpoint
+
+
+def _is_farther(own: Report, other: Report) -> bool:
+    """A round trip also waits for the reactor."""
+    return own.distance_ms > 2 * other.distance_ms + FACTOR * own.lag_ms + DISTANCE_MARGIN_MS
+
+
+#: The worst first: whether one member is clearly worse off than another, and how to say so.
+CAUSES: dict[str, tuple[Callable[[Report, Report], bool], str]] = {
+    "disk_full": (lambda own, other: own.is_full > other.is_full, "its disk is full"),
+    "network": (lambda own, other: own.loss - other.loss == SEVERE_LOSS, "severe packet loss to the other voters"),
+    "cpu": (_lacks_cpu, "it is short of CPU time: it runs {own.lag_ms} ms late on {own.cpu_percent}% of a core"),
+    "disk_slow": (_has_slower_disk, "its fsyncs take {own.fsync_ms} ms, and those of a quorum {quorum_ms} ms"),
+    "checkpoint": (_has_worse_checkpoint, "its checkpoint fails, hangs or falls behind"),
+    "memory": (lambda own, other: own.lacks_memory > other.lacks_memory, "it has too little memory for the tree"),
+}
+
+
+def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[int, Rank]:
+    """By raft id, as `reports`."""
+    unfit: dict[int, tuple[str, str]] = {}
+    fit_voters = {each: reports[each] for each in configuration.deciders if each in reports}
+    for cause, (is_worse, text) in CAUSES.items():
+        for raft_id in sorted(reports.keys() - unfit.keys()):
+            own = reports[raft_id]
+            better = {each: True for each, other in fit_voters.items() if each != raft_id and is_worse(own, other)}
+            if better and joint_vote(configuration.voters, configuration.outgoing, better) is VoteResult.WON:
+                unfit[raft_id] = cause, text.format(own=own, quorum_ms=max(reports[each].fsync_ms for each in better))
+                fit_voters.pop(raft_id, None)
+    ranks = {}
+    for raft_id, own in reports.items():
+        cause, why = unfit.get(raft_id, ("", ""))
+        if cause:  # a bad disk does clients no harm while their member keeps up; a full one could not take them back
+            grade = FAILING if cause in ("network", "cpu") or (own.is_behind and not own.is_full) else UNFIT
+        else:
+            grade = FAR if any(_is_farther(own, other) for other in fit_voters.values()) else FIT
+        fault = 2 if own.is_full or own.distance_ms == UNREACHABLE else int(own.cannot_checkpoint)
+        ranks[raft_id] = Rank(grade, fault, own.priority, cause, why)
+    return ranks
