@@ -74,6 +74,7 @@ nav:
       - Repair:
           - operate/incidents.md
           - operate/network-faults.md
+          - operate/slow-members.md
           - operate/disk-failures.md
           - operate/healing.md
           - operate/disaster-recovery.md

@@ -8,6 +8,7 @@ from znoded.config.schema import BackupConfig
 from znoded.feature_level import CURRENT
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info
 from znoded.server.metrics import batch_delay, digest_metrics
+from znoded.zab_raft.replica.fitness.ranking import CAUSES
 from znoded.zab_raft.replica.replica import Replica
 
 #: What a member does, by its mode, in the words of ZooKeeper's `zk_peer_state`.
@@ -58,9 +59,11 @@ def cluster_metrics(replica: Replica) -> Iterator[Metric]:
     """Of every member of a cluster."""
     yield info("peer_state", PEER_STATES[replica.mode] if replica.reaches_leader else LOOKING)
     yield gauge("quorum_size", len(replica.membership.voters), "members", "Voters", PARENT)
-    for cause in ("disk_full", "disk_slow", "checkpoint", "memory", "cpu", "network"):
+    for cause in CAUSES:
         is_unfit = int(replica.unfit_cause == cause)
         yield gauge("member_unfit", is_unfit, "0 or 1", "Whether this member is unfit", PARENT, cause=cause)
+    if replica.unfit_cause:
+        yield info("unfit", replica.unfit_cause)
     digests = replica.digests
     yield from digest_metrics(digests.index, digests.value)
     yield counter("digest_mismatches_count", digests.mismatches, "digests", "Other members' that differed", PARENT)

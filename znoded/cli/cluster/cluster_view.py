@@ -305,6 +305,7 @@ def _ask(connection: Connection, member: MemberView) -> None:
     if member.number is None:
         member.mode = member.figures.get("server_state", "")
         member.is_voter = member.mode != "observer" and not member.is_proxy
+        member.unfit = member.figures.get("unfit", "")
         member.problem, member.note = member.note, ""
     member.problem = member.problem or _problem_in(member.figures)
 

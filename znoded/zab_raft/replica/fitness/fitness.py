@@ -96,7 +96,8 @@ class Fitness:
 
     def _older_members(self) -> list[int]:
         """Those that are connected and send no whole report: they run znoded 0.5 or older."""
-        return list(filter(self._peers.connected, self._node.configuration.members - self._round_trips_ms.keys()))
+        unheard = self._node.configuration.members.difference(self._round_trips_ms, [self._node.id])
+        return list(filter(self._peers.connected, unheard))
 
     def _round_trip_ms(self, raft_id: int) -> int:
         """The least one, since the others also waited in queues."""

@@ -18,7 +18,7 @@ MAX_PAUSE_S = 120
 #: All that znoded 0.5 sends and reads of a report.
 RATES = Struct(">3q")
 #: The last field is the length of the zone, which follows. A later release may add more.
-_FIELDS = Struct(">12q7BB")
+_FIELDS = Struct(">12q2B5?B")
 
 
 class Report(NamedTuple):
