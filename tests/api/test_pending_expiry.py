@@ -16,7 +16,7 @@ def begin_expiry(house, answer):
     live = house.member.sessions.get(int(answer["id"], 16))
     live.heard_ms -= 2 * live.timeout_ms
     house.member.sessions.reopen([live])
-    house.member._expiry._expire(house.member.state.monotonic_ms())
+    house.member._session_clock._expire(house.member.state.monotonic_ms())
     assert live.closing
     return live
 

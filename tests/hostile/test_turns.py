@@ -198,21 +198,22 @@ def test_a_small_request_that_finds_the_budget_spent_overtakes_large_ones(house:
     assert xids(bystander) == [1]
 
 
-def test_a_queued_client_gets_its_pings_answered_and_keeps_its_session(house: House) -> None:
+def test_a_queued_client_keeps_its_session_by_pings_that_are_answered(house: House, monkeypatch) -> None:
+    monkeypatch.setattr("time.monotonic", lambda: house.member.state.monotonic_ms() / 1000)
     listers = [house.client(timeout_ms=4000) for _ in range(200)]
     fill(house, listers[0])
     for each in listers:
         receive(each, get_children(7, b"/wide"))
-    pinging, silent = listers[-2:]
-    while silent.connection.is_queued:
-        assert house.member.state.monotonic_ms() - silent.connection.live.heard_ms < 1000
-        receive(pinging, ping())
+    *others, silent, pinging = listers
+    while pinging.connection.is_queued:
+        for each in (*others, pinging):
+            receive(each, ping())
         for _ in range(6):
             next_round(house)
-        assert -2 in xids(pinging)
-        assert not silent.connection.live.closing
+        assert -2 in (answered := xids(pinging))
+        assert house.member.state.monotonic_ms() - pinging.connection.live.heard_ms < 1000
     assert house.clock.seconds() > 8
-    assert silent.replies() == [(7, 0)]
+    assert (7 in answered, pinging.is_closed, silent.is_closed) == (True, False, True)
 
 
 def test_little_is_kept_for_a_queued_client_and_it_still_hears_from_the_server(house: House) -> None:

@@ -147,12 +147,13 @@ def test_a_client_that_pings_behind_a_read_that_waits_is_heard(
     house: FollowersHouse, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The leader may confirm nothing for longer than a session timeout, and lead on."""
+    monkeypatch.setattr("time.monotonic", lambda: house.now_ms / 1000)
     monkeypatch.setattr(house.member.gate, "confirm", lambda then: None)
     client.send(exists(1, b"/"))
     live = house.member.sessions.get(client.session_id)
     assert live is not None
     for _ in range(3):
-        house.now_ms += 3_000
+        house.pass_time(3_000)
         client.send(ping())
         assert live.heard_ms == house.now_ms
 

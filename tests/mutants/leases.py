@@ -6,7 +6,10 @@ from tests.mutants.mutant import Mutant
 
 LEASES = "server/sessions/leases.py"
 EXPIRY = "server/sessions/expiry.py"
-OUTAGES = "server/sessions/outages.py"
+LIVE = "server/sessions/live.py"
+RESUMES = "server/sessions/resumes.py"
+PIPELINE = "server/requests/pipeline.py"
+QUEUE = "server/requests/queue.py"
 REPORT_LINK = "proxy/report_link.py"
 
 MUTANTS = [
@@ -19,22 +22,23 @@ MUTANTS = [
     Mutant("confirmation-covers-later-reports", LEASES, "if report[0] > number", "if report[0] > number + 1"),
     Mutant("new-connection-is-not-reported", LEASES, "self._heard.add(live.session_id)", "pass"),
     Mutant("silent-client-stays-connected", LEASES, "self._silence.watch(live)", "pass"),
-    Mutant("paused-process-answers-pings", "server/requests/pipeline.py", "self._leases.enforce()", "pass"),
-    Mutant(
-        "late-ping-is-answered-at-once", "server/requests/pipeline.py", "> live.timeout_ms >> 1", "> live.timeout_ms"
-    ),
+    Mutant("paused-process-answers-pings", PIPELINE, "self._leases.enforce()", "pass"),
+    Mutant("late-ping-is-answered-at-once", PIPELINE, "> live.timeout_ms >> 1", "> live.timeout_ms"),
     Mutant(
         "late-handshake-is-answered",
         "server/handshake.py",
         "admit(connection, live):",
         "admit(connection, live) and False:",
     ),
-    Mutant("late-attach-gains-time", "server/sessions/live.py", "if live.former is None:", "if True:"),
-    Mutant("old-confirmation-gains-time", "server/requests/pipeline.py", " or held_s * 2000 > live.timeout_ms", ""),
+    Mutant("late-attach-gains-time", LIVE, "if live.former is None:", "if True:"),
+    Mutant("old-confirmation-gains-time", PIPELINE, " or held_s * 2000 > live.timeout_ms", ""),
     Mutant("follower-takes-reports", "member/peer_messages.py", "if not self._sessions.leads():", "if False:"),
     Mutant("unconfirmed-member-takes-clients", "server/monitors/leader.py", " and is_answered:", ":"),
-    Mutant("later-outages-count-as-silence", OUTAGES, "if start_ms < timed_out_ms:", "if False:"),
-    Mutant("slow-disk-stops-every-clock", OUTAGES, "end_ms - start_ms - counted_ms", "end_ms - start_ms"),
+    Mutant("heard-session-runs-out-of-outages", LIVE, " or live.heard_ms > live.restarted_ms", ""),
+    Mutant("void-expiry-is-not-probed-again", EXPIRY, "is_void or ", ""),
+    Mutant("storm-keeps-sessions-for-ever", RESUMES, " and now_ms - self._heard_ms < live.timeout_ms", ""),
+    Mutant("unread-socket-is-not-watched", QUEUE, "self._paused[connection] = connection.live", "pass"),
+    Mutant("old-bytes-in-the-socket-are-heard", PIPELINE, " or connection.has_backlog", ""),
     Mutant("unconfirmed-reads-are-no-outage", EXPIRY, " - self._leases.unconfirmed_ms", ""),
     Mutant("forwarded-writes-show-no-outage", EXPIRY, "self._has_unapplied()", "backend.outstanding"),
     Mutant("keep-alive-ignores-a-pending-expiry", "api/backend.py", "lambda: not live.closing", "lambda: True"),
@@ -46,14 +50,23 @@ MUTANTS = [
 ]
 #: The simulator has to notice these.
 SIMULATED = [
-    Mutant("outages-count-as-silence", OUTAGES, "self._spans.append((start_ms, end_ms))", "pass"),
-    Mutant("expiry-needs-no-commit", EXPIRY, "self._due_ms = due_ms", "self._expire(due_ms)"),
+    Mutant("outages-count-as-silence", EXPIRY, "stopped_ms > self._tick_ms // 2", "False"),
+    Mutant("outages-keep-sessions-for-ever", LIVE, " and live.outages < MAX_OUTAGES", ""),
+    Mutant("expiry-needs-no-commit", EXPIRY, "if self._time_ms <= self._probed_ms:", "if False:"),
+    Mutant("full-disk-is-no-outage", EXPIRY, "if self._backend.writable and (", "if ("),
+    Mutant("late-ping-gains-time", LIVE, "if not (is_late and", "if not (False and"),
+]
+#: The same, for sessions that end too late.
+UNSERVED = [
+    Mutant("expiry-waits-for-whole-ticks", LIVE, "int(report_interval_ms(tick_ms))", "tick_ms"),
     Mutant(
-        "refused-resume-is-not-heard",
+        "refused-resume-is-heard",
         "server/handshake.py",
-        "self._count_as_heard(request)\n            connection.abort()",
-        "connection.abort()",
+        "request.read_only)):\n",
+        "request.read_only)):\n            state.sessions.heard.add(request.session_id)\n",
     ),
-    Mutant("full-disk-is-no-outage", EXPIRY, "if backend.writable and (", "if ("),
-    Mutant("late-ping-gains-time", "server/sessions/live.py", "if not (is_late and", "if not (False and"),
+    Mutant("every-retry-of-a-resume-is-heard", RESUMES, " and not live.is_resuming", ""),
+    Mutant("lagging-server-proposes-attaches", RESUMES, "return False  #", "pass  #"),
+    Mutant("old-requests-are-heard", PIPELINE, "not (confirmed or was_kept)", "not confirmed"),
+    Mutant("refused-keep-alive-is-heard", "api/sessions.py", "await backend.fresh(lane)", "pass"),
 ]

@@ -89,6 +89,8 @@ LEASES = Target(
     [
         "tests/server/sessions/test_leases.py",
         "tests/server/sessions/test_outages.py",
+        "tests/server/sessions/test_reconnect_storm.py",
+        "tests/server/sessions/test_unread_sockets.py",
         "tests/api/test_pending_expiry.py",
         "tests/proxy/test_proposals.py",
         "tests/proxy/test_report_link.py",
@@ -111,6 +113,7 @@ TARGETS += [
         memory.SIMULATED,
         ["tests/simulation/test_features.py::test_some_seed_comes_to_each_situation[memory]"],
     ),
+    Target("znoded", leases.UNSERVED, ["tests/simulation/test_unserved.py"]),
     Target("znoded", leases.SIMULATED, ["tests/simulation/test_outages.py", "tests/simulation/test_connected.py"]),
     Target("znoded", timeouts.SIMULATED, ["tests/simulation/test_timeouts.py"]),
     Target("znoded/zab_raft", catch_up.SIMULATED, ["tests/simulation/test_catch_up.py"]),

@@ -28,7 +28,7 @@ from znoded.jute.primitives import Reader
 from znoded.tree import acl
 
 if TYPE_CHECKING:
-    from tests.simulation.machine import Machine
+    from tests.simulation.proxies import Server
     from tests.simulation.simulation import Simulation
 
 HANDSHAKE_PATIENCE_S = 1.0
@@ -58,8 +58,8 @@ class Client:
         self.paused_until_s = 0.0
         #: Until then it opens no connection, and sends no ping.
         self.backs_off_until_s = self.silent_until_s = 0.0
-        #: The one member that it tries, for as long as that belongs to the cluster.
-        self.only_server: Machine | None = None
+        #: The one server that it tries, for as long as that belongs to the cluster.
+        self.only_server: Server | None = None
         self._password = bytes(16)
         self._last_zxid = 0
         self._line_zxid = 0
@@ -100,7 +100,7 @@ class Client:
         if self.world.now_s < self.backs_off_until_s:
             self.world.at_time(self.backs_off_until_s, "has backed off", self._connect)
             return
-        only = None if self.only_server is None or self.only_server.is_former_member else self.only_server
+        only = None if getattr(self.only_server, "is_former_member", False) else self.only_server
         machine = self.simulation.some_server(
             self.world.chance, lambda each: each.is_listening and only in (None, each)
         )
@@ -110,8 +110,6 @@ class Client:
         line = self.simulation.line(machine, self._frame, self._lost)
         self.line = line
         self._is_open = False
-        if self.session_id:
-            line.greeted = partial(self.simulation.sessions.resume_arrived, self.session_id, machine)
         line.send(connect_request(self.timeout_ms, Session(self.session_id, self._password, self._last_zxid)))
         self.world.at(HANDSHAKE_PATIENCE_S, "handshake", partial(self._look_at_handshake, line))
 

@@ -51,9 +51,6 @@ class Line:
         #: When the server last took bytes.
         self.heard_s = 0.0
         self.touched: Callable[[], None] = lambda: None
-        #: Called when the server has taken all of the client's first frame.
-        self.greeted: Callable[[], None] = lambda: None
-        self._first_bytes: int | None = None  # what is left of that
         #: Called when the server closes it.
         self.closing: Callable[[], None] = lambda: None
         self._name = f"line {number}"
@@ -79,8 +76,6 @@ class Line:
     def send(self, data: bytes) -> None:
         """The client sends."""
         world = self.world
-        if self._first_bytes is None:
-            self._first_bytes = len(data)
         delay_s = world.chance.uniform(0.0002, 0.002)
         arrival_s = max(world.now_s + delay_s, self._last_up_s, self.stalled_until_s)
         self._last_up_s = arrival_s
@@ -111,10 +106,6 @@ class Line:
         self.connection.dataReceived(data)
         self.heard_s = self.world.now_s
         self.touched()
-        if self._first_bytes:
-            self._first_bytes -= len(data)
-            if not self._first_bytes:
-                self.greeted()
 
     def _lose(self) -> None:
         if not self.is_closed and not self.is_silent:

@@ -10,6 +10,7 @@ import random
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tests.simulation import unserved
 from tests.simulation.blocked_streams import EXPIRY_S
 from tests.simulation.connected import IdleHolder, ping_late
 from tests.zab_raft.core.history import require
@@ -18,9 +19,10 @@ if TYPE_CHECKING:
     from tests.simulation.machine import Machine
     from tests.simulation.simulation import Simulation
 
-#: The shares of runs that end with an outage, and with a late ping.
+#: The shares of runs that end with an outage, with a late ping, and with a dead or refused client.
 ODDS = 0.25
 LATE_PING_ODDS = 0.15
+UNSERVED_ODDS = 0.3
 FAULTS = ("paused", "full", "slow")
 SCOPES = ("leader", "one follower", "followers", "all")
 TIMEOUT_MS = 1500
@@ -51,6 +53,10 @@ class Outages:
             holder.die()
         if chance.random() < ODDS:
             chance.choice((self.once, self.once, self.repeatedly))(chance.choice(FAULTS), chance.choice(SCOPES))
+        elif chance.random() < UNSERVED_ODDS:
+            chance.choice((unserved.dies, partial(unserved.is_refused, obstacle="drains")))(
+                self._simulation, self.holder()
+            )
 
     def holder(self) -> IdleHolder:
         """A new client that has its ephemeral."""
@@ -62,10 +68,10 @@ class Outages:
         return holder
 
     def once(self, fault: str, scope: str) -> None:
-        """One client dies, and others keep trying, one of them only at a member that is hit.
+        """One client dies, and others keep trying.
 
-        If nothing commits, two more return only after the outage. One of these backs off once it is disconnected. The
-        other's timeout is nearly over when the outage begins.
+        If nothing commits, one of them tries only a member that is hit, and two return only after the outage. One of
+        these backs off once it is disconnected. The other's timeout is nearly over when the outage begins.
         """
         simulation, world = self._simulation, self._simulation.world
         dead, patient, late, *eager = (self.holder() for _ in range(6))
@@ -78,7 +84,8 @@ class Outages:
             late.backs_off_until_s = patient.backs_off_until_s = returns_s
             late.leave()
             simulation.let_pass(0.7 * TIMEOUT_S)
-        eager[0].only_server = disks[0]
+        if self._are_quorum(disks):
+            eager[0].only_server = disks[0]
         eager[0].leave()
         dead.die()
         self._begin(fault, disks)

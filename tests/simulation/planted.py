@@ -32,9 +32,8 @@ from znoded.server.delivery.flusher import Flusher
 from znoded.server.handshake import Handshake
 from znoded.server.requests import pipeline
 from znoded.server.requests.pipeline import Pipeline
-from znoded.server.sessions.expiry import SessionExpiry
+from znoded.server.sessions.expiry import SessionClock
 from znoded.server.sessions.live import SessionTracker
-from znoded.server.sessions.outages import Outages
 from znoded.tree.ages import Ages
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.tree.tree import Tree
@@ -153,7 +152,7 @@ def _attaches_of_two_processes_are_alike() -> list[Plant]:
 
 
 def _no_grace_when_the_leader_changes() -> list[Plant]:
-    return [(SessionTracker, "grant_all", lambda _: lambda tracker, now_ms: None)]
+    return [(SessionTracker, "restart_clock", lambda _: lambda *arguments: False)]
 
 
 def _touches_are_not_heard_by_the_leader() -> list[Plant]:
@@ -163,12 +162,12 @@ def _touches_are_not_heard_by_the_leader() -> list[Plant]:
 def _a_paused_leader_goes_on_to_expire() -> list[Plant]:
     def change(end: Any) -> Any:
         def blind(expiry: Any) -> None:
-            expiry._last_look_ms = expiry._state.monotonic_ms()
+            expiry._looked_ms = expiry._time_ms = expiry._state.monotonic_ms()
             end(expiry)
 
         return blind
 
-    return [(SessionExpiry, "_look", change), (Outages, "note", lambda _: lambda *arguments: None)]
+    return [(SessionClock, "_look", change)]
 
 
 def _notified_behind_the_replies() -> list[Plant]:

@@ -14,7 +14,6 @@ from znoded.tree.commands import HEAD
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
-    from tests.simulation.proxies import Server
     from tests.simulation.simulation import Simulation
 
 TOUCHES_KEPT = 12
@@ -44,15 +43,6 @@ class SessionWitness:
         touches = self._touches.setdefault(session_id, deque(maxlen=TOUCHES_KEPT))
         touches.append((self._simulation.world.now_s, number))
 
-    def resume_arrived(self, session_id: int, server: Server) -> None:
-        """A client asked for its session. It runs, whether or not the server takes it.
-
-        A session that a tenant's move is ending cannot be resumed, and is meant to time out. A server that has
-        applied nothing yet cannot check a password.
-        """
-        if server.serves and server.member.tree.cell_secret and session_id not in server.member.tree.moves.ending:
-            self.touched(session_id, server.number)
-
     def leased(self, session_id: int, asked_s: float, timeout_ms: int, zxid: int) -> None:
         """A linearizable read was answered at this zxid: its client counts on a whole timeout from when it asked.
 
@@ -66,7 +56,7 @@ class SessionWitness:
         if leader is None or leader.replica.term != simulation.reference.state(zxid).term:
             return
         if (live := leader.member.sessions.get(session_id)) is not None:
-            early_s = asked_s - live.heard_ms / 1000 / leader.rate
+            early_s = asked_s - live.silent_since_ms / 1000 / leader.rate
             text = f"the leader last heard of session {session_id:x} {early_s:.3f} s before a read that is answered"
             require(early_s < CLOCK_S, "full session timeout", text)
 

@@ -7,6 +7,7 @@ import hmac
 
 from znoded.api import errors
 from znoded.api.backend import Backend
+from znoded.http.reads import READ_LANE
 from znoded.jute.primitives import LONG
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.live import LiveSession
@@ -42,19 +43,27 @@ class Sessions:
         """The session that a secret opens; it was heard of just now. Raises session_expired."""
         if _parse_secret(secret)[0] not in self._tree.sessions:
             await self._backend.fresh()
-        live = self._live(secret)
+        (live,) = await self._hear([secret], READ_LANE)
         if live is None:
             raise errors.session_expired()
-        self._backend.sessions.heard(live)
         return self._tree.sessions[live.session_id]
 
     async def keep_alive(self, secrets: list[str], lane: str) -> list[bool]:
         """For each secret, whether the leader has confirmed its session. False is no proof that it has ended."""
-        heard = [self._live(secret) for secret in secrets]
-        self._backend.sessions.heard(*(live for live in heard if live is not None))
+        heard = await self._hear(secrets, lane)
         await self._backend.fresh(lane)
         still = [None if live is None else self._live(secret) for secret, live in zip(secrets, heard, strict=True)]
         return [live is not None and not live.closing for live in still]
+
+    async def _hear(self, secrets: list[str], lane: str) -> list[LiveSession | None]:
+        """Count a request as a sign of life of these sessions. Raises not_leader if it cannot be served here."""
+        backend = self._backend
+        shortest_ms = backend.state.config.session_timeout_min_ms
+        if backend.availability.turns_clients_away or not backend.sessions.has_lease(shortest_ms):
+            await backend.fresh(lane)
+        heard = [self._live(secret) for secret in secrets]
+        backend.sessions.heard(*filter(None, heard))
+        return heard
 
     def _live(self, secret: str) -> LiveSession | None:
         session_id, _ = _parse_secret(secret)

@@ -36,7 +36,7 @@ from znoded.server.monitors.housekeeping import Housekeeping
 from znoded.server.monitors.leader import LeaderMonitor
 from znoded.server.requests.pipeline import Pipeline
 from znoded.server.requests.read_coalescing import ReadCoalescer
-from znoded.server.sessions.expiry import SessionExpiry
+from znoded.server.sessions.expiry import SessionClock
 from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.reports import report_interval_ms
@@ -152,8 +152,7 @@ class FrontEnd(Generic[BackendT]):
         self.alarms = Alarms(reactor, backend, self.tree)
         self.leader_monitor = LeaderMonitor(state, availability, backend, leases, uplink.disk_slack_ms)
         self._housekeeping = Housekeeping(state, availability, limiter, backend, reactor)
-        self._expiry = SessionExpiry(state, availability, backend, leases, reactor, uplink.has_unapplied)
-        self.observers.append(self._expiry)
+        self._session_clock = SessionClock(state, availability, backend, leases, reactor, uplink.has_unapplied)
         self._ticking = looping_call(reactor, self._tick)
         self._register_metrics()
 
@@ -204,7 +203,7 @@ class FrontEnd(Generic[BackendT]):
 
     def _open(self) -> Deferred[None]:
         """Accept connections. Until the member is `serving`, they get four-letter words and no session."""
-        self._expiry.start()
+        self._session_clock.start()
         self._housekeeping.start()
         if self.poller is None:
             return succeed(None)
@@ -241,6 +240,7 @@ class FrontEnd(Generic[BackendT]):
             self._ticking.stop()
             self.leases.report()  # so that each client has its whole timeout to move
         self.leases.stop()
+        self._session_clock.stop()
         self._housekeeping.stop()
         self.alarms.stop()
         for observer in self.observers:

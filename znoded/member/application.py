@@ -109,7 +109,7 @@ class Leadership:
 
     def lead(self, term: int) -> list[bytes]:
         self._on_lead()
-        self._state.sessions.grant_all(self._state.monotonic_ms())
+        self._state.sessions.restart_clock(self._state.monotonic_ms())
         birth = []
         if self._state.config.migrate is not None and is_unborn(self._tree):  # so it is never writable by itself first
             self._replica.require_level(Level.ONE_ENGINE)

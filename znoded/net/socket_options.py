@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import sys
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 from twisted.internet.tcp import Connection
 
@@ -26,7 +26,8 @@ def tcp_socket_of(transport: Any) -> socket.socket | None:
     """The TCP socket under a transport, with or without TLS; None if there is none."""
     tcp = getattr(transport, "transport", transport)
     handle = tcp.getHandle() if hasattr(tcp, "getHandle") else None
-    return handle if isinstance(handle, socket.socket) and handle.family in (socket.AF_INET, socket.AF_INET6) else None
+    is_tcp = isinstance(handle, socket.SocketType) and handle.family in (socket.AF_INET, socket.AF_INET6)
+    return cast(socket.socket, handle) if is_tcp else None  # a poller's sockets are of the base type
 
 
 def retransmit_quickly(connection: socket.socket) -> None:

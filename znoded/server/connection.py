@@ -107,7 +107,7 @@ class RequestHandler(typing.Protocol):
 
     kept_bytes_limit: int
 
-    def serve(self, received: Received, *, turn: Hashable = None) -> None: ...
+    def serve(self, received: Received, *, turn: Hashable = None, was_kept: bool = False) -> None: ...
 
     def oversized(self, connection: ClientConnection, xid: int) -> None: ...
 
@@ -152,6 +152,8 @@ class Host(typing.Protocol):
 
     def is_over_outstanding_limit(self, connection: ClientConnection) -> bool: ...
 
+    def note_paused(self, connection: ClientConnection, is_paused: bool) -> None: ...
+
     def connection_made(self, connection: ClientConnection) -> None: ...
 
     def connection_lost(self, connection: ClientConnection) -> None: ...
@@ -170,7 +172,7 @@ class ClientConnection(Protocol):
         "is_reading", "is_serializable", "kept", "largest_write_bytes", "last_op", "last_received", "last_xid",
         "last_zxid", "listener", "live", "server", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
-        "writes_answered", "is_logged_in", "_is_draining", "tenant",
+        "writes_answered", "is_logged_in", "_is_draining", "tenant", "confirming_ms", "has_backlog",
     )  # fmt: skip
     #: Whether it is the member's own, and no limit of those who connect counts for it.
     is_own = False
@@ -220,6 +222,8 @@ class ClientConnection(Protocol):
         self._need_bytes = 0  # how much that must be before it is worth another look
         self._skip_bytes = 0  # what is left of an oversized frame
         self._skip_xid = 0
+        self.has_backlog = False  # what is read from its socket may have arrived long ago
+        self.confirming_ms = 0  # the session's `late_ms` when it went to the read gate
         self.is_reading = True
         self._is_draining = False
         self.stats = RequestStats()
@@ -387,7 +391,7 @@ class ClientConnection(Protocol):
             self.keep(bytes(self.kept or b"") + data)
             self.stop_reading()
         elif data:
-            self.server.pipeline.serve([(self, data)])
+            self.server.pipeline.serve([(self, data)], was_kept=True)
         self.go_on()
 
     def is_stalled(self) -> bool:
@@ -426,6 +430,7 @@ class ClientConnection(Protocol):
 
     def _receive(self, on: bool) -> None:
         transport: Any = self.transport
+        self.server.note_paused(self, not on)
         if on and not self._is_draining:
             transport.resumeProducing()
         else:
@@ -442,7 +447,7 @@ class ClientConnection(Protocol):
             return  # its session is about to end
         self.is_reading = True
         if self.kept and not self._skip_bytes and not self.waits_at_gate:  # which serves what waits there
-            self.server.pipeline.serve([(self, self.take_kept())])
+            self.server.pipeline.serve([(self, self.take_kept())], was_kept=True)
         if self.is_reading and not self.has_ended:
             self._receive(True)
 

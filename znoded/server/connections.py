@@ -43,6 +43,7 @@ class Connections:
         self.flusher = pipeline.flusher
         self.unread = pipeline.unread
         self.pipeline = pipeline
+        self.note_paused = pipeline.queue.note_paused
         self.serve_read = serve_read
         self.serve_polled = serve_polled
         self.is_over_outstanding_limit = limiter.is_over_outstanding_limit

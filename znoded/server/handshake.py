@@ -178,7 +178,6 @@ class Handshake:
         availability = self._availability
         is_read_only = availability.is_read_only
         if availability.is_draining or (availability.turns_clients_away and not (is_read_only and request.read_only)):
-            self._count_as_heard(request)
             connection.abort()
             return
         live = self._session_of(request) if request.session_id and not is_read_only else None
@@ -189,8 +188,11 @@ class Handshake:
             availability.sent_away.remove(live.session_id)
             connection.abort()
             return
-        if live is not None:
-            self.resumes.heard(connection, live)  # or its expiry could overtake the attach
+        config = state.config
+        timeout_ms = min(max(request.timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
+        if live is not None and not self.resumes.admit(connection, live, timeout_ms, self._backend.writable):
+            connection.abort()
+            return
         if (availability.has_storm or len(self.new_sessions)) and connection.client_has_closed:
             connection.abort()  # it gave up in the listen backlog: work for it would make the next ones give up too
             return
@@ -198,7 +200,6 @@ class Handshake:
         may_be_behind = is_behind or (request.session_id != 0 and request.session_id not in state.tree.sessions)
         confirm = self._migration.confirm if availability.follows else self._confirm_reads
         if may_be_behind and confirm is not None and not is_confirmed and not is_read_only:
-            self._count_as_heard(request)
             connection.state = OPENING
             self.resumes.confirm(confirm, partial(self._confirmed, connection, request))
             return
@@ -215,13 +216,10 @@ class Handshake:
                 connection, f"has seen zxid {seen:#x}, which is ahead of this member's {state.zxid:#x}"
             )
             return
-        config = state.config
-        timeout_ms = min(max(request.timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
         state.admission.leave_lobby(connection)
         if is_read_only:
             self._open_read_only(connection, request, timeout_ms)
-            return
-        if live is not None:
+        elif live is not None:
             self._resume(connection, live, timeout_ms)
         elif request.session_id:
             self._turn_away(connection)
@@ -234,22 +232,6 @@ class Handshake:
         if session is None or not hmac.compare_digest(session.password, request.password or b""):
             return None
         return self._state.sessions.get(request.session_id)
-
-    def _count_as_heard(self, request: ConnectRequest) -> None:
-        """A client that asks for its session runs, even if it is refused or this server does not know it yet."""
-        state = self._state
-        if request.session_id in state.tree.moves.ending:
-            return  # it has to time out
-        if (live := self._session_of(request)) is not None:
-            state.sessions.touch(live, state.monotonic_ms())
-        elif not self._backend.standalone and self._valid_password(request):
-            state.sessions.heard.add(request.session_id)
-
-    def _valid_password(self, request: ConnectRequest) -> bytes | None:
-        """The password, if the request has that of a session that is not known to have ended."""
-        tree = self._state.tree
-        password = password_if_not_over(tree, request.session_id) if tree.cell_secret else None
-        return password if password and hmac.compare_digest(password, request.password or b"") else None
 
     def forget(self, connection: ClientConnection) -> None:
         """The connection has its session, or is closed."""
@@ -390,8 +372,8 @@ class Handshake:
         if request.session_id and not state.tree.cell_secret:
             connection.abort()  # nothing is applied here yet, so that no password can be judged
             return
-        if password := self._valid_password(request):
-            self._count_as_heard(request)
+        password = password_if_not_over(state.tree, request.session_id) if request.session_id else None
+        if password and hmac.compare_digest(password, request.password or b""):
             session_id = request.session_id
         elif request.session_id:
             self._turn_away(connection)

@@ -106,7 +106,7 @@ class ServerState:
             if live is None:
                 live = self.sessions.add(session.id, session.timeout_ms, now_ms, session.attach)
             live.attach = session.attach
-        self.sessions.grant_all(now_ms)
+        self.sessions.restart_clock(now_ms)
 
     def disown_answers(self) -> None:
         """The tree differs from the cluster's: no client may go on as if what it has read were right."""

@@ -122,15 +122,12 @@ class Throttle:
         return _UNCHECKED
 
     def _hold(self, connection: ClientConnection, usage: Usage, bucket: Bucket, count: int, data: bytes) -> None:
-        now_ms = self._state.monotonic_ms()
         connection.keep(data, UNTIL_CONFIRMED)
         bucket.throttled += count
         held = _Held(connection, bucket.reserve(count), count, HeldPings(connection))
         self._queues.setdefault((usage, bucket), deque()).append(held)
         self._tenancy.waiting.add(self._go_on)
         self._tenancy.activate(usage)
-        if connection.live is not None:
-            self._state.sessions.touch(connection.live, now_ms)
         if connection.is_stalled():
             connection.stop_reading()
 
@@ -145,7 +142,7 @@ class Throttle:
         for (usage, bucket), queue in list(self._queues.items()):
             for held in queue:
                 if held.connection.kept and held.connection.state is OPEN:
-                    self._keep_alive(held, now_ms, is_keep_alive_due)
+                    held.pings.answer(self._state.zxid, is_keep_alive_due)
             is_lifted = bucket is not usage.reads and bucket is not usage.writes
             while queue and (is_lifted or bucket.is_due(queue[0].ticket)):
                 held = queue.popleft()
@@ -155,12 +152,7 @@ class Throttle:
                 del self._queues[usage, bucket]
         due = [connection for connection in due if connection.kept and connection.state is OPEN]
         if due:
-            due[0].server.pipeline.serve([(connection, connection.take_kept()) for connection in due])
+            due[0].server.pipeline.serve([(connection, connection.take_kept()) for connection in due], was_kept=True)
         for connection in due:
             connection.go_on()
         return bool(self._queues)
-
-    def _keep_alive(self, held: _Held, now_ms: int, is_due: bool) -> None:
-        connection = held.connection
-        if held.pings.answer(self._state.zxid, is_due) and connection.live is not None:
-            self._state.sessions.touch(connection.live, now_ms)

@@ -6,26 +6,27 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from znoded.server.sessions.live import SessionTracker
+from znoded.server.sessions.reports import REPORTS_PER_TICK
 
-TICK_MS = 1000
+STEP_MS = 1000
 
 
 def tracker(now_ms: int = 0) -> SessionTracker:
-    return SessionTracker(TICK_MS, now_ms)
+    return SessionTracker(STEP_MS * REPORTS_PER_TICK, now_ms)
 
 
 def ended(sessions: SessionTracker, now_ms: int, limit: int = 100) -> list[int]:
     return [live.session_id for live in sessions.due(now_ms, limit)]
 
 
-def test_a_silent_session_ends_at_the_first_tick_after_its_timeout() -> None:
+def test_a_silent_session_ends_at_the_first_step_after_its_timeout() -> None:
     sessions = tracker()
     sessions.add(1, 2500, 100, 0)
     assert ended(sessions, 2999) == []
     assert ended(sessions, 3000) == [1]
 
 
-def test_a_timeout_that_falls_on_a_tick_ends_one_tick_later() -> None:
+def test_a_timeout_that_falls_on_a_step_ends_one_step_later() -> None:
     sessions = tracker()
     sessions.add(1, 2000, 0, 0)
     assert ended(sessions, 2000) == []
@@ -90,7 +91,7 @@ def test_a_longer_timeout_on_resume_counts() -> None:
 def test_after_a_pause_everybody_gets_a_full_timeout() -> None:
     sessions = tracker()
     sessions.add(1, 1500, 0, 0)
-    sessions.grant_all(50_000)
+    sessions.restart_clock(50_000)
     assert ended(sessions, 50_000) == []
     assert ended(sessions, 52_000) == [1]
 
@@ -111,7 +112,7 @@ def test_a_member_that_begins_to_end_sessions_has_them_all() -> None:
     sessions.add(1, 1500, 0, 0)
     sessions.pass_over()
     sessions.add(2, 2500, 30_000, 0)
-    sessions.grant_all(60_500)
+    sessions.restart_clock(60_500)
     assert ended(sessions, 62_000) == []
     assert ended(sessions, 63_000) == [1]
     assert ended(sessions, 64_000) == [2]
@@ -126,7 +127,7 @@ def test_the_buckets_of_the_word_dump() -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(1, 1500), st.booleans()), max_size=60))
 def test_no_session_ends_early_and_none_is_forgotten(steps: list[tuple[int, int, bool]]) -> None:
-    """Touches and ticks in any order: a session ends only after its timeout, and within two ticks of it."""
+    """Touches and steps in any order: a session ends only after its timeout, and within two steps of it."""
     sessions = tracker()
     heard = dict.fromkeys(range(4), 0)
     live = {session_id: sessions.add(session_id, 3000, 0, 0) for session_id in heard}
@@ -135,6 +136,6 @@ def test_no_session_ends_early_and_none_is_forgotten(steps: list[tuple[int, int,
         now_ms += step_ms
         for gone in ended(sessions, now_ms):
             assert now_ms > heard.pop(gone) + 3000
-        assert all(now_ms <= at_ms + 3000 + 2 * TICK_MS for at_ms in heard.values())
+        assert all(now_ms <= at_ms + 3000 + 2 * STEP_MS for at_ms in heard.values())
         if touch and session_id in heard:
             heard[session_id] = live[session_id].heard_ms = now_ms

@@ -4,44 +4,29 @@ import pytest
 
 from tests.server.harness import HandReplica, House
 from tests.server.sessions.follower import Follower
-from znoded.server.sessions.outages import MAX_OUTAGES, Outages
+from znoded.server.sessions.live import MAX_OUTAGES, SessionTracker
 from znoded.tree.proposals import sweep_node
-from znoded.tree.sessions import session_password
 
 STEP_MS = 50
 
 
-def outages_of(*spans):
-    outages = Outages(0)
-    for start_ms, end_ms in spans:
-        outages.note(start_ms, start_ms, 1 << 40)
-        outages.note(end_ms, end_ms, 1_000)
-    return outages
+@pytest.mark.parametrize(("stopped_ms", "since_ms"), [(2_000, 10_000), (2_001, 15_000)])
+def test_a_stop_of_more_than_a_quarter_of_its_timeout_gives_a_session_a_new_one(stopped_ms, since_ms):
+    sessions = SessionTracker(2_000, 0)
+    live = sessions.add(1, 8_000, 10_000, 0)
+    sessions.restart_clock(15_000, stopped_ms)
+    assert live.silent_since_ms == since_ms
 
 
-@pytest.mark.parametrize(
-    ("spans", "timed_out_ms"),
-    [
-        ([], 18_000),
-        ([(1_000, 9_000)], 18_000),  # before it was heard
-        ([(11_000, 13_000)], 18_000),  # too short to matter to it
-        ([(5_000, 30_000)], 38_000),
-        ([(19_000, 30_000)], 38_000),  # noticed when its time was up
-        ([(11_000, 30_000), (31_000, 51_000)], 56_000),
-        ([(11_000, 30_000), (39_000, 59_000)], 38_000),
-        ([(start_ms, start_ms + 5_000) for start_ms in range(10_000, 500_000, 5_000)], 35_000),  # a slow disk
-    ],
-)
-def test_when_a_session_times_out(spans, timed_out_ms):
-    assert outages_of(*spans).timed_out_ms(10_000, 8_000) == timed_out_ms
-
-
-def test_an_outage_that_goes_on_is_one_outage_and_their_number_is_limited():
-    outages = Outages(0)
-    for now_ms in range(0, 30_001, 250):
-        outages.note(0, now_ms, 1_000)
-    assert outages.timed_out_ms(0, 4_000) == 34_000
-    assert len(outages_of(*((each * 2_000, each * 2_000 + 2_000) for each in range(999)))._spans) == MAX_OUTAGES
+def test_only_a_session_that_stays_silent_runs_out_of_new_timeouts():
+    sessions = SessionTracker(2_000, 0)
+    dead, running = sessions.add(1, 8_000, 0, 0), sessions.add(2, 8_000, 0, 0)
+    for now_ms in range(5_000, 50_001, 5_000):
+        sessions.touch(running, now_ms - 4_500)
+        sessions.restart_clock(now_ms, 4_000)
+    assert (dead.silent_since_ms, running.silent_since_ms) == (MAX_OUTAGES * 5_000, 50_000)
+    sessions.restart_clock(60_000)  # a new leader
+    assert dead.silent_since_ms == 60_000
 
 
 class Server(House):
@@ -77,7 +62,7 @@ def test_a_healthy_server_writes_nothing_until_a_session_is_due_and_expires_it_o
     session_id, zxid = server.silent_session(4_000), server.member.tree.zxid
     server.run(4_000)
     assert (server.has(session_id), server.member.tree.zxid) == (True, zxid)
-    server.run(4_300)
+    server.run(2_000)
     assert not server.has(session_id)
 
 
@@ -89,7 +74,7 @@ def test_an_expiry_that_comes_due_just_after_the_disk_has_paused_is_void():
     assert len(server.replica.collected) == 1
     server.run(3_900)
     assert server.has(session_id)
-    server.run(4_400)
+    server.run(2_100)
     assert not server.has(session_id)
 
 
@@ -101,7 +86,7 @@ def test_time_with_a_full_disk_does_not_count():
     server.replica.writable = True
     server.run(3_700)
     assert server.has(session_id)
-    server.run(4_600)
+    server.run(2_300)
     assert not server.has(session_id)
 
 
@@ -126,34 +111,37 @@ def test_time_in_which_the_writes_of_another_member_wait_does_not_count(monkeypa
 
 def test_time_in_which_the_leader_confirms_no_read_does_not_count(monkeypatch):
     house = Follower(monkeypatch)
-    house.member.sessions.outages = Outages(house.now_ms)  # on the test's clock
     house.wait(2_100)
     house.replica.leads, house.member.tree.term = True, house.replica.term
     client = house.client(4_000)
+
+    def commit_for(time_ms):
+        for _ in range(time_ms // STEP_MS):
+            house.wait(STEP_MS)
+            if house.replica.collected:
+                house.replica.commit()
+
     house.stop_confirming()
-    house.wait(20_000)
+    commit_for(20_000)
     house.confirm()
-    house.wait(3_500)
-    assert not house.replica.collected
-    while not house.replica.collected:
-        house.wait(STEP_MS)
-        assert house.clock.seconds() < 32
-    house.replica.commit()
-    house.replica.commit()
+    commit_for(4_000)
+    assert client.session_id in house.member.tree.sessions
+    commit_for(2_000)
     assert client.session_id not in house.member.tree.sessions
 
 
-@pytest.mark.parametrize("is_known", [True, False])
-@pytest.mark.parametrize("has_password", [True, False])
-def test_a_refused_resume_is_reported_if_it_has_the_password(monkeypatch, is_known, has_password):
+@pytest.mark.parametrize(
+    "obstacle", [{}, {"stall": "its disk hangs"}, {"writable": False}, {"confirms": None}], ids=str
+)
+def test_a_resume_is_reported_only_by_a_server_that_can_serve_it(monkeypatch, obstacle):
     house = Follower(monkeypatch)
-    house.member.tree.cell_secret = b"secret"
-    session_id = house.client().session_id + (not is_known)
-    house.replica.stall = "its disk hangs"
+    owner = house.client(4_000)
+    owner.drop()
     house.wait(275)
+    vars(house.replica).update(obstacle)
+    house.wait(2_100)
     house.take_reported()
-    client = house.connect()
-    client.shake(session_id, session_password(house.member.tree.cell_secret, session_id + (not has_password)))
+    house.connect().shake(owner.session_id, owner.password, 4_000)
     house.wait(275)
-    assert client.is_closed
-    assert house.take_reported() == [session_id] * has_password
+    assert house.take_reported() == ([] if obstacle else [owner.session_id])
+    assert bool(house.replica.collected) == (not obstacle)

@@ -32,6 +32,6 @@ def test_a_pause_does_not_hide_a_long_silence_before_a_ping(monkeypatch):
 def test_a_leader_that_was_paused_gives_every_session_a_full_timeout():
     sessions = SessionTracker(1_000, 0)
     live = sessions.add(1, 1_500, 0, 0)
-    sessions.postpone_all(50_000)
-    assert (sessions.due(51_999, 10), live.heard_ms) == ([], 0)
-    assert sessions.due(52_000, 10) == [live]
+    sessions.restart_clock(50_000)
+    assert (sessions.due(51_500, 10), live.heard_ms) == ([], 0)
+    assert sessions.due(51_625, 10) == [live]

@@ -108,18 +108,28 @@ def test_clients_that_are_ahead_share_one_confirmation_and_are_heard_before_it(h
     assert [client.established() for client in clients] == [10_000] * 50
 
 
-def test_a_resume_is_reported_for_as_long_as_its_client_waits(house):
-    stays, leaves = sessions = orphans(house, 2)
-    staying, leaving = come_back(house, sessions)
+@pytest.mark.parametrize(("count", "reported_s"), [(2, 0), (STORM_WAITING + 1, 9)])
+def test_a_resume_that_waits_is_reported_again_only_in_a_storm_and_for_one_timeout(house, count, reported_s):
+    sessions = orphans(house, count)
+    leaving, *staying = come_back(house, sessions)
     leaving.drop()
-    run(house, 1, commits=False)
-    for _ in range(15):
+    run(house, 1.5, commits=False)
+    for second in range(15):
         reports(house)
         run(house, 1, commits=False)
-        assert set().union(*reports(house)) == {stays[0]}
+        assert set().union(*reports(house)) == {each for each, _ in sessions[1:] if second < reported_s}
     house.replica.commit()
-    assert staying.established()
+    assert all(client.established() for client in staying)
     assert metric(house, "resumes_waiting") == 0
+
+
+@pytest.mark.parametrize(("behind_s", "is_refused"), [(6, False), (11, True)])
+def test_a_process_that_a_storm_has_set_back_takes_resumes_for_one_timeout(house, behind_s, is_refused):
+    last, *first = orphans(house, STORM_WAITING + 1)
+    house.replica.confirms = None
+    come_back(house, first)
+    run(house, behind_s, commits=False)
+    assert come_back(house, [last])[0].is_closed == is_refused
 
 
 def test_a_leader_does_not_expire_a_session_whose_attach_is_slow():
@@ -129,7 +139,7 @@ def test_a_leader_does_not_expire_a_session_whose_attach_is_slow():
     resumed, abandoned = orphans(house, 2)
     (client,) = come_back(house, [resumed])
     run(house, 15, commits=False)
-    assert proposed(house) == {ATTACH: 1}
+    assert not any(live.closing for live in house.member.sessions)
     house.replica.commit()
     assert client.established()
     assert list(house.member.tree.sessions) == [resumed[0], abandoned[0]]
@@ -253,9 +263,11 @@ def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(house, 
         pinging.drop()
         run(house, 1)
         reports(house)
+        for client in restoring:
+            client.send(ping())
         run(house, 1)
         assert set().union(*reports(house)) == {client.session_id for client in restoring}
-        assert all(client.replies() == [(-2, 0)] for client in restoring)
+        assert all(client.replies() == [(-2, 0)] * 2 for client in restoring)
     scheduler._next_turn()
     run(house, 0.02)
     house.client().send(create(1, b"/later"))

@@ -12,9 +12,9 @@ from tests.server import harness
 from tests.server.harness import Client, HandReplica, House, close, create, ping, set_data
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
-from znoded.server.sessions.expiry import HEARING_S
-from znoded.server.sessions.outages import Outages
 from znoded.tree.commands import HEAD, encode_command
+
+STEP_S = 0.25
 
 
 class RecordedReplica(HandReplica):
@@ -44,9 +44,11 @@ def recorded_log(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def look(house: House) -> None:
     """Fire the timer of silent sessions, as if the time since the last look had passed without a pause."""
-    house.member._expiry._last_look_ms = now_ms = house.member.state.monotonic_ms()
-    house.member.sessions.outages = Outages(now_ms)
-    house.member._expiry._look()
+    clock = house.member._session_clock
+    clock.stop()
+    clock.start()
+    clock.stop()
+    clock._look()
 
 
 def pass_time(house: House, time_ms: int) -> None:
@@ -54,9 +56,8 @@ def pass_time(house: House, time_ms: int) -> None:
     now_ms = house.member.state.monotonic_ms() + time_ms
     house.member.state.monotonic_ms = lambda: now_ms  # type: ignore[method-assign]
     look(house)
-    house.clock.advance(HEARING_S)
     house.replica.commit()  # the probe
-    house.replica.commit()
+    let_time_pass(house, STEP_S, 1)
 
 
 def taken_over(house: House, owner: Client) -> Client:
@@ -138,8 +139,7 @@ def test_a_client_that_was_not_served_in_time_is_heard_before_its_session_ends()
     ):
         look(house)
         client.send(ping())
-        house.clock.advance(HEARING_S)
-        assert not house.replica.collected
+        let_time_pass(house, STEP_S, 3)
     assert client.session_id in house.member.tree.sessions
 
 
@@ -148,10 +148,11 @@ def test_a_client_is_not_answered_any_more_once_its_session_is_to_end() -> None:
     house = House()
     client = house.client(timeout_ms=4_000)
     now_ms = house.member.state.monotonic_ms() + 7_000
-    with mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms):
+    with mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms) as clock:
         look(house)
-        house.clock.advance(HEARING_S)
         house.replica.commit()  # the probe
+        clock.return_value += 250
+        house.clock.advance(STEP_S)
         assert not client.connection.is_reading
         client.connection.go_on()
         assert not client.connection.is_reading, "whatever else it waited for"
@@ -164,14 +165,13 @@ def test_a_session_does_not_end_while_a_pause_is_not_over_for_its_client() -> No
     house = House()
     client = house.client(timeout_ms=4_000)
     now_ms = house.member.state.monotonic_ms() + 7_000
-    expiry = house.member._expiry
     with mock.patch.object(house.member.state, "monotonic_ms", return_value=now_ms) as clock:
         look(house)
+        house.replica.commit()  # the probe
         clock.return_value += 5 * house.member.config.tick_ms
-        house.clock.advance(HEARING_S)
-        assert not house.replica.collected
+        house.clock.advance(STEP_S)
+        house.replica.commit()
         assert client.session_id in house.member.tree.sessions
-        expiry._look()  # it grants the full timeout again
         clock.return_value += 4_000 + house.member.config.tick_ms
         pass_time(house, 0)
         assert client.session_id not in house.member.tree.sessions

@@ -169,7 +169,7 @@ class Follower:
         shortest_ms = min((session.timeout_ms for session in here), default=2 * longest_ms)
         self._silence_ms = max(ensemble.tick_ms, min(shortest_ms // 2, longest_ms))
         tracked = (state.sessions.get(session.id) for session in here)
-        return [(live.session_id, live.timeout_ms) for live in tracked if live and live.heard_ms >= since_ms]
+        return [(live.session_id, live.timeout_ms) for live in tracked if live and live.silent_since_ms >= since_ms]
 
     def offload(self, job: Callable[[], Resync], then: Callable[[Resync | Exception], None]) -> None:
         self._offload(job).addCallbacks(then, lambda failure: then(failure.value)).addCallback(self._offloaded)

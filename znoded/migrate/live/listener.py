@@ -123,7 +123,7 @@ class MigrationListener(TreeObserver):
         for connection in state.admission:
             connection.route_sync(self._availability.follows)
         if state.tree.orders_writes:
-            state.sessions.grant_all(state.monotonic_ms())
+            state.sessions.restart_clock(state.monotonic_ms())
             self._reactor.callLater(0, self.barrier_passed, self._token)  # the marker was one too
         if migration is not None and migration.phase is Phase.DIVERGED:
             log.error(

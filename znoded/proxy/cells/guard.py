@@ -83,8 +83,6 @@ class Guard:
             must_confirm |= begins_copy and unconfirmed is None
         if must_confirm:
             connection.keep(data[start:], UNTIL_CONFIRMED)
-            if connection.live is not None:
-                self._state.sessions.touch(connection.live, self._state.monotonic_ms())
             others = [cell for cell in self._cells if cell.state is not self._state]
             confirmed(others, self._reactor).addCallback(self._go_on, connection)
             return _HELD

@@ -156,12 +156,14 @@ class Pipeline:
         confirmed: bool = False,
         held_s: float = 0.0,
         turn: Hashable = None,
+        was_kept: bool = False,
     ) -> None:
         """Serve what each of these connections received; their answers are sent together, at the end.
 
         `confirmed`: all that was committed when it was received is applied here. Else it was received just now.
         `held_s`: how long it waited for that confirmation, and in the queue.
         `turn`: where it has waited. Its first request is not queued again, unless it is long and that was another lane.
+        `was_kept`: it has waited for another reason. What has waited is no sign of life.
         """
         clock = self._scheduler.clock
         ends_s = clock() + self._scheduler.left_s
@@ -172,6 +174,7 @@ class Pipeline:
         if started >= load.period_ends_s:
             load.end_period(started)
         sampled = load.plain_reads.gap  # the next read to sample, as `answered` counts
+        is_new = not (confirmed or was_kept) and turn is None
         note_heard = self._state.sessions.heard.add
         takes_writes = self._backend.writable
         propose = self._backend.propose
@@ -202,14 +205,20 @@ class Pipeline:
                         commands = []
                     data = self._to_serve(connection, data)
                 live = connection.live
-                if gate and live is not None and heard_ms - live.heard_ms > live.timeout_ms >> 1 and data:
-                    # A lease does not cover so long a silence, nor so old a confirmation: the session may be expiring.
-                    if not confirmed or held_s * 2000 > live.timeout_ms:
-                        gate.hold(connection, data)
-                        self._state.sessions.touch(live, heard_ms)
-                        continue
-                    live.heard_ms = heard_ms
-                    note_heard(live.session_id)
+                if live is not None and connection.state is OPEN:
+                    was_silent = heard_ms - live.heard_ms > live.timeout_ms >> 1
+                    if is_new and (was_silent or connection.has_backlog):
+                        self.queue.hear(connection, live, heard_ms)
+                    elif is_new:
+                        live.heard_ms = heard_ms
+                        note_heard(live.session_id)
+                    if was_silent and gate and data:
+                        # A lease covers neither so long a silence nor so old a confirmation: the session may expire.
+                        if not confirmed or held_s * 2000 > live.timeout_ms:
+                            gate.hold(connection, data)
+                            connection.confirming_ms = live.late_ms
+                            continue
+                        live.heard_ms = max(live.heard_ms, connection.confirming_ms)
                 out = connection.out
                 pending = connection.pending
                 # Without the required login everything goes to `_answer`, which refuses it.
@@ -300,9 +309,6 @@ class Pipeline:
                     ):
                         gate.hold(connection, data[position:])
                         position = end
-                        if live is not None:
-                            live.heard_ms = heard_ms  # heard, although it is not served yet
-                            note_heard(live.session_id)
                         break
                     requests += 1
                     if op in path_reads and not pending and length == PATH_READ_BYTES + path_bytes:
@@ -354,9 +360,6 @@ class Pipeline:
                     connection.last_op = op
                     connection.last_xid = xid
                     connection.stats.packets_received += requests
-                    if live is not None:
-                        live.heard_ms = heard_ms  # any request keeps the session alive
-                        note_heard(live.session_id)
                 if position != end:
                     if commands:
                         propose(commands)
@@ -431,13 +434,8 @@ class Pipeline:
         if connection.kept is not None:
             if connection.only_hears:
                 connection.hear(data)
-                if connection.live is not None:
-                    self._state.sessions.touch(connection.live, self._state.monotonic_ms())
                 return b""
             data = connection.joined(data)
-            if connection.waits_at_gate and connection.live is not None:
-                # It may wait for longer than its timeout.
-                self._state.sessions.touch(connection.live, self._state.monotonic_ms())
             if not data and not connection.may_keep_more:
                 connection.stop_reading()
         if connection.state is NEW and data:
@@ -480,7 +478,7 @@ class Pipeline:
             connection.skip(missing_bytes, xid)
             return
         self.oversized(connection, xid)
-        self.serve([(connection, rest[4 + length :])])
+        self.serve([(connection, rest[4 + length :])], was_kept=True)
 
     def _settle(self, served: list[tuple[ClientConnection, int, bool]], started: float, held_s: float) -> None:
         """Send each connection its answers, and read no more from one that should not send more for now."""

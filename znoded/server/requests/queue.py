@@ -1,4 +1,4 @@
-"""Connections whose requests wait for a later reactor turn. The wait must cost no client its connection or session."""
+"""Connections whose requests wait for a later reactor turn, or in their socket. Their pings still count."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT
+from znoded.net.peer_silence import silent_ms
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection, Received
 from znoded.server.replies import reply_frame
 from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.live import LiveSession
 from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput
@@ -99,6 +101,7 @@ class RequestQueue:
         self._leases = leases
         self._reactor = reactor
         self._queued: dict[ClientConnection, _Queued] = {}
+        self._paused: dict[ClientConnection, LiveSession] = {}
         self._is_looking = False
 
     def hold(
@@ -108,12 +111,25 @@ class RequestQueue:
         now_ms = self._state.monotonic_ms()
         connection.keep(data, UNTIL_CONFIRMED)
         connection.is_queued = True
-        if connection.live is not None:
-            self._state.sessions.touch(connection.live, now_ms)
         self._queued[connection] = _Queued(HeldPings(connection, len(data) if confirmed else 0), now_ms)
         since_s = self._reactor.seconds() - held_s
         self.scheduler.defer(partial(self._release, serve, lane, connection, since_s), lane)
         self._look_later()
+
+    def note_paused(self, connection: ClientConnection, is_paused: bool) -> None:
+        """Watch a socket for signs of life while it is not read, whatever the reason."""
+        if is_paused and connection.live is not None and connection.server.serving:
+            self._paused[connection] = connection.live
+            self._look_later()
+        else:
+            self._paused.pop(connection, None)
+
+    def hear(self, connection: ClientConnection, live: LiveSession, now_ms: int) -> None:
+        """Touch the session, unless the kernel knows that nothing has arrived since it was last touched."""
+        age_ms = silent_ms(connection.transport) if connection.has_backlog else None
+        if age_ms is None or now_ms - age_ms >= max(live.heard_ms, live.late_ms):
+            self._state.sessions.touch(live, now_ms)
+            connection.has_backlog = connection in self._paused
 
     def _release(self, serve: Serve, lane: Hashable, connection: ClientConnection, since_s: float) -> None:
         if lane not in LARGE_REPLIES:
@@ -149,8 +165,12 @@ class RequestQueue:
             live = connection.live
             if connection.state is not OPEN or live is None or live.closing:
                 continue
-            state.sessions.touch(live, now_ms)
             if queued.pings.answer(state.zxid, now_ms - queued.answered_ms >= live.timeout_ms // 3):
                 queued.answered_ms = now_ms
-        if self._queued:
+        self._paused = {each: live for each, live in self._paused.items() if not each.has_ended}
+        for connection, live in self._paused.items():
+            connection.has_backlog = True
+            if not connection.is_blocked or silent_ms(connection.transport) is not None:
+                self.hear(connection, live, now_ms)
+        if self._queued or self._paused:
             self._look_later()

@@ -37,22 +37,23 @@ from znoded.server.sessions.reports import MIN_REPORT_MS, report_of
 SLOT_MS = 50
 
 
-def silent_at_ms(live: LiveSession) -> int:
+def silent_at_ms(live: LiveSession, standalone: bool = False) -> int:
     """When its client is disconnected, unless it is heard. The last sixteenth is for late timers and slow clocks."""
-    return live.heard_ms + live.timeout_ms - live.timeout_ms // 16
+    return (live.silent_since_ms if standalone else live.heard_ms) + live.timeout_ms - live.timeout_ms // 16
 
 
 class SilenceTimer:
     """A session is looked at once per timeout, and a request costs nothing here."""
 
-    def __init__(self, reactor: Reactor, clock_ms: Callable[[], int]) -> None:
+    def __init__(self, reactor: Reactor, clock_ms: Callable[[], int], backend: Backend) -> None:
+        self._backend = backend
         self._reactor = reactor
         self._clock_ms = clock_ms
         self._slots: dict[int, tuple[list[LiveSession], Any]] = {}
 
     def watch(self, live: LiveSession) -> None:
         """The session has a connection here."""
-        slot_ms = silent_at_ms(live) // SLOT_MS * SLOT_MS + SLOT_MS
+        slot_ms = silent_at_ms(live, self._backend.standalone) // SLOT_MS * SLOT_MS + SLOT_MS
         if slot_ms == live.silence_slot_ms and slot_ms in self._slots:
             return
         live.silence_slot_ms = slot_ms
@@ -73,7 +74,7 @@ class SilenceTimer:
             if live.silence_slot_ms != slot_ms:
                 continue
             connections = [each for each in (live.connection, live.former) if each and not each.has_ended]
-            if now_ms >= silent_at_ms(live):
+            if now_ms >= silent_at_ms(live, self._backend.standalone):
                 for connection in connections:
                     connection.abort()
             elif connections:
@@ -117,7 +118,7 @@ class Leases:
         self._heard = sessions.heard
         self._live_session = sessions.get
         self._connections = connections
-        self._silence = SilenceTimer(reactor, clock_ms)
+        self._silence = SilenceTimer(reactor, clock_ms, backend)
         self._log = RateLimitedLog.about(log, reactor, "lapsed leases", LOG_LINES_PER_MINUTE)
         self._timer: IDelayedCall | None = None
         #: When the newest confirmed report was sent.
@@ -202,8 +203,14 @@ class Leases:
         self._silence.watch(live)
         if self._backend.standalone:
             return True
-        self._heard.add(live.session_id)  # the leader may have applied the command much earlier
-        return self._keep(connection, live.timeout_ms, self._clock_ms())
+        if is_kept := self._keep(connection, live.timeout_ms, self._clock_ms()):
+            self._heard.add(live.session_id)  # the leader may have applied the command much earlier
+        return is_kept
+
+    def covers(self, timeout_ms: int) -> bool:
+        """Whether a client with this timeout would have a lease now. A new process has that long to get its first."""
+        age_ms = self._clock_ms() - self.confirmed_ms if self.confirmed_ms else self.unconfirmed_ms
+        return self._backend.standalone or age_ms < lease_ms(timeout_ms)
 
     def _keep(self, connection: ClientConnection, timeout_ms: int, until_ms: int) -> bool:
         lapse_ms = self.lapse_ms(connection, timeout_ms)

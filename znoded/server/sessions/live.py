@@ -9,10 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from znoded.server.sessions.outages import Outages
+from znoded.server.sessions.reports import report_interval_ms
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
+
+#: To a session, a stop of the clock is an outage if it takes longer than its timeout divided by this.
+TIMEOUT_DIVISOR = 4
+#: A silent session gets a new timeout after so many outages. A slow disk looks like one after another, without end.
+MAX_OUTAGES = 4
 
 
 class LiveSession:
@@ -20,13 +25,17 @@ class LiveSession:
 
     __slots__ = (
         "address", "address_attach", "address_term", "attach", "attach_asked", "bucket_ms", "closing", "connection",
-        "former", "heard_ms", "session_id", "silence_slot_ms", "timeout_ms",
+        "former", "heard_ms", "is_resuming", "late_ms", "outages", "restarted_ms", "session_id", "silence_slot_ms",
+        "timeout_ms",
     )  # fmt: skip
 
     def __init__(self, session_id: int, timeout_ms: int, heard_ms: int, attach: int) -> None:
         self.session_id = session_id
         self.timeout_ms = timeout_ms
         self.heard_ms = heard_ms
+        self.late_ms = 0  # a sign of life that becomes `heard_ms` when the leader has confirmed it
+        self.restarted_ms = self.outages = 0  # see `restart_clock`
+        self.is_resuming = False  # a resume here counted as a sign of life, and no attach was applied since
         self.attach = attach
         self.attach_asked = attach  # the greatest that a connection here asked for
         self.connection: ClientConnection | None = None
@@ -37,16 +46,21 @@ class LiveSession:
         # For the log: its client's address as of an attach, and the term whose leader was told.
         self.address, self.address_attach, self.address_term = "", 0, 0
 
+    @property
+    def silent_since_ms(self) -> int:
+        """From when its timeout counts, if this process is the leader."""
+        return max(self.heard_ms, self.restarted_ms)
+
 
 class SessionTracker:
     """Expires silent sessions. Times are milliseconds of a monotonic clock and come in as arguments.
 
-    A session ends at the first tick boundary strictly after its timeout, as ZooKeeper rounds it. A session is put into
-    its next bucket when its old one comes due, so a touch moves no bucket.
+    A session is due at the first multiple of `step_ms` after its timeout. It is put into its next bucket when its old
+    one comes due, so a touch moves no bucket.
     """
 
     def __init__(self, tick_ms: int, now_ms: int, leads: Callable[[], bool] = lambda: True) -> None:
-        self._tick_ms = tick_ms
+        self.step_ms = int(report_interval_ms(tick_ms))
         self._sessions: dict[int, LiveSession] = {}
         #: The live session of an id, or None: the dictionary's own method, since every write looks one up.
         self.get = self._sessions.get
@@ -54,8 +68,6 @@ class SessionTracker:
         self.heard: set[int] = set()
         self._buckets: dict[int, list[LiveSession]] = {}
         self._keeps_buckets = True
-        self._postponed_ms = 0
-        self.outages = Outages(now_ms)
         #: Whether this process is the leader, so that what it hears counts without a report.
         self.leads = leads
         self._next_bucket_ms = self._boundary_after(now_ms)
@@ -86,9 +98,12 @@ class SessionTracker:
         is_late = now_ms - live.heard_ms > live.timeout_ms >> 1
         if not (is_late and (live.connection or live.former)) or self.leads():
             live.heard_ms = now_ms
+        else:
+            live.late_ms = now_ms
 
     def renew(self, live: LiveSession, timeout_ms: int, now_ms: int) -> None:
         """A client came back for its session, with a timeout negotiated anew."""
+        live.is_resuming = False
         if live.former is None:
             live.heard_ms = now_ms
         else:
@@ -143,7 +158,7 @@ class SessionTracker:
         while self._next_bucket_ms <= now_ms:
             bucket_ms = self._next_bucket_ms
             self._overdue += [live for live in self._buckets.pop(bucket_ms, ()) if live.bucket_ms == bucket_ms]
-            self._next_bucket_ms += self._tick_ms
+            self._next_bucket_ms += self.step_ms
 
     def reopen(self, ended: Iterable[LiveSession]) -> None:
         """The end of these sessions could not be proposed: they come due again."""
@@ -151,14 +166,20 @@ class SessionTracker:
             live.closing = False
             self._overdue.append(live)
 
-    def grant_all(self, now_ms: int) -> None:
-        """Give every session its full timeout again, as if it had just been heard."""
-        for live in self._sessions.values():
-            live.heard_ms = now_ms
+    def restart_clock(self, now_ms: int, stopped_ms: int | None = None) -> bool:
+        """Give a full timeout to all sessions, or to those for which a stop of `stopped_ms` is an outage.
 
-    def postpone_all(self, now_ms: int) -> None:
-        """End no session here for a full timeout. None counts as heard: another process may be counting its silence."""
-        self._postponed_ms = now_ms
+        Returns whether that saved one. None counts as heard: another process may be counting its silence.
+        """
+        has_saved = False
+        for live in self._sessions.values():
+            if stopped_ms is None or live.heard_ms > live.restarted_ms:
+                live.outages = 0
+            if stopped_ms is None or (stopped_ms > live.timeout_ms // TIMEOUT_DIVISOR and live.outages < MAX_OUTAGES):
+                live.restarted_ms = now_ms
+                live.outages += stopped_ms is not None
+                has_saved |= now_ms - live.heard_ms > live.timeout_ms
+        return has_saved
 
     def expiry_buckets(self) -> dict[int, list[int]]:
         """Deadline in ms to the ids that end then, for the word `dump`."""
@@ -168,11 +189,10 @@ class SessionTracker:
         return buckets
 
     def _boundary_after(self, time_ms: int) -> int:
-        return (time_ms // self._tick_ms + 1) * self._tick_ms
+        return (time_ms // self.step_ms + 1) * self.step_ms
 
     def _deadline_ms(self, live: LiveSession) -> int:
-        silent_since_ms = max(live.heard_ms, self._postponed_ms)
-        return self._boundary_after(self.outages.timed_out_ms(silent_since_ms, live.timeout_ms))
+        return self._boundary_after(live.silent_since_ms + live.timeout_ms)
 
     def _put(self, live: LiveSession) -> None:
         if not self._keeps_buckets:

@@ -1,4 +1,4 @@
-"""Clients that come back for their sessions: they count as heard while they wait, and many of them are a storm.
+"""Clients that come back for their sessions: when they count as heard, and when they are a storm.
 
 During a reconnect storm new sessions and pipelined writes are held back, so that little stands before an attach in the
 log. Every process applies every attach, so those that get no clients themselves notice the storm and hold back too.
@@ -24,8 +24,6 @@ STORM_WAITING = 100
 STORM_ATTACHES = 500
 #: It is over when neither was the case for so long.
 STORM_WINDOW_S = 1.0
-#: Between two looks at those that wait, at most.
-LOOK_S = 0.25
 
 Then = Callable[[bool], None]
 
@@ -43,7 +41,8 @@ class Resumes:
         #: Those that showed their session's password and have no connect response yet.
         self._waiting: dict[ClientConnection, LiveSession] = {}
         self._unconfirmed: dict[Callable[[Then], None], list[Then]] = {}
-        self._is_sending = self._is_looking = False
+        self._is_sending = False
+        self._heard_ms = 0  # when a resume last counted as a sign of life
         self._window_ends_s = self._storm_ends_s = 0.0
         self._window_sessions: set[int] = set()
         self.storm_count = 0
@@ -51,14 +50,27 @@ class Resumes:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def heard(self, connection: ClientConnection, live: LiveSession) -> None:
-        """A client showed the password of this session. The leader learns of it before the attach is committed."""
-        self._state.sessions.touch(live, self._state.monotonic_ms())
+    def admit(self, connection: ClientConnection, live: LiveSession, timeout_ms: int, is_writable: bool) -> bool:
+        """Let a client wait that showed its session's password. False if this process is too far behind to keep it.
+
+        The leader is told at once, or the expiry could overtake the attach. Retries do not count: they may all fail.
+        """
+        has_lease = self._leases.covers(timeout_ms)
+        if not has_lease and not self._storm_covers(live, self._state.monotonic_ms()):
+            return False  # each attach would renew the session
         self._waiting[connection] = live
-        self._send_soon()
-        self._look_later()
+        if has_lease and is_writable and not live.is_resuming:
+            live.is_resuming = True
+            self._heard_ms = self._state.monotonic_ms()
+            self._state.sessions.touch(live, self._heard_ms)
+            self._send_soon()
         if len(self._waiting) >= STORM_WAITING:
             self._storm()
+        return True
+
+    def _storm_covers(self, live: LiveSession, now_ms: int) -> bool:
+        """Whether a storm excuses the delay. It does for one timeout after the last resume that counted."""
+        return self._availability.has_storm and now_ms - self._heard_ms < live.timeout_ms
 
     def forget(self, connection: ClientConnection) -> None:
         """The connection has its session, or is closed."""
@@ -104,22 +116,19 @@ class Resumes:
             confirm(partial(_tell, waiting))
 
     def _look_later(self) -> None:
-        if not self._is_looking:
-            self._is_looking = True
-            self._reactor.callLater(min(LOOK_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._look)
+        self._reactor.callLater(min(STORM_WINDOW_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._look)
 
     def _look(self) -> None:
-        """A client that waits for this process sends no ping, or none is read. The wait must not cost its session."""
-        self._is_looking = False
+        """Keep the sessions that wait in a storm, and notice its end."""
         now_ms = self._state.monotonic_ms()
         for connection, live in self._waiting.items():
-            if not connection.has_ended:
+            if not connection.has_ended and self._storm_covers(live, now_ms):
                 self._state.sessions.touch(live, now_ms)
         if len(self._waiting) >= STORM_WAITING:
             self._storm()
         elif self._reactor.seconds() >= self._storm_ends_s:
             self._availability.has_storm = False
-        if self._waiting or self._availability.has_storm:
+        if self._availability.has_storm:
             self._look_later()
 
 

@@ -18,6 +18,7 @@ class UnconnectedSessions:
         self._state = state
         self._handshake = handshake
         self._leases = leases
+        self.has_lease = leases.covers
         self._expiry_log = expiry_log
 
     def open(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:

@@ -1,0 +1,38 @@
+"""Asks the kernel when a TCP peer last showed life, for a connection whose input waits unread in the socket."""
+
+from __future__ import annotations
+
+import socket
+import struct
+import sys
+from contextlib import suppress
+from typing import Any
+
+from znoded.net.socket_options import tcp_socket_of
+
+#: Of Linux's `tcp_info`: the ms since data was sent, data was received and an acknowledgement was received; and the
+#: receive window, which older kernels leave out.
+_INFO = struct.Struct("=44xI4xII172xI")
+#: A peer cannot send if the window is less than a packet; on those kernels, if this share of the buffer is unread.
+PACKET_BYTES = 1500
+FULL_SHARE = 1 / 8
+
+
+def silent_ms(transport: Any) -> int | None:
+    """The time since the peer's last bytes arrived; None if the system does not tell.
+
+    A peer that has no room to send shows life by taking what is sent to it.
+    """
+    if sys.platform == "linux" and (tcp := tcp_socket_of(transport)) is not None:
+        import fcntl
+        import termios
+
+        with suppress(OSError):
+            info = tcp.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFO.size)
+            sent_ms, received_ms, acked_ms, window_bytes = _INFO.unpack(info.ljust(_INFO.size, b"\0"))
+            is_full = window_bytes < PACKET_BYTES
+            if len(info) < _INFO.size:
+                unread_bytes = int.from_bytes(fcntl.ioctl(tcp, termios.FIONREAD, bytes(4)), sys.byteorder)
+                is_full = unread_bytes >= tcp.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) * FULL_SHARE
+            return int(min(received_ms, max(sent_ms, acked_ms)) if is_full else received_ms)
+    return None
