@@ -12,6 +12,7 @@ from twisted.internet.testing import MemoryReactorClock
 from tests.server.harness import Client, HandReplica, Transport, ping
 from znoded.config import parse
 from znoded.config.proxy_file import load_proxy
+from znoded.config.schema import MemberConfig
 from znoded.daemon.member import assemble_member
 from znoded.daemon.proxy import assemble_proxy
 from znoded.proxy.feed.listener import proxy_acceptor
@@ -165,7 +166,8 @@ def set_members(net, server, *addresses):
     """One server answers for all of them."""
     membership = Membership.founding(Member(ord(each[0]), each, "", Role.VOTER) for each in addresses)
     state = server.member.state
-    state.config = replace(state.config, cell=replace(state.config.cell, members=membership.by_number))
+    members = {state.config.member: MemberConfig(peer=addresses[0])}
+    state.config = replace(state.config, cell=replace(state.config.cell, members=members))
     server.member.backend.propose([new_roster(0, membership.encode(), membership.text.encode())])
     net.wait(1.5)
 
