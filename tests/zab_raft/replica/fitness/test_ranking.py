@@ -14,12 +14,12 @@ SICK = [
     ({"is_full": True, "is_behind": True}, "disk_full", UNFIT),
     ({"fsync_ms": 250}, "disk_slow", UNFIT),
     ({"fsync_ms": 250, "is_behind": True}, "disk_slow", FAILING),
-    ({"lag_ms": 60, "cpu_percent": 10}, "cpu", FAILING),
+    ({"high_lag_ms": 60, "cpu_percent": 10}, "cpu", FAILING),
     ({"loss": SEVERE_LOSS}, "network", FAILING),
     ({"cannot_checkpoint": True}, "checkpoint", UNFIT),
     ({"write_rate": 1000}, "checkpoint", UNFIT),
     ({"lacks_memory": True}, "memory", UNFIT),
-    ({"distance_ms": 40}, "", FAR),
+    ({"distance_ms": 40, "lag_ms": 2, "high_lag_ms": 15}, "", FAR),
 ]
 
 
@@ -50,7 +50,10 @@ def test_a_member_is_unfit_only_beside_a_quorum_that_is_better_off(fields, cause
     [
         ({"fsync_ms": 15}, {}),
         ({"fsync_ms": 900}, {"fsync_ms": 10, "commit_ms": 500}),
-        ({"cpu_percent": 90, "lag_ms": 80, "fsync_ms": 150, "distance_ms": 100, "write_rate": 9}, {"cpu_percent": 30}),
+        (
+            {"cpu_percent": 90, "lag_ms": 80, "high_lag_ms": 99, "fsync_ms": 150, "distance_ms": 100, "write_rate": 9},
+            {"cpu_percent": 30},
+        ),
         ({"loss": SEVERE_LOSS}, {"loss": SOME_LOSS}),
         ({"distance_ms": 3}, {}),
         ({"distance_ms": 60}, {"distance_ms": 40}),

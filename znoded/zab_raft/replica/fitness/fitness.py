@@ -174,7 +174,7 @@ def _assumed(own: Report) -> Report:
         write_rate=own.write_rate,
         fsync_ms=fsync_ms,
         commit_ms=own.commit_ms,
-        lag_ms=own.lag_ms,
+        high_lag_ms=own.high_lag_ms,
         distance_ms=own.distance_ms,
         priority=own.priority,
     )

@@ -46,7 +46,7 @@ def _is_busier(own: Report, other: Report) -> bool:
 
 
 def _lacks_cpu(own: Report, other: Report) -> bool:
-    return own.lag_ms > FACTOR * other.lag_ms + MARGIN_MS and not _is_busier(own, other)
+    return own.high_lag_ms > FACTOR * other.high_lag_ms + MARGIN_MS and not _is_busier(own, other)
 
 
 def _has_worse_checkpoint(own: Report, other: Report) -> bool:
@@ -63,7 +63,7 @@ def _is_farther(own: Report, other: Report) -> bool:
 CAUSES: dict[str, tuple[Callable[[Report, Report], bool], str]] = {
     "disk_full": (lambda own, other: own.is_full > other.is_full, "its disk is full"),
     "network": (lambda own, other: own.loss - other.loss == SEVERE_LOSS, "severe packet loss to the other voters"),
-    "cpu": (_lacks_cpu, "it is short of CPU time: it runs {own.lag_ms} ms late on {own.cpu_percent}% of a core"),
+    "cpu": (_lacks_cpu, "it lacks CPU time, and runs {own.high_lag_ms} ms late on {own.cpu_percent}% of a core"),
     "disk_slow": (_has_slower_disk, "its fsyncs take {own.fsync_ms} ms, and those of a quorum {quorum_ms} ms"),
     "checkpoint": (_has_worse_checkpoint, "its checkpoint fails, hangs or falls behind"),
     "memory": (lambda own, other: own.lacks_memory > other.lacks_memory, "it has too little memory for the tree"),

@@ -18,7 +18,7 @@ MAX_PAUSE_S = 120
 #: All that znoded 0.5 sends and reads of a report.
 RATES = Struct(">3q")
 #: The last field is the length of the zone, which follows. A later release may add more.
-_FIELDS = Struct(">12q2B5?B")
+_FIELDS = Struct(">13q2B5?B")
 
 
 class Report(NamedTuple):
@@ -30,8 +30,9 @@ class Report(NamedTuple):
     #: The median of its log writes, and the commit latency that it sees.
     fsync_ms: int = 0
     commit_ms: int = 0
-    #: How late its reactor runs timers, and how much of a core the process uses.
+    #: How late its reactor runs timers, at the median and at the third quartile; and the process' share of a core.
     lag_ms: int = 0
+    high_lag_ms: int = 0
     cpu_percent: int = 0
     #: The round trip to the nearest quorum.
     distance_ms: int = 0
