@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import signal
+import subprocess
+import sys
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -34,7 +36,12 @@ Files.write_synced = write_or_hang
 """
 
 
-def test_follower_whose_disk_hangs_disconnects_its_clients_until_it_is_well(
+def status_text(address):
+    command = [sys.executable, "-m", "znoded", "status", *address]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
+def test_follower_whose_disk_hangs_serves_up_to_a_bound_and_then_disconnects_its_clients_until_it_is_well(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server_process, "TWISTD", HANGING_DISK + server_process.TWISTD)
@@ -44,9 +51,16 @@ def test_follower_whose_disk_hangs_disconnects_its_clients_until_it_is_well(
         waiter = RawClient(follower.port, 40_000)
         hang = follower.data_dir.with_name("hang")
         hang.touch()
-        RawClient(leader.port, 40_000).create(b"/released")
+        writer = RawClient(leader.port, 40_000)
+        writer.create(b"/released")
+        assert b"released" in waiter.children(b"/")
+        for address in (["--hosts", follower.address], ["--admin", f"http://127.0.0.1:{leader.admin_port}"]):
+            wait_until(lambda address=address: "unfit: " in status_text(address))
+        for count in range(12):
+            writer.call(Op.CREATE, create_body(b"/large-%d" % count, bytes(1_000_000)))
         with pytest.raises(ConnectionError):
             waiter.receive()
+        wait_until(lambda: "has stalled" in follower.log_path.read_text())
         with pytest.raises(ConnectionError):
             RawClient(follower.port, 40_000)
         with pytest.raises(urllib.error.HTTPError) as refusal:

@@ -92,11 +92,14 @@ def test_a_byte_now_and_then(start_server: StartServer) -> None:
     server = start_server("tick_ms = 100\nlimits = { handshake_timeout_ms = 500 }")
     hello = connect_request(1000)
     with unharmed(server):
-        for has_session, data in ((False, hello), (True, create(1, b"/slow", b"x" * 1000))):
-            with connect(server) as wire:
-                if has_session:
-                    assert wire.shake(500)
-                assert trickle_until_closed(wire, data[: len(hello)])
+        with connect(server) as wire:
+            assert trickle_until_closed(wire, hello)
+        with connect(server) as wire:  # in a session each byte is a sign of life, and half a frame that waits is none
+            assert wire.shake(2000)
+            assert not trickle_until_closed(wire, create(1, b"/slow", b"x" * 1000)[: len(hello)])
+            wire.socket.settimeout(60)
+            with suppress(ConnectionResetError):
+                assert not wire.socket.recv(100)
     assert log_lines(server, "(limits.handshake_timeout_ms)")
 
 

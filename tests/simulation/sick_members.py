@@ -1,7 +1,7 @@
 """One member stays sick beside a healthy quorum, and no operator helps.
 
 - clients do not notice a sick member: after a while, writes and reads that began at any server are as fast as a healthy
-  quorum allows, and no session is lost. Only the clients of a distant member may be slow
+  quorum allows, and no session is lost. Clients that are not moved on purpose may be slow
 - sick member is named: it does not lead, and the others name it and no other; until it is healthy again
 - preferred member leads: in a calm cluster a voter of the highest priority comes to lead
 """
@@ -72,6 +72,15 @@ class TimedClient(Client):
         if self._is_done:
             self.die()
         super()._connect()
+
+    def _lost(self):
+        """As Kazoo: after a disconnect it tries any server, and after a failed try another one."""
+        if self.connections and not self._is_open and not self._stays:
+            tried = self.line.machine_number
+            self.only_server = self.simulation.some_server(
+                self.world.chance, lambda each: each.is_listening and each.number != tried
+            )
+        super()._lost()
 
     def _respond(self, payload):
         super()._respond(payload)
@@ -201,7 +210,8 @@ class SickMembers:
         require(client.sessions == 1, NOT_NOTICED, f"{who} lost its session")
         require(client.has_written_and_read and client.is_connected, NOT_NOTICED, f"{who} is not served")
         is_there = client.line.machine_number == machine.number
-        if (is_there and sickness == "far away") or self._is_preferred_from_afar(machine, sickness):
+        is_unmovable = sickness == "little CPU" and client.timeout_ms < 4000  # a reconnect could cost its session
+        if (is_there and (sickness == "far away" or is_unmovable)) or self._is_preferred_from_afar(machine, sickness):
             return
         bound_s = 0.035 + 4 * simulation.trouble.write_s
         for kind, took_s in client.took_s.items():
