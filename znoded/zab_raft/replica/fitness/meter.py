@@ -72,7 +72,10 @@ class Meter:
             samples.popleft()
 
     def tick(self, leaders_commit: int, reaches_leader: bool) -> Report:
-        """The measured part of the report. Without a leader no member makes progress, so none stalls."""
+        """The measured part of the report.
+
+        Without a leader no member makes progress, so none stalls; and only some write, so disks cannot be compared.
+        """
         node, log, raft = self._node, self._log, self._node.raft
         stall_ticks = STALL_ELECTIONS * raft.options.election_ticks + raft.pace.slack_ticks
         self._note_hang(self._stuck_ticks("log", log.queue.began_s if log.has_room else None) >= stall_ticks)
@@ -89,14 +92,16 @@ class Meter:
         times_s, cpu_s, lags_s, writes_s = zip(*self._samples, strict=True)
         return Report(
             committed_index=node.committed_index,
-            fsync_ms=round(1000 * median_low([each for each in writes_s if each is not None] or [0])),
+            fsync_ms=round(
+                1000 * median_low([each for each in writes_s if each is not None and reaches_leader] or [0])
+            ),
             commit_ms=raft.pace.commit_ticks * self._options.heartbeat_ms,
             lag_ms=round(1000 * median_low(lags_s)),
             high_lag_ms=round(1000 * sorted(lags_s)[len(lags_s) * 3 // 4]),
             cpu_percent=round(100 * (cpu_s[-1] - cpu_s[0]) / (times_s[-1] - times_s[0] or 1)),
             priority=self._options.priority,
             is_full=not log.has_room,
-            hangs=self.hangs,
+            hangs=self.hangs and committed > raft.log.stable_index,
             cannot_checkpoint=is_hung or self._checkpointer.has_failed,
             lacks_memory=self.lacks_memory,
             is_behind=is_late or self.is_stalled or (self.hangs and node.is_far_ahead_of_disk),

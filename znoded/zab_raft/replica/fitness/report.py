@@ -45,6 +45,7 @@ class Report(NamedTuple):
     #: Packet loss on the way to the best quorum.
     loss: int = NO_LOSS
     is_full: bool = False
+    #: A write hangs, and a quorum has gone on without it.
     hangs: bool = False
     cannot_checkpoint: bool = False
     lacks_memory: bool = False

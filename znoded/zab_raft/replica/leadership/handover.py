@@ -40,7 +40,7 @@ class Handover:
     def tick(self) -> None:
         """A leader that blocks all writes yields at once; any other when it has been outranked for a while."""
         node, fitness = self._node, self._fitness
-        own, report = fitness.worst_rank(node.id), fitness.reports[node.id]
+        own, report = fitness.ranks[node.id], fitness.reports[node.id]
         is_sick = own.fault > 0 or own.grade >= UNFIT
         may_yield = is_sick or fitness.chosen != (node.id, node.term)
         better = [each for each in self._successors() if may_yield and fitness.worst_rank(each).order < own.order]
