@@ -150,7 +150,8 @@ sim: $(VENV)/installed-test ## simulate the Raft core, whole clusters and migrat
 	$(PYTEST) -m hypothesis --hypothesis-seed=$(FIRST_SEED)
 
 seeds: $(VENV)/installed-test ## save the seeds that the simulator's searches try first, when those tests have become slow
-	ZNODED_SAVE_FIRST_SEEDS=1 $(BIN)/python -m pytest --timeout=3600 $(SEARCHING)
+	ZNODED_SAVE_FIRST_SEEDS=1 $(BIN)/python -m pytest --timeout=3600 $(SEARCHING) \
+		tests/simulation/test_simulation.py::test_a_hold_lasts_through_restores_recoveries_and_lost_disks
 
 replay: $(VENV)/installed-test newest-python ## check that LOGS=200 generated logs give the same state in every process, in the last release and, with micromamba, on the newest Python
 	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)

@@ -11,8 +11,11 @@ from twisted.internet.defer import fail
 from twisted.logger import capturedLogs
 
 from tests.simulation.laws import simulated
+from tests.simulation.operator import has_operations
 from tests.simulation.proxies import has_proxies
+from tests.simulation.search import unreached
 from tests.simulation.simulation import Simulation, run
+from tests.simulation.versions import FIRST_SEED_WITH_HOLD
 from tests.zab_raft.core.history import Violation
 
 SEEDS = int(os.environ.get("ZNODED_SEEDS", "48"))
@@ -47,9 +50,11 @@ def test_the_seeds_keep_every_invariant_and_reach_every_situation() -> None:
     assert not wanted
 
 
-def test_a_hold_lasts_through_restores_recoveries_and_lost_disks() -> None:
-    reached = run(1798510088).reached + run(1798510102).reached
-    assert {"hold removed", "restore", "recovery", "wipe", "standalone"} <= reached.keys()
+def test_a_hold_lasts_through_restores_recoveries_and_lost_disks(tmp_path) -> None:
+    seeds = filter(has_operations, range(FIRST_SEED_WITH_HOLD, FIRST_SEED_WITH_HOLD + 1000))
+    holding = [seed for seed in seeds if Simulation(seed, tmp_path).versions._holds]
+    wanted = {"hold removed", "restore", "recovery", "wipe", "standalone"}
+    assert not unreached("hold", wanted, lambda seed: +run(seed).reached, holding)
 
 
 def test_the_seeds_that_failed_before_there_were_proxies_have_none() -> None:
