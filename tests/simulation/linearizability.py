@@ -7,6 +7,7 @@ A call without an answer may have taken effect at any time after it began, or ne
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
@@ -67,6 +68,10 @@ class Operation(NamedTuple):
                 return
         yield after
 
+    def only_observes(self, state: Register | None) -> bool:
+        """Whether it is a read or a refused write whose answer fits this state."""
+        return bool(self.error or self.op in (Op.GET_DATA, Op.EXISTS)) and state in self.after(state)
+
     def _effect(self, state: Register | None) -> tuple[int, Register | None]:
         if self.op == Op.CREATE:
             return (ErrorCode.NODE_EXISTS, state) if state else (ErrorCode.OK, Register(self.data, 0))
@@ -110,27 +115,33 @@ def _operation(call: Call, part: Call) -> Operation:
 
 
 def is_linearizable(history: list[Operation], initial: Register | None = None) -> bool:
-    """Whether there is an order that explains all answers. Raises Undecided."""
+    """Whether there is an order that explains all answers. Raises Undecided.
+
+    Orders with the fewest unanswered calls are tried first. One that needs more of them for the same state is dropped.
+    A call that changes nothing is taken as soon as its answer fits.
+    """
     history = _essential(history)
     known = sum(1 << place for place, operation in enumerate(history) if operation.error is not None)
-    tried: set[tuple[int, Register | None]] = set()
+    tried: dict[tuple[int, Register | None], list[int]] = {}
     steps = 0
-    stack: list[tuple[int, int, Register | None]] = [((1 << len(history)) - 1, 0, initial)]
+    stack = deque([((1 << len(history)) - 1, 0, initial)])
     while stack:
         left, first, state = stack.pop()
         if not left & known:
             return True
         while not left >> first & 1:
             first += 1
-        for place in _candidates(history, left, first):
+        places = _candidates(history, left, first)
+        for place in [each for each in places if history[each].only_observes(state)][:1] or places:
             steps += 1
             if steps > STEPS_LIMIT:
                 raise Undecided(f"no verdict on {len(history)} calls after {STEPS_LIMIT} steps")
             for after in history[place].after(state):
-                key = left & ~(1 << place), after
-                if key not in tried:
-                    tried.add(key)
-                    stack.append((key[0], first, after))
+                rest = left & ~(1 << place)
+                others = tried.setdefault((rest & known, after), [])
+                if all(rest & ~other for other in others):
+                    others.append(rest)
+                    (stack.append if known >> place & 1 else stack.appendleft)((rest, first, after))
     return False
 
 

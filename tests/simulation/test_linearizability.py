@@ -94,7 +94,8 @@ def drawn(chance: random.Random) -> Operation:
     if chance.random() < 0.6:
         return Operation(op, data, version, began, NEVER, None, None, None)
     told = data if op == Op.GET_DATA else None
-    return Operation(op, data, version, began, began + chance.randrange(3), OK, told, chance.choice((None, 0, 1, 2)))
+    error = chance.choice((OK, OK, OK, ErrorCode.NO_NODE, ErrorCode.BAD_VERSION))
+    return Operation(op, data, version, began, began + chance.randrange(3), error, told, chance.choice((None, 0, 1, 2)))
 
 
 def test_the_short_cuts_change_no_verdict() -> None:
