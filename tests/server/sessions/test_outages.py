@@ -78,6 +78,21 @@ def test_an_expiry_that_comes_due_just_after_the_disk_has_paused_is_void():
     assert not server.has(session_id)
 
 
+def test_a_probe_of_an_earlier_term_decides_nothing(monkeypatch):
+    server = Server()
+    session_id = server.silent_session(4_000)
+    server.run(4_600, fsync_ms=60_000)
+    assert len(server.replica.collected) == 1
+    with monkeypatch.context() as patch:
+        patch.setattr(server.replica, "leads", False)
+        server.run(5_000)
+    server.run(500, fsync_ms=60_000)
+    server.replica.commit()
+    assert server.has(session_id)
+    server.run(6_000)
+    assert not server.has(session_id)
+
+
 def test_time_with_a_full_disk_does_not_count():
     server = Server()
     session_id = server.silent_session(4_000)

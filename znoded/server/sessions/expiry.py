@@ -80,6 +80,7 @@ class SessionClock:
             self._sessions.restart_clock(now_ms)
         if not self._availability.ends_sessions:
             self._time_ms = self._committed_ms = now_ms
+            self._probed_ms = None
             self._sessions.pass_over()
             return
         stopped_ms = self._advance(now_ms)
