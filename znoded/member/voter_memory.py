@@ -17,15 +17,17 @@ _REPORT_BYTES = 7
 ENTRY_SHARE = 0.9
 
 
-def limiting(rooms: Mapping[int, int], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
-    """Of all voters' rooms, those that limit the tree. A minority that is too small for it already limits nothing."""
-    sizes = sorted((size or memory.NO_LIMIT for size in rooms.values()), reverse=True)
-    quorum_bytes = sizes[len(sizes) // 2]
-    return {
-        number: size
-        for number, size in rooms.items()
-        if size and (size >= quorum_bytes or tree_bytes <= size * (1 if number in logged else ENTRY_SHARE))
-    }
+def limiting(rooms: Mapping[int, int | None], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
+    """Of all voters' rooms, those that limit the tree. A minority that is too small for it already limits nothing.
+
+    A voter that has not reported (None) is no reason to set a limit, nor to lift one.
+    """
+
+    def limits(size: int, is_logged: bool) -> bool:
+        larger = sum(not is_logged if each is None else each == 0 or each > size for each in rooms.values())
+        return 2 * larger <= len(rooms) or tree_bytes <= size * (1 if is_logged else ENTRY_SHARE)
+
+    return {number: size for number, size in rooms.items() if size and limits(size, number in logged)}
 
 
 class VoterMemory:
@@ -72,7 +74,7 @@ class VoterMemory:
         if raft_id in numbers:
             self._reports[numbers[raft_id]] = int.from_bytes(report)
         known = tree.voter_memory | self._reports
-        rooms = {numbers[each]: known.get(numbers[each], 0) for each in voters}
+        rooms = {numbers[each]: known.get(numbers[each]) for each in voters}
         wanted = limiting(rooms, tree.voter_memory, memory.estimate(tree))
         if self._proposed == tree.voter_memory:
             self._proposed = None
