@@ -78,6 +78,22 @@ def test_on_a_full_disk_a_checkpoint_need_not_wait_for_the_log(cell):
     assert checkpointer_of(cell[2]).store.index == cell[1].replica.applied_index - 1
 
 
+def test_a_backup_waits_for_a_slow_log_and_fails_at_a_full_one(cell):
+    cell[2].log_thread.held = True
+    cell.write(2)
+    checkpoints, failures = cell[2].replica._running.checkpoints, []
+    stored = checkpoints.store_applied().addErrback(failures.append)
+    cell.run(0.5)
+    assert not stored.called
+    cell[2].log_thread.on_writable(False)
+    cell.run_until(lambda: failures)
+    assert "no backup was made" in failures[0].getErrorMessage()
+    cell[2].log_thread.release()
+    cell[2].log_thread.on_writable(True)
+    cell.result_of(checkpoints.store_applied())
+    assert checkpointer_of(cell[2]).store.index == cell[2].replica.applied_index
+
+
 def test_a_stop_gives_up_a_checkpoint_whose_entries_are_never_written(cell):
     cell[2].log_thread.held = True
     cell.write(2)

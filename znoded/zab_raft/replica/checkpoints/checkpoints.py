@@ -75,9 +75,17 @@ class Checkpoints:
         while self._store.index < index:
             if self.arrival:
                 raise CheckpointFailed("no backup was made: a snapshot of the leader is put in place just now")
-            yield self.checkpointer.begin()
-            if self.checkpointer.is_stuck or self._driver.failed:
+            if not (yield self._store_now()):
                 raise CheckpointFailed("no backup was made: the checkpoint cannot be stored")
+
+    @inlineCallbacks
+    def _store_now(self) -> Generator[Deferred[Any], Any, bool]:
+        """False if the checkpoint fails, or waits for entries that a full disk does not take."""
+        node, stored = self._node, self.checkpointer.begin().addCallback(lambda _none: self._driver.waiters.poke())
+        yield self._driver.wait_until(
+            lambda: stored.called or (not self._log.has_room and node.durably_applied_index < node.applied_index), None
+        )
+        return stored.called and not (self.checkpointer.is_stuck or self._driver.failed)
 
     @inlineCallbacks
     def keep_evidence(self) -> Generator[Deferred[Any], Any, str]:
