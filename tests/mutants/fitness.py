@@ -38,7 +38,7 @@ SIMULATED = {
         Mutant("proxy-stays-at-a-distant-member", UPSTREAM, "grade == FAR", "False"),
     ],
     "clients_do_not_notice_one_sick_member[little memory-follower]": [
-        Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "size >= quorum_bytes", "True"),
+        Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "2 * larger <= len(rooms)", "True"),
     ],
     "all_clients_leave_a_failing_member_except_one_that_knows_no_other": [
         Mutant("moved-client-comes-straight-back", "server/handshake.py", " in availability.sent_away", " in ()"),
@@ -53,6 +53,9 @@ SIMULATED = {
     ],
     "a_leader_that_blocks_all_writes_yields_at_once_each_time": [
         Mutant("blocking-leader-backs-off", HANDOVER, "(is_sick and blocks)", "False"),
+    ],
+    "a_leader_whose_disk_hangs_yields_although_a_follower_is_unfit": [
+        Mutant("unfit-follower-keeps-a-hung-leader", RANKING, "own.hangs and", "False and"),
     ],
     "the_highest_priority_leads_unless_it_is_unfit_or_the_operator_has_chosen_another": [
         Mutant("priority-is-ignored", RANKING, "-self.priority", "0"),

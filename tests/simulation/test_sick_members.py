@@ -101,6 +101,10 @@ def test_all_clients_leave_a_failing_member_except_one_that_knows_no_other():
             run.let_pass(SETTLE_S)
             assert bound.has_written_and_read
             assert (bound.sessions, bound.connections) == (1, 2)
+            run._end_trouble()
+            run._await("recovery", lambda: not machine.replica.unfit_cause)
+            run.sick.sicken(machine, "little CPU")
+            run._await("move in the next sickness", lambda: bound.connections == 3)
 
 
 @pytest.mark.parametrize(
@@ -177,6 +181,16 @@ def test_a_leader_that_blocks_all_writes_yields_at_once_each_time():
             leader.run(partial(leader.replica.transfer_leadership, sick.number))
             run.let_pass(1.0)
             assert (sick.leads, sick.replica.term) == (False, term + 2)
+
+
+def test_a_leader_whose_disk_hangs_yields_although_a_follower_is_unfit():
+    with cluster() as run, clients_at(run, [run.proxy]):
+        leader, (starved, healthy) = run.leader(), followers(run)
+        run.sick.sicken(starved, "little CPU")
+        run._await("verdict", run.sick.named)
+        run.sick.sicken(leader, "hung disk")
+        run.let_pass(4.0, until=lambda: healthy.leads)
+        assert healthy.leads
 
 
 def test_the_highest_priority_leads_unless_it_is_unfit_or_the_operator_has_chosen_another():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -116,6 +117,10 @@ class Workers:
         if (pool := self._pool) is None:
             return Hosting(self._listeners)
         return Hosting(self._listeners, make_words=pool.add_cell, mark=pool.mark, publish_index=pool.next_publisher())
+
+    def cpu_s(self) -> float:
+        """The CPU time of this process and its workers."""
+        return time.process_time() + (self._pool.cpu_s if self._pool else 0)
 
     def fault(self) -> str:
         """Why the process is not ready, if its front ends are."""

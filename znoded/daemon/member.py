@@ -60,6 +60,7 @@ from znoded.status.slow_log import measured_at
 from znoded.tenants.routes import Moves
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.machine import Application
+from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 
@@ -167,7 +168,8 @@ def member_features(
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)
-    assembled = assemble_member(config, reactor, restart=process.restart, hosting=workers.hosting())
+    make = partial(make_replica, environment=Environment(cpu_s=workers.cpu_s))
+    assembled = assemble_member(config, reactor, make, process.restart, workers.hosting())
     server, member = assembled.server, assembled.server.front_end
     replica, access = member.backend, OperatorAccess(config.data_dir, config.auth)
     api, api_connections = http_api(server)

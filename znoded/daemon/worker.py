@@ -9,6 +9,7 @@ import os
 import signal
 import socket
 import sys
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -105,6 +106,7 @@ class _Process:
         self._starting: list[Deferred[None]] = []
         self._draining: Deferred[Any] | None = None
         self._is_stopping = False
+        self._cpu_s = time.process_time()
 
     def _parent_gone(self) -> None:
         """Its clients have to look elsewhere at once, and it has nothing to save."""
@@ -175,7 +177,8 @@ class _Process:
     def _beat(self) -> None:
         serves = [worker.words.server.has_leader and not self._is_stopping for worker in self._front_ends]
         reports = [worker.clients.report() for worker in self._front_ends]
-        self._channel.send(Heartbeat(serves, reports, self._ports.taken_count))
+        before_s, self._cpu_s = self._cpu_s, time.process_time()
+        self._channel.send(Heartbeat(serves, reports, self._ports.taken_count, self._cpu_s - before_s))
 
     def _relay(self, cell: int, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
         number = next(self._word_numbers)

@@ -16,7 +16,13 @@ from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.own_line import Listing
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
-from znoded.zab_raft.replica.options import LOG_BACKLOG_BYTES, WAITING_BYTES, ReplicaOptions, founding_table
+from znoded.zab_raft.replica.options import (
+    LOG_BACKLOG_BYTES,
+    WAITING_BYTES,
+    Environment,
+    ReplicaOptions,
+    founding_table,
+)
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.options import StorageOptions
 
@@ -97,6 +103,6 @@ def peer_port_is_open(config: Config) -> bool:
     return bool(config.cell.members) and is_unprotected(config, config.peer_listen)
 
 
-def make_replica(config: Config, reactor: Reactor) -> Replica:
+def make_replica(config: Config, reactor: Reactor, environment: Environment | None = None) -> Replica:
     """The replica of this configuration, not started yet."""
-    return Replica(reactor, replica_options(config), partial(make_peers, config, reactor))
+    return Replica(reactor, replica_options(config), partial(make_peers, config, reactor), environment)

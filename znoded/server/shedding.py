@@ -114,11 +114,12 @@ class Shedding:
         """Move each session away from a failing member, once: a client that comes back has nowhere else to go."""
         grade = self._backend.grade
         if grade < UNFIT:
+            self._moved.clear()
             self._availability.sent_away.clear()
         if grade < FAILING or self._fault or not self._pause.is_due(self._reactor.seconds()):
             return
         connections = self._connections()
-        self._moved &= {each.session_id for each in connections}
+        self._moved = {each for each in self._moved if each in self._state.tree.sessions}
         sessions = {
             each.id: each for each in self._movable(connections, TIMEOUT_PER_TRY_MS) if each.id not in self._moved
         }

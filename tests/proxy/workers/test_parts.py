@@ -15,6 +15,7 @@ from znoded.daemon.common_features import Workers
 from znoded.daemon.member import assemble_member
 from znoded.net.mailbox import Mailbox
 from znoded.proxy.workers import pool
+from znoded.proxy.workers.messages import Heartbeat
 
 
 @pytest.mark.parametrize("plugin", [service, proxy_service], ids=["member", "proxy"])
@@ -43,6 +44,14 @@ def pool_of(config, clock):
     workers = Workers(config, clock)
     assemble_member(config, clock, hosting=workers.hosting())
     return workers._pool
+
+
+def test_the_cpu_time_of_workers_counts_as_that_of_their_member(tmp_path, monkeypatch):
+    monkeypatch.setattr("time.process_time", lambda: 1.0)
+    workers = Workers(parse({"data_dir": str(tmp_path), "client": {"workers": 2}}), Clock())
+    for cpu_s in (0.5, 0.25):
+        workers._pool.received(None, Heartbeat([], [], 0, cpu_s))
+    assert workers.cpu_s() == 1.75
 
 
 def test_a_sender_takes_back_the_sockets_that_were_not_received():

@@ -53,6 +53,8 @@ class Heartbeat(NamedTuple):
     serves: list[bool]
     reports: list[Report]
     taken_count: int
+    #: The CPU time that it has used since its last heartbeat.
+    cpu_s: float
 
 
 class Survey(NamedTuple):

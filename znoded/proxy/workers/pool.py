@@ -93,6 +93,7 @@ class Pool:
         self.ports = Dispatcher(reactor, self._takers, self._may_accept)
         self.listeners = Listeners(reactor, self.ports)
         self.mark = new_mark()
+        self.cpu_s = 0.0
 
     def next_publisher(self) -> Callable[[int], None]:
         """Tells the workers the log index of the last command, for the cell that is added next."""
@@ -215,6 +216,7 @@ class Pool:
     def received(self, child: Child, message: object) -> None:
         match message:
             case Heartbeat(serves, reports):
+                self.cpu_s += message.cpu_s
                 for server, report in zip(self._servers, reports, strict=True):
                     server.clients.reported(child.number, report)
                 if any(serves) and self._serves_all(child):

@@ -49,7 +49,7 @@ def test_disks_that_are_all_slow_are_no_fault_and_an_idle_cluster_forgets_them(c
 def test_a_verdict_fades_without_any_write(cell):
     cell[2].log_thread.held = True
     cell.write(1)
-    cell.run_until(lambda: "its fsyncs take" in cell[3].replica.members()[1].unfit, 4)
+    cell.run_until(lambda: "its fsyncs hang" in cell[3].replica.members()[1].unfit, 4)
     cell[2].log_thread.release()
     cell.run_until(lambda: not cell[2].replica.unfit_cause and not cell[3].replica.members()[1].unfit, 8)
 

@@ -12,6 +12,7 @@ from znoded.zab_raft.replica.fitness.report import SEVERE_LOSS, SOME_LOSS, Repor
 SICK = [
     ({"is_full": True}, "disk_full", UNFIT),
     ({"is_full": True, "is_behind": True}, "disk_full", UNFIT),
+    ({"fsync_ms": 3000, "hangs": True}, "disk_hung", UNFIT),
     ({"fsync_ms": 250}, "disk_slow", UNFIT),
     ({"fsync_ms": 250, "is_behind": True}, "disk_slow", FAILING),
     ({"high_lag_ms": 60, "cpu_percent": 10}, "cpu", FAILING),
@@ -49,6 +50,7 @@ def test_a_member_is_unfit_only_beside_a_quorum_that_is_better_off(fields, cause
     ("own", "others"),
     [
         ({"fsync_ms": 15}, {}),
+        ({"fsync_ms": 4000, "hangs": True}, {"fsync_ms": 3900}),
         ({"fsync_ms": 900}, {"fsync_ms": 10, "commit_ms": 500}),
         (
             {"cpu_percent": 90, "lag_ms": 80, "high_lag_ms": 99, "fsync_ms": 150, "distance_ms": 100, "write_rate": 9},

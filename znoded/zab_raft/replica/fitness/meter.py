@@ -28,7 +28,7 @@ GOLDEN_RATIO = 0.618034
 
 
 class Meter:
-    """`cpu_s()` is the CPU time of this process."""
+    """`cpu_s()` is the CPU time of this process and its workers."""
 
     def __init__(
         self,

@@ -62,6 +62,7 @@ def _is_farther(own: Report, other: Report) -> bool:
 #: The worst first: whether one member is clearly worse off than another, and how to say so.
 CAUSES: dict[str, tuple[Callable[[Report, Report], bool], str]] = {
     "disk_full": (lambda own, other: own.is_full > other.is_full, "its disk is full"),
+    "disk_hung": (lambda own, other: own.hangs and _has_slower_disk(own, other), "its fsyncs hang"),
     "network": (lambda own, other: own.loss - other.loss == SEVERE_LOSS, "severe packet loss to the other voters"),
     "cpu": (_lacks_cpu, "it lacks CPU time, and runs {own.high_lag_ms} ms late on {own.cpu_percent}% of a core"),
     "disk_slow": (_has_slower_disk, "its fsyncs take {own.fsync_ms} ms, and those of a quorum {quorum_ms} ms"),
