@@ -74,6 +74,7 @@ class Outages:
         these backs off once it is disconnected. The other's timeout is nearly over when the outage begins.
         """
         simulation, world = self._simulation, self._simulation.world
+        simulation._await("promotion of new voters", simulation.has_all_voters)  # it would change what a quorum is
         dead, patient, late, *eager = (self.holder() for _ in range(6))
         sessions = {each: each.session_id for each in (patient, late, *eager)}
         disks, lasts_s = self._machines(scope), self._chance.uniform(2.0, 3.0) * TIMEOUT_S

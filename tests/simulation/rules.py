@@ -94,6 +94,8 @@ class Before(NamedTuple):
     options: TreeOptions
     room_bytes: int
     memory_room_bytes: int
+    #: Of the tenant's paths, stats and settings. It has to leave as much memory free.
+    tenant_overhead_bytes: int
 
     def exceeded(self, path: bytes, data: bytes, is_create: bool) -> str:
         """The limit that this write would exceed; empty for none."""
@@ -120,6 +122,9 @@ class Before(NamedTuple):
         policy = self.access.policy
         if not policy or not is_within(path, TOP):
             return ""
+        free_bytes = self.memory_room_bytes - new_bytes + ZNODE_BYTES - STAT_BYTES
+        if is_create and self.tenant_overhead_bytes + len(path) + STAT_BYTES > free_bytes:
+            return "a tenant's share of the memory"
         is_large = len(data) > policy["max_value_bytes"]
         return "a tenant's quota" if is_large or is_above(TOP, policy["max_znodes"], policy["max_bytes"]) else ""
 
@@ -168,9 +173,10 @@ class Rules:
             self._zxids.append(tree.zxid)
             self._accesses.append(access)
         self._check_usage(tree, access)
-        self._before = Before(
-            nodes, access, tree.options, tree.keyspace_limit_bytes - tree.keyspace_bytes, _memory_room(tree)
-        )
+        room_bytes = tree.keyspace_limit_bytes - tree.keyspace_bytes
+        tenant = tree.tenants.by_name.get(NAME) if tree.tenants else None
+        overhead_bytes = tenant.overhead_bytes if tenant else 0
+        self._before = Before(nodes, access, tree.options, room_bytes, _memory_room(tree), overhead_bytes)
         self.nodes, self.level = nodes, tree.level
 
     def _check_write(self, before: Before, tree: Tree, step: Step) -> None:

@@ -213,7 +213,8 @@ class SickMembers:
         is_unmovable = sickness == "little CPU" and client.timeout_ms < 4000  # a reconnect could cost its session
         if (is_there and (sickness == "far away" or is_unmovable)) or self._is_preferred_from_afar(machine, sickness):
             return
-        bound_s = 0.035 + 4 * simulation.trouble.write_s
+        quorum = len(simulation.leader().replica.configuration.voters) // 2 + 1
+        bound_s = 0.035 + (2 + quorum) * simulation.trouble.write_s  # a write waits for the slowest of its disks
         for kind, took_s in client.took_s.items():
             is_fast = median(took_s) < bound_s and max(took_s) < 10 * bound_s
             require(is_fast, NOT_NOTICED, f"a {kind} of {who} takes {median(took_s):.3f} s, up to {max(took_s):.3f} s")

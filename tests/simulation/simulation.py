@@ -157,6 +157,7 @@ class Simulation:
         self._await("equal members", self._settles)
         probes = Probes(self)
         self._await("ready members", partial(self._are_ready, probes))
+        self._await("retry of failed checkpoints", self._have_checkpoints)
         self._await("equal members", self._settles)  # sessions may have ended meanwhile
         self._check_end()
         if self.proxies.hosts:
@@ -594,9 +595,17 @@ class Simulation:
     def _are_ready(self, probes: Probes) -> bool:
         self._tidy()
         leader = self.leader()
-        if leader is None or not probes.all_ready(self.servers):
+        return leader is not None and probes.all_ready(self.servers) and self.has_all_voters()
+
+    def has_all_voters(self) -> bool:
+        """There is a leader, and no member waits to become a voter."""
+        if (leader := self.leader()) is None:
             return False
         return leader.replica.standalone or leader.replica.configuration.voters == leader.replica.membership.voters
+
+    def _have_checkpoints(self) -> bool:
+        """After a failed checkpoint, stored history cannot be read until the next one."""
+        return not any(each.replica._running.checkpointer.has_failed for each in self._running())
 
     def _tidy(self) -> None:
         self.operator.tidy()
