@@ -122,17 +122,19 @@ class Backpressure:
     def _best_quorum_index(self) -> int:
         """Who has less is not needed, and would take its whole lag on top of its limit. 0 if all are needed."""
         node = self._node
-        indexes = {each: node.progress[each].match_index for each in self._storing_voters() - {node.id}}
-        indexes[node.id] = EVERYTHING
+        storing = self._storing_voters()
+        indexes = {each: EVERYTHING if each == node.id else node.progress[each].match_index for each in storing}
         return joint_committed(node.configuration.voters, node.configuration.outgoing, indexes)
 
     def _storing_voters(self) -> set[int]:
+        """A new leader has the reports at once, but needs time to see a follower stall."""
         node = self._node
-        others = ((each, node.progress[each]) for each in node.configuration.deciders if each != node.id)
-        return {node.id} | {
+        blocked = {raft_id for raft_id, report in self._reports.items() if report.hangs or report.is_full}
+        voters = ((each, node.progress[each]) for each in node.configuration.deciders - blocked)
+        return {
             each
-            for each, progress in others
-            if not (progress.is_silent or progress.is_stalled) and self._peers.connected(each)
+            for each, progress in voters
+            if not progress.is_stalled and (each == node.id or (self._peers.connected(each) and not progress.is_silent))
         }
 
     def _hasten_checkpoint(self) -> None:
