@@ -30,8 +30,8 @@ GRACE_MS = 1_000
 #: Of a session's ephemerals, so many are looked at.
 PATHS_SEEN = 16
 SEQUENCE_DIGITS = 10
-#: The session timeout that a client needs for each try to reconnect: Java's may wait 2 s, and pings after a third.
-TIMEOUT_PER_TRY_MS = 4_000
+#: The session timeout that a client needs to reconnect: Java's may wait 2 s, and pings after a third.
+MIN_TIMEOUT_MS = 4_000
 
 log = Logger()
 
@@ -120,13 +120,9 @@ class Shedding:
             return
         connections = self._connections()
         self._moved = {each for each in self._moved if each in self._state.tree.sessions}
-        sessions = {
-            each.id: each for each in self._movable(connections, TIMEOUT_PER_TRY_MS) if each.id not in self._moved
-        }
-        self._moved |= sessions.keys()
-        self._availability.sent_away = {
-            each.id for each in sessions.values() if each.timeout_ms >= 2 * TIMEOUT_PER_TRY_MS
-        }
+        sessions = {each.id for each in self._movable(connections, MIN_TIMEOUT_MS)} - self._moved
+        self._moved |= sessions
+        self._availability.sent_away = sessions
         clients = [each for each in connections if each.session_id in sessions]
         if chosen := [*clients, *(self.api.movable() if self.api else ())]:
             text = "closing {count} client connections: this member is unfit, and others serve them faster"
