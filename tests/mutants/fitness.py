@@ -5,6 +5,7 @@ from __future__ import annotations
 from tests.mutants.mutant import Mutant
 
 FITNESS, METER, RANKING = (f"zab_raft/replica/fitness/{name}.py" for name in ("fitness", "meter", "ranking"))
+BACKPRESSURE = "zab_raft/replica/loop/backpressure.py"
 HANDOVER = "zab_raft/replica/leadership/handover.py"
 NODE, RUNNING = "zab_raft/core/node.py", "zab_raft/replica/running.py"
 SHEDDING, UPSTREAM = "server/shedding.py", "proxy/upstream.py"
@@ -40,9 +41,18 @@ SIMULATED = {
     "clients_do_not_notice_one_sick_member[little memory-follower]": [
         Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "2 * larger <= len(rooms)", "True"),
     ],
-    "all_clients_leave_a_failing_member_except_one_that_knows_no_other": [
+    "all_clients_leave_a_failing_member_except_one_that_knows_no_other[4000]": [
         Mutant("moved-client-comes-straight-back", "server/handshake.py", " in availability.sent_away", " in ()"),
-        Mutant("client-is-moved-again-and-again", SHEDDING, "self._moved |= sessions.keys()", "pass"),
+        Mutant("client-is-moved-again-and-again", SHEDDING, "self._moved |= sessions", "pass"),
+    ],
+    "a_moved_client_is_not_refused_if_its_session_would_end_before_the_next_try": [
+        Mutant("refusal-costs-the-session", "server/handshake.py", " + RETRY_MS", ""),
+    ],
+    "a_follower_at_its_limit_takes_the_place_of_a_leader_whose_disk_hangs": [
+        Mutant("hung-voter-counts-as-storing", BACKPRESSURE, " - blocked", ""),
+        Mutant(
+            "leader-always-counts-as-storing", BACKPRESSURE, "if not progress.", "if each == node.id or not progress."
+        ),
     ],
     "nobody_moves_without_a_quorum_that_is_better_off[busy-1]": [
         Mutant("busy-member-is-sick", RANKING, "MARGIN_MS and not _is_busier(own, other)", "MARGIN_MS"),

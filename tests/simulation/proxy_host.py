@@ -64,6 +64,8 @@ class ProxyHost:
         self.pipe: Pipe | None = None
         self.follows_since_s = 0.0
         self.is_stopping = False
+        #: The index and digest of a sound copy that it gave up, until it has loaded a snapshot.
+        self.misjudged: tuple[int, int] | None = None
 
     @property
     def runs(self) -> bool:
@@ -172,12 +174,20 @@ class ProxyHost:
             self.pipe = link and self.pipe_of(link)
             self.follows_since_s = self.world.now_s
             self.world.note(f"proxy {self.number} follows {self.pipe.upstream if self.pipe else 'nobody'}")
-        if upstream._copy.has_diverged:
+        if upstream._copy.has_diverged and upstream.latest_digest != self.misjudged:
+            self.misjudged = upstream.latest_digest
             require(
-                False,
+                self._is_misjudged(*upstream.latest_digest),
                 "proxy copy is exact",
                 f"proxy {self.number} finds that its copy differs from its upstream's tree",
             )
+
+    def _is_misjudged(self, index: int, value: int) -> bool:
+        """A sound member has the same digest, and a leader with a flipped bit another: that counts until outvoted."""
+        victim = self.simulation.disk_faults.victim
+        statuses = {each: each.replica.digests for each in self.simulation._running()}
+        values = {each: status.value for each, status in statuses.items() if status.index == index}
+        return victim in values and victim.leads and values.pop(victim) != value and set(values.values()) == {value}
 
     # ---- its network
 

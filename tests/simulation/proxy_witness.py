@@ -63,7 +63,8 @@ class ProxyWitness:
     def loads_snapshot(self, host: ProxyHost) -> None:
         cluster = host.member.backend.cluster_id
         before, self._clusters[host.number] = self._clusters.get(host.number), cluster
-        if before != cluster or not host.tree.zxid:
+        misjudged, host.misjudged = host.misjudged, None
+        if before != cluster or not host.tree.zxid or misjudged:
             return
         self._simulation.reached["proxy snapshot"] += 1
         server = self._proxies.server(host.pipe_of(host.member.backend._link).upstream)

@@ -15,6 +15,7 @@ from statistics import median
 
 from tests.simulation import calls
 from tests.simulation.client import REGISTERS, Client
+from tests.simulation.windows import has_narrow_window
 from tests.zab_raft.core.history import require
 from znoded.jute.ops import CreateFlags, Op
 from znoded.tree import memory
@@ -40,9 +41,9 @@ NOT_NOTICED, NAMED = "clients do not notice a sick member", "sick member is name
 class TimedClient(Client):
     """Takes a lock, reads, and releases it, over and over. It begins at `server`, and if it `stays`, knows no other."""
 
-    def __init__(self, simulation, server, stays=False):
+    def __init__(self, simulation, server, stays=False, timeout_ms=8000):
         super().__init__(simulation, 100 + server.number, is_serializable=False, is_admin=True)
-        self.timeout_ms, self.only_server = 8000, server
+        self.timeout_ms, self.only_server = timeout_ms, server
         self.took_s = defaultdict(list)
         self.errors = set()
         self.connections = 0
@@ -184,8 +185,10 @@ class SickMembers:
             client.took_s.clear()
             client.errors.clear()
         simulation.let_pass(WATCH_S)
-        for client in clients.values():
-            self._check_client(client, machine, sickness)
+        members = [self._member_of(each) for each in clients.values()]
+        for client, member in zip(clients.values(), members, strict=True):
+            turns = members.count(member) if has_narrow_window(simulation.seed) else 1
+            self._check_client(client, machine, sickness, turns)
             client.close()
         named, words = self.named(), SICKNESSES[sickness]
         require(not machine.leads or self._is_preferred_from_afar(machine, sickness), NAMED, f"it leads: {sickness}")
@@ -204,7 +207,15 @@ class SickMembers:
         is_chosen = machine.replica._running.fitness.chosen == (machine.voter.id, machine.replica.term)
         return sickness == "far away" and machine.leads and (is_chosen or machine.member.config.priority > min(others))
 
-    def _check_client(self, client, machine, sickness):
+    def _member_of(self, client):
+        """The number of the member that proposes its writes."""
+        number, proxies = client.line and client.line.machine_number, self._simulation.proxies.hosts
+        while number in proxies and proxies[number].pipe:
+            number = proxies[number].pipe.upstream
+        return number
+
+    def _check_client(self, client, machine, sickness, turns):
+        """`turns`: so many clients share a member that has only one write under way at a time."""
         simulation = self._simulation
         who = f"client {client.number} beside member {machine.number} ({sickness})"
         require(client.sessions == 1, NOT_NOTICED, f"{who} lost its session")
@@ -216,5 +227,5 @@ class SickMembers:
         quorum = len(simulation.leader().replica.configuration.voters) // 2 + 1
         bound_s = 0.035 + (2 + quorum) * simulation.trouble.write_s  # a write waits for the slowest of its disks
         for kind, took_s in client.took_s.items():
-            is_fast = median(took_s) < bound_s and max(took_s) < 10 * bound_s
+            is_fast = median(took_s) < bound_s * (turns if kind == "write" else 1) and max(took_s) < 10 * bound_s
             require(is_fast, NOT_NOTICED, f"a {kind} of {who} takes {median(took_s):.3f} s, up to {max(took_s):.3f} s")

@@ -57,8 +57,8 @@ def upstream_as(run, role):
 
 
 @contextmanager
-def clients_at(run, servers, stays=False):
-    clients = [TimedClient(run, each, stays) for each in servers]
+def clients_at(run, servers, **options):
+    clients = [TimedClient(run, each, **options) for each in servers]
     run._await("clients", lambda: all(each.has_written_and_read for each in clients))
     yield clients
     for each in clients:
@@ -90,10 +90,14 @@ def test_the_clients_of_a_hung_follower_are_moved_before_it_falls_behind():
         assert max(clients[0].took_s["write"]) < 0.05
 
 
-def test_all_clients_leave_a_failing_member_except_one_that_knows_no_other():
+@pytest.mark.parametrize("timeout_ms", [4000, 8000])
+def test_all_clients_leave_a_failing_member_except_one_that_knows_no_other(timeout_ms):
     with cluster() as run:
         machine = followers(run)[0]
-        with clients_at(run, [machine] * 12) as free, clients_at(run, [machine], stays=True) as (bound,):
+        with (
+            clients_at(run, [machine] * 12, timeout_ms=timeout_ms) as free,
+            clients_at(run, [machine], stays=True, timeout_ms=timeout_ms) as (bound,),
+        ):
             run.sick.sicken(machine, "little CPU")
             run.let_pass(SETTLE_S)
             assert all(each.line.machine_number != machine.number for each in free)
@@ -105,6 +109,19 @@ def test_all_clients_leave_a_failing_member_except_one_that_knows_no_other():
             run._await("recovery", lambda: not machine.replica.unfit_cause)
             run.sick.sicken(machine, "little CPU")
             run._await("move in the next sickness", lambda: bound.connections == 3)
+
+
+def test_a_moved_client_is_not_refused_if_its_session_would_end_before_the_next_try():
+    with cluster() as run, clients_at(run, followers(run)[:1], stays=True, timeout_ms=4000) as (client,):
+        connect, tries = client._connect, []
+
+        def connect_late():
+            tries.append(run.world.at(2.0, "reconnects", connect))
+
+        client._connect = connect_late
+        run.sick.sicken(followers(run)[0], "little CPU")
+        run._await("return", lambda: client.connections == 2)
+        assert (client.sessions, len(tries)) == (1, 1)
 
 
 @pytest.mark.parametrize(
@@ -191,6 +208,21 @@ def test_a_leader_whose_disk_hangs_yields_although_a_follower_is_unfit():
         run.sick.sicken(leader, "hung disk")
         run.let_pass(4.0, until=lambda: healthy.leads)
         assert healthy.leads
+
+
+def test_a_follower_at_its_limit_takes_the_place_of_a_leader_whose_disk_hangs():
+    with cluster(has_backpressure=True) as run, clients_at(run, [run.leader()]):
+        old, (sick, healthy) = run.leader(), followers(run)
+        run.sick.sicken(sick, "no checkpoint")
+        while not sick.replica._running.backpressure.refuses_entries:
+            run.features.backpressure.flood(0.05)
+        run.sick.sicken(old, "hung disk")
+        run.let_pass(4.0, until=lambda: healthy.replica._running.node.leading_term)
+        run.let_pass(0.2)
+        assert healthy.leads
+        for _ in range(10):
+            assert not sick.replica._running.backpressure.refuses_entries
+            run.let_pass(0.1)
 
 
 def test_the_highest_priority_leads_unless_it_is_unfit_or_the_operator_has_chosen_another():
