@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from tests.simulation import calls
+from tests.simulation.tenants import has_rates
 from tests.zab_raft.core.history import require
 from znoded.zab_raft.core.messages import size_bytes
 from znoded.zab_raft.storage.options import BACKLOG_CHECKPOINTS, StorageOptions
@@ -70,8 +71,16 @@ class Backpressure:
             self._simulation.world.at(self._chance.expovariate(1 / WRITE_EVERY_S), "writes", self._write_now_and_then)
 
     def _write(self, value_bytes: int) -> None:
-        if client := next((each for each in self._simulation.clients if each._is_open), None):
+        if client := self._writer():
             client._ask(calls.set_data(b"/burst", client._value().ljust(value_bytes)))
+
+    def _writer(self):
+        return next((each for each in self._simulation.clients if each._is_open), None)
+
+    def _held_bytes(self) -> int:
+        """What waits behind a request that a tenant's rate holds back. It will be under way all at once."""
+        client = self._writer()
+        return len(client.line.connection.kept or b"") if client and has_rates(self._simulation.seed) else 0
 
     def look(self, machine: Machine) -> None:
         """Something has changed at this member."""
@@ -108,12 +117,14 @@ class Backpressure:
         bounds = {
             each: max(LIMIT_BYTES, each.replica.backlog_bytes) + UNDER_WAY_BYTES for each in simulation._running()
         }
+        held_bytes = 0
         for _ in range(round(lasts_s / FLOOD_EVERY_S)):
+            held_bytes = max(held_bytes, self._held_bytes())
             self._write(FLOOD_VALUE_BYTES)
             simulation.let_pass(FLOOD_EVERY_S)
             for machine, bound_bytes in bounds.items():
                 if machine.is_in_cluster:
-                    self._check(machine, bound_bytes)
+                    self._check(machine, bound_bytes + held_bytes)
             check()
 
     def _check(self, machine: Machine, bound_bytes: int) -> None:

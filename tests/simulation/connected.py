@@ -98,9 +98,13 @@ class ConnectedWitness:
             require(False, "connected session is live", text)
 
     def _is_beyond_assumption(self, client: Client) -> bool:
-        """Its server has not heard it for a whole timeout, and measures that with too slow a clock."""
+        """Its server has not heard it for a whole timeout, or too late to count, and has too slow a clock."""
         simulation, line = self._simulation, client.line
-        if line is None or simulation.world.now_s - line.heard_s < client.timeout_ms / 1000:
+        if line is None:
+            return False
+        live = line.connection.live
+        is_late = live is not None and live.late_ms > live.heard_ms
+        if not is_late and simulation.world.now_s - line.heard_s < client.timeout_ms / 1000:
             return False
         fastest = max(machine.rate for machine in simulation.machines.values())
         return simulation.proxies.server(line.machine_number).rate < MIN_CLOCK_RATE * fastest
