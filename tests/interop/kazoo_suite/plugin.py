@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
+from functools import partialmethod
 from pathlib import Path
 from typing import Any
 
@@ -42,20 +43,13 @@ NOT_OVER_TLS = {
 # These files repeat the client's tests on other event loops; over TLS they are skipped to save time.
 FILES_NOT_OVER_TLS = ("test_gevent_handler.py", "test_eventlet_handler.py")
 
-# Tests that race, each with the reason why a failure of it is tried again. The first: Kazoo's start() takes the client
+# Tests that race, each with the reason why a failure of it is tried again. Kazoo's start() takes the client
 # for connected before SASL is through, and does not raise AuthFailedError when the refusal overtakes its next step. A
 # ZooKeeper 3.9.5 on a busy machine shows it too, a quicker server more often.
 CONNECTED_BEFORE_SASL = "start() does not wait for SASL and is overtaken by its refusal"
-SESSION_OF_10_S = "a server has to be started again before its session ends, which takes a busy machine too long"
 TRIED_AGAIN = {
     "test_sasl.py::TestSASLDigestAuthentication::test_invalid_sasl_auth": CONNECTED_BEFORE_SASL,
     "test_sasl.py::TestLegacySASLDigestAuthentication::test_invalid_sasl_auth": CONNECTED_BEFORE_SASL,
-    "test_client.py::TestClient::test_request_queuing_session_expired": SESSION_OF_10_S,
-    "test_client.py::TestClient::test_request_queuing_session_recovered": SESSION_OF_10_S,
-    "test_gevent_handler.py::TestGeventClient::test_request_queuing_session_expired": SESSION_OF_10_S,
-    "test_gevent_handler.py::TestGeventClient::test_request_queuing_session_recovered": SESSION_OF_10_S,
-    "test_eventlet_handler.py::TestEventletClient::test_request_queuing_session_expired": SESSION_OF_10_S,
-    "test_eventlet_handler.py::TestEventletClient::test_request_queuing_session_recovered": SESSION_OF_10_S,
 }
 TRIES = 5
 
@@ -88,6 +82,15 @@ def _time_for_the_queue(request, monkeypatch):
     """This test gives three threads 0.1 s for several writes, and counts their results whether they ended or not."""
     if listed_name(request.node) == "test_queue.py::KazooLockingQueueTests::test_concurrent_execution":
         monkeypatch.setattr("kazoo.handlers.threading.SequentialThreadingHandler.event_object", lambda _: LongerEvent())
+
+
+@pytest.fixture(autouse=True)
+def _time_for_a_restart(request, monkeypatch):
+    """These tests restart a server within a session of 10 s, which is too short on a busy machine."""
+    if request.node.name.startswith("test_request_queuing_session_"):
+        from kazoo.client import KazooClient
+
+        monkeypatch.setattr(KazooClient, "__init__", partialmethod(KazooClient.__init__, timeout=40))
 
 
 def pytest_unconfigure() -> None:
