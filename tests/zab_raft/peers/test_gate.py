@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.peers.gate import ADDED_AGAIN, Gate
+from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.identity import NO_CLUSTER, NO_RAFT_ID, Identity, successor_id
 from znoded.zab_raft.peers.incarnations import Incarnations
@@ -68,7 +69,7 @@ def test_only_a_removed_member_that_was_added_again_is_told_to_rejoin(
     gate: Gate, changes: dict, address: str, rejoins: bool
 ) -> None:
     fourth = replace(Identity(CELL, 4, 4, b"4" * 16), **changes)
-    assert gate.why_not_dialler(hello(fourth)._replace(address=address)).endswith(ADDED_AGAIN) == rejoins
+    assert gate.why_not_dialler(hello(fourth)._replace(address=address)).endswith(Cause.ADDED_AGAIN) == rejoins
 
 
 def test_who_looks_for_another_member_is_told(gate: Gate) -> None:

@@ -15,7 +15,7 @@ from znoded.net.rate_limited_log import PERIOD_S
 from znoded.net.sender import DirectSender
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, Outlet
-from znoded.zab_raft.peers.gate import NOT_JOINED_YET, Gate
+from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
@@ -73,7 +73,7 @@ def test_a_member_that_is_still_blank_is_no_reason_to_warn() -> None:
     clock = Clock()
     refusals = RefusalLog(clock.seconds)
     with capturedLogs() as events:
-        for reason in (f"member 2 {NOT_JOINED_YET}", f"the peer reports: member 2 {NOT_JOINED_YET}"):
+        for reason in (f"member 2 {Cause.NOT_JOINED_YET}", f"the peer reports: member 2 {Cause.NOT_JOINED_YET}"):
             refusals.add("a", "a:1", reason)
             refusals.add("a", "a:1", reason)
         clock.advance(PERIOD_S)

@@ -16,8 +16,9 @@ from twisted.python.failure import Failure
 from znoded.addresses import Address
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.connection import PeerConnection
-from znoded.zab_raft.peers.gate import ADDED_AGAIN, NOT_JOINED_YET, Gate, why_not_expected
+from znoded.zab_raft.peers.gate import Gate, why_not_expected
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.host_names import ResolvingEndpoint, remember_addresses
 from znoded.zab_raft.peers.identity import Identity, is_successor
@@ -130,14 +131,14 @@ class Dialled(PeerConnection):
         else:
             self._handshake.judged(payload)
             if self._purpose is not Purpose.ENTER and self.other.cell != self._dialler.gate.identity.cell:
-                raise Mistrusted(f"member {self._number} {NOT_JOINED_YET}")  # it has entered only since its reply
+                raise Mistrusted(f"member {self._number} {Cause.NOT_JOINED_YET}")  # it has joined since its reply
             if self._purpose is not Purpose.ENTER and self.other.raft_id != self._raft_id:
                 raise Mistrusted(why_not_expected(self.other, self._raft_id))
             self.opened.callback(self)
 
     def refused(self, reason: str) -> None:
         self._refusal = Refused(reason)
-        if self._replied and reason.endswith(ADDED_AGAIN):  # the acceptor has proven to be a member of this cluster
+        if self._replied and self._refusal.cause is Cause.ADDED_AGAIN:  # the acceptor has proven to be a member
             self._dialler.gate.on_added_again()
         self._dialler.refusals.add(self.host, f"member {self._number} at {self._address}", reason)
 

@@ -6,18 +6,13 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol, SupportsBytes
 
 from znoded.addresses import listens_at
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.identity import Identity, is_successor
 from znoded.zab_raft.peers.levels import Levels, Versions
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.proxies import ProxyDoor
 
-#: Ends the refusal of a blank member. Peers of every release match this text, so only the log rewords it.
-NOT_JOINED_YET = "is not in a cell yet"
-#: How the verdict ends that makes a removed member rejoin. The dialler acts on this text, so it must not change.
-ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
-#: Part of the reason why a member ends that a recovery gave up. It is stored in `repair`, so it must not change.
-GIVEN_UP = "which was given up: `znoded recover`"
 CALLERS_LIMIT = 256
 
 
@@ -95,7 +90,7 @@ class Gate:
         if own.blank and not other.blank and len(self.callers) < CALLERS_LIMIT:
             self.callers[other.number] = hello.address
         if self._was_added_again(hello):
-            return f"{_name(other)} {ADDED_AGAIN}"
+            return f"{_name(other)} {Cause.ADDED_AGAIN}"
         return self._why_not_member(other) or self.why_not_versions(other.number, hello.versions)
 
     def _was_added_again(self, hello: Hello) -> bool:
@@ -143,9 +138,9 @@ class Gate:
     def _why_not_member(self, other: Identity) -> str:
         own = self.identity
         if own.blank:
-            return f"member {own.number} {NOT_JOINED_YET}"
+            return f"member {own.number} {Cause.NOT_JOINED_YET}"
         if other.blank:
-            return f"member {other.number} {NOT_JOINED_YET}"
+            return f"member {other.number} {Cause.NOT_JOINED_YET}"
         if other.cell != own.cell:
             return self._why_not_of_another_cluster(other)
         if other.raft_id == own.raft_id:
@@ -175,7 +170,7 @@ class Gate:
         is_survivor = self._incarnations.has(other.raft_id, other.incarnation)
         if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
-                f"{cells}, {GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
+                f"{cells}, {Cause.GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
                 "cluster with `znoded members add`, and start it again"
             )
         return cells

@@ -22,6 +22,7 @@ from typing import NamedTuple
 from znoded.feature_level import Level
 from znoded.input_files import secret_text
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Versions
 
@@ -55,6 +56,10 @@ class Purpose(IntEnum):
 
 class Refused(Exception):
     """The other side does not go on with this one; the text is its reason."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason)
+        self.cause = Cause.of(reason)
 
 
 class Mistrusted(Exception):

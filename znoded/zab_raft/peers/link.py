@@ -10,8 +10,8 @@ from twisted.python.failure import Failure
 
 from znoded.backoff import Backoff
 from znoded.net.rate_limited_log import RateLimitedLog
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.connection import DelayedCall
-from znoded.zab_raft.peers.gate import NOT_JOINED_YET
 from znoded.zab_raft.peers.handshake import Refused
 from znoded.zab_raft.peers.lanes import LaneDialler, Lanes
 
@@ -154,7 +154,7 @@ class Link:
         self._dialling = None
         if self._stopped:
             return
-        self._found_blank = failure.getErrorMessage().endswith(NOT_JOINED_YET)
+        self._found_blank = isinstance(failure.value, Refused) and failure.value.cause is Cause.NOT_JOINED_YET
         if self.dialled not in self._reported_unreachable and not failure.check(Refused):
             self._reported_unreachable.add(self.dialled)
             self._log.info(

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from twisted.logger import Logger, LogLevel
 
 from znoded.net.rate_limited_log import RateLimitedLog, printable
-from znoded.zab_raft.peers.gate import NOT_JOINED_YET
+from znoded.zab_raft.causes import Cause
 
 #: Of a period.
 LINES_LIMIT = 50
@@ -24,10 +24,10 @@ class RefusalLog:
     def add(self, host: str, where: str, reason: str) -> None:
         """A connection with `where`, an address on `host`, was refused by either side."""
         # Usual at a bootstrap: the first member dials the others before they have joined.
-        is_expected = reason.endswith(NOT_JOINED_YET)
+        is_expected = Cause.of(reason) is Cause.NOT_JOINED_YET
         if self._limit.admit((host, reason), is_counted=not is_expected):
             level = LogLevel.info if is_expected else LogLevel.warn
-            reason = reason.replace(NOT_JOINED_YET, "has not joined a cluster yet")
+            reason = reason.replace(Cause.NOT_JOINED_YET, "has not joined a cluster yet")
             log.emit(level, "peer connection with {where} refused: {reason}", where=where, reason=printable(reason))
 
 

@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
 from znoded.feature_level import Level
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import CommitConflict
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd
@@ -20,7 +21,6 @@ from znoded.zab_raft.errors import Excluded
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import OUTSIDE, has_been_member, read_standing, write_standing
 from znoded.zab_raft.peers.bootstrap import Found, Join
-from znoded.zab_raft.peers.gate import GIVEN_UP
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, new_cluster_id
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
@@ -153,7 +153,7 @@ class Startup:
             event="excluded",
             error=error,
         )
-        if GIVEN_UP in str(error):
+        if Cause.of(str(error)) is Cause.GIVEN_UP:
             self._given_up = self.directory.identity.cell
         if conflict := re.search(CommitConflict.PATTERN, str(error)):
             application.on_diverged(self.options.storage.member, int(conflict[1]))

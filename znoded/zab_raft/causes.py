@@ -1,0 +1,22 @@
+"""The causes that a member acts on, read from the text of a peer's refusal or of the reason in `DATA/repair`.
+
+Released versions send, store and match these texts, so none may change.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+
+class Cause(StrEnum):
+    """Each value is a part of the message."""
+
+    NOT_JOINED_YET = "is not in a cell yet"
+    ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
+    GIVEN_UP = "which was given up: `znoded recover`"
+    CONFLICT = "conflicts with the leader's at index"
+
+    @classmethod
+    def of(cls, message: str) -> Cause | None:
+        """The cause that a message names; None if it is only for the log."""
+        return next((cause for cause in cls if cause in message), None)
