@@ -29,6 +29,8 @@ class Level(IntEnum):
     #: znoded 0.5: reports of disk faults and snapshot progress, the repair of one of two voters in any term,
     #: the memory limit.
     HEALING = 5
+    #: znoded 0.6: process ids in the handshake, and the comparison of commits at the start of a link.
+    LINEAGE = 6
 
 
 #: The highest level that this version supports.

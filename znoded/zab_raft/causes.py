@@ -13,6 +13,8 @@ class Cause(StrEnum):
 
     NOT_JOINED_YET = "is not in a cell yet"
     ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
+    REMOVED = "was removed from the cluster; add it again"
+    HELD = "is already connected from another process"
     GIVEN_UP = "which was given up: `znoded recover`"
     CONFLICT = "conflicts with the leader's at index"
 

@@ -23,6 +23,10 @@ class Excluded(StorageError):
     """The member must not take part with these files. It can rejoin its cluster under a new raft id."""
 
 
+class IsCopy(StorageError):
+    """The directory is a copy, and its original runs."""
+
+
 class FilesChanged(StorageError):
     """Other files have appeared under the running member, as when a volume is mounted. It has to start again."""
 

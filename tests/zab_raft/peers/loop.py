@@ -65,6 +65,7 @@ class Handler:
 
     def __init__(self) -> None:
         self.frames: list[tuple[int, FrameKind, FrameRecord]] = []
+        self.causes = []
         self.events: list[tuple[Any, ...]] = []
         self.arrived: list[tuple[InstallSnapshot, str]] = []
         self.membership: dict[int, Welcome] = {}
@@ -100,8 +101,11 @@ class Handler:
     def abandoned(self, reason: str) -> None:
         self.events.append(("abandoned", reason))
 
-    def added_again(self) -> None:
-        self.events.append(("added again",))
+    def refused(self, cause) -> None:
+        self.causes.append(cause)
+
+    def original_answers(self, address) -> None:
+        self.events.append(("original", address))
 
 
 class Member:

@@ -11,6 +11,7 @@ from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
+from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import NO_CLUSTER, NO_RAFT_ID, Identity, successor_id
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.storage.files import Files
@@ -23,7 +24,7 @@ BLANK = Identity(NO_CLUSTER, 2, NO_RAFT_ID, b"2" * 16)
 
 @pytest.fixture
 def gate(tmp_path: Path) -> Gate:
-    gate = Gate(OWN, "first:2888", b"", incarnations=Incarnations(str(tmp_path)))
+    gate = Gate(OWN, "first:2888", b"", holders=Holders(float), incarnations=Incarnations(str(tmp_path)))
     gate.members = {1: (1, "first:2888"), 2: (2, "second:2888"), 5: (4, "fourth:2888")}
     gate.highest_id = 5
     return gate
@@ -113,13 +114,13 @@ class FullDisk(Files):
 
 
 def test_who_cannot_be_remembered_is_not_accepted(tmp_path: Path) -> None:
-    gate = Gate(OWN, "", b"", incarnations=Incarnations(str(tmp_path), FullDisk()))
+    gate = Gate(OWN, "", b"", holders=Holders(float), incarnations=Incarnations(str(tmp_path), FullDisk()))
     assert "cannot record the identity of member 2" in gate.why_not_dialler(hello(OTHER))
 
 
 def test_a_member_that_was_never_met_is_judged_by_its_binding(tmp_path: Path) -> None:
     Incarnations(str(tmp_path)).bind({2: OTHER.incarnation})
-    gate = Gate(OWN, "", b"", incarnations=Incarnations(str(tmp_path)))
+    gate = Gate(OWN, "", b"", holders=Holders(float), incarnations=Incarnations(str(tmp_path)))
     assert "lost or replaced" in gate.why_not_dialler(hello(replace(OTHER, incarnation=b"x" * 16)))
     assert gate.why_not_dialler(hello(OTHER)) == ""
 

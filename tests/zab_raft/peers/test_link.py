@@ -14,6 +14,7 @@ from twisted.logger import Logger, capturedLogs, formatEvent
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.zab_raft.peers.handshake import Refused
 from znoded.zab_raft.peers.link import Link
+from znoded.zab_raft.peers.placement import Placement
 
 
 class HandConnection:
@@ -75,6 +76,7 @@ class Bench:
             2,
             address=address,
             events=self.events,
+            placement=Placement("", {}),
             random=random,
             log=RateLimitedLog.about(Logger(), Clock(), "links", 6),
         )

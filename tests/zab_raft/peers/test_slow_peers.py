@@ -13,10 +13,12 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from znoded.net.rate_limited_log import PERIOD_S
 from znoded.net.sender import DirectSender
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, Outlet
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello
+from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.refusal_log import LINES_LIMIT, RefusalLog
@@ -34,7 +36,7 @@ class NoGuests:
 
 def test_a_slow_handshake_is_cut_off(tmp_path: Path) -> None:
     clock = Clock()
-    gate = Gate(OWN, "", b"", incarnations=Incarnations(str(tmp_path)))
+    gate = Gate(OWN, "", b"", holders=Holders(float), incarnations=Incarnations(str(tmp_path)))
     acceptor = Acceptor(clock, gate, RefusalLog(clock.seconds), NoGuests(), bytes)
     address = IPv4Address("TCP", "10.0.0.9", 4711)
     connection: Any = acceptor.buildProtocol(address)

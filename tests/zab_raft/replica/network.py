@@ -17,6 +17,7 @@ from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.peers.peers import PeerHandler
+from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource
 from znoded.zab_raft.peers.wire import FrameKind, FrameRecord, decode_frame, encode_frame
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, CheckpointSource
@@ -99,6 +100,7 @@ class SimulatedPeers:
         self.members: Mapping[int, tuple[int, str]] = {}
         self.is_open = False
         self.levels = Levels()
+        self.placement = Placement("", {})
         self._generation = 0
 
     def start(self) -> Deferred[None]:
@@ -149,6 +151,12 @@ class SimulatedPeers:
     def identify(self, raft_id: int) -> Deferred[Identity]:
         other = self.network.ends.get(self.members[raft_id][0])
         return succeed(other.identity) if other and self.network.reaches(self, other) else fail(ConnectionError())
+
+    def probe_own_address(self) -> None:
+        """Members have no addresses here."""
+
+    def number_of(self, raft_id: int) -> int:
+        return self.members[raft_id][0]
 
     def lossy(self) -> set[int]:
         return set()

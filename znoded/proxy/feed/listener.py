@@ -15,6 +15,7 @@ from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
+from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import NOBODY
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.proxies import Proxies
@@ -51,7 +52,15 @@ def proxy_acceptor(reactor: Reactor, config: Config, feed: Proxies) -> Acceptor:
     if tls := config.cell.tls:
         hosts = {number: member.peer for number, member in config.cell.members.items()}
         pinning = Pinning(hosts, tls.verify_hosts, tls.verify_incoming_hosts)
-    gate = Gate(NOBODY, "", b"", incarnations=guests, pinning=pinning, proxy_door=proxy_door(config, feed))
+    gate = Gate(
+        NOBODY,
+        "",
+        b"",
+        incarnations=guests,
+        holders=Holders(reactor.seconds),
+        pinning=pinning,
+        proxy_door=proxy_door(config, feed),
+    )
     return Acceptor(reactor, gate, RefusalLog(reactor.seconds), guests, os.urandom)
 
 

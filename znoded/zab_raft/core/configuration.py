@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from znoded.zab_raft.core.errors import InvariantBroken
@@ -48,6 +48,10 @@ class Configuration:
     @property
     def members(self) -> frozenset[int]:
         return self.voters | self.outgoing | self.learners
+
+    def is_quorum(self, members: Collection[int]) -> bool:
+        """Whether these are a majority of the voters, and of the outgoing ones."""
+        return all(2 * len(half.intersection(members)) > len(half) for half in (self.voters, self.outgoing) if half)
 
     def has_left(self, member: int) -> bool:
         """The id was removed, so that its messages mean nothing any more."""

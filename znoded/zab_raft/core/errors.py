@@ -41,19 +41,3 @@ class LostTail(CoreFailure):
     They were acknowledged and lost, so that this member may have voted or counted for what it no longer holds. It must
     not be refilled under its id: it has to join again under a new one.
     """
-
-
-class CommitConflict(CoreFailure):
-    """This member and the leader have committed different entries at one index: the cluster has lost a write.
-
-    That takes a fault that Raft does not allow for, such as data directories that were rolled back.
-    """
-
-    #: The message is stored, and read again at the next start.
-    PATTERN = r"conflicts with the leader's at index (\d+)"
-
-    def __init__(self, index: int) -> None:
-        super().__init__(
-            f"a committed entry conflicts with the leader's at index {index}: the cluster has lost acknowledged "
-            "writes, which this member's old files still have"
-        )

@@ -147,6 +147,13 @@ class Leadership:
         if progress is not None and progress.mode is Mode.REPLICATE:
             progress.become_probe()
 
+    def forget_match(self, member: int) -> None:
+        """Find out again what the member stores, as a new leader would."""
+        progress = self.progress.get(member)
+        if progress is not None:
+            self.unreachable(member)
+            progress.match_index = 0
+
     def entries_read(self, member: int, entries: Sequence[Entry]) -> None:
         """Entries from the disk, for one append. They are dropped if the member needs others by now."""
         progress = self.progress.get(member)

@@ -18,7 +18,7 @@ class Mode(Enum):
 
 
 class Progress:
-    """One member as its leader sees it. Always `match_index < next_index`, and `match_index` never goes back.
+    """One member as its leader sees it. Always `match_index < next_index`, and no answer lowers `match_index`.
 
     `match_index` is known to be stored there, `next_index` is to be sent next, `sent_commit` is the greatest commit
     index that was told.

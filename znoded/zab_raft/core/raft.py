@@ -11,10 +11,11 @@ from typing import Any
 
 from znoded.zab_raft.core.conf_change import ConfChange, changed
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.errors import CommitConflict, InvariantBroken, Reason, Refused
+from znoded.zab_raft.core.errors import InvariantBroken, Reason, Refused
 from znoded.zab_raft.core.leadership import Leadership
 from znoded.zab_raft.core.log import RaftLog
 from znoded.zab_raft.core.messages import (
+    NO_FLOOR,
     NOBODY,
     AppendRequest,
     AppendResponse,
@@ -87,6 +88,11 @@ class Raft:
         self.pace = Pace(options.election_ticks)
         #: The highest index at which a leader has confirmed a read of this member.
         self.confirmed_index = 0
+        #: Set by the driver: it neither votes nor stands for now; and an entry that another member has committed.
+        self.abstains = False
+        self.known_commit = NO_FLOOR
+        #: The members that have committed other entries than this one, each with an index. They are ignored.
+        self.conflicts: dict[int, int] = {}
         self._random_below = random_below
         self._forwarded = ForwardedReads(random_below(REQUEST_IDS), options.reads)
         self._acknowledged_index = 0  # to the present leader
@@ -125,11 +131,15 @@ class Raft:
         stored = self.log.stored
         return (stored.term(stored.last_index) or 0, stored.last_index) < self.floor
 
+    @property
+    def lacks_known_commit(self) -> bool:
+        return (self.log.last_term, self.log.last_index) < self.known_commit
+
     # Inputs
 
     def step(self, message: Message) -> None:
         """A message came."""
-        if message.to != self.id or self.configuration.has_left(message.sender):
+        if message.to != self.id or self.configuration.has_left(message.sender) or message.sender in self.conflicts:
             return
         if message.term > self.term:
             if not self._enter_term_of(message):
@@ -269,7 +279,7 @@ class Raft:
         """
         if self.leadership or self.id not in self.configuration.deciders or self.log.unstable.snapshot:
             return False
-        if self.is_below_floor:
+        if self.is_below_floor or self.abstains or self.lacks_known_commit:
             return False
         if self._is_storing_vote:
             return False
@@ -326,7 +336,8 @@ class Raft:
         free = self.vote == request.sender or (self.vote == NOBODY and self.leader == NOBODY)
         ahead = request.pre_vote and request.term > self.term
         granted = (free or ahead) and self.log.is_up_to_date(request.last_index, request.last_term)
-        if (request.last_term, request.last_index) < self._floor_for(request.sender):
+        floor = max(self._floor_for(request.sender), self.known_commit)
+        if self.abstains or (request.last_term, request.last_index) < floor:
             granted = False
         if granted and not request.pre_vote:
             self.vote = request.sender
@@ -427,7 +438,7 @@ class Raft:
                 (known[-1].index, known[-1].term) if known else (request.previous_index, request.previous_term)
             )
             if self._contradicts_commit(index, term, request.commit):
-                return  # of a leader that is deposed and does not know it yet
+                return  # most often of a leader that is deposed and does not know it yet
             if request.previous_index < committed:
                 self._answer_append(request, committed if self._committed_term == request.term else index)
                 return
@@ -445,7 +456,7 @@ class Raft:
     def _contradicts_commit(self, index: int, term: int, leader_commit: int) -> bool:
         """Whether an entry of the leader cannot be in a log with this member's committed ones.
 
-        Raises CommitConflict if the leader has committed it.
+        If the leader has committed it, the two conflict: data directories were rolled back.
         """
         if index > self.log.committed:
             contradicts = term < self._committed_term
@@ -453,7 +464,7 @@ class Raft:
             own_term = self.log.term(index)
             contradicts = term > self._committed_term if own_term is None else term != own_term
         if contradicts and index <= leader_commit:
-            raise CommitConflict(min(index, self.log.committed))
+            self.conflicts[self.leader] = min(index, self.log.committed)
         return contradicts
 
     def _was_discarded(self, index: int) -> bool:
@@ -478,7 +489,8 @@ class Raft:
     def _on_snapshot(self, message: InstallSnapshot) -> None:
         self._follow(message.sender)
         snapshot = message.snapshot
-        self._contradicts_commit(snapshot.index, snapshot.term, leader_commit=snapshot.index)
+        if self._contradicts_commit(snapshot.index, snapshot.term, leader_commit=snapshot.index):
+            return
         if snapshot.index > self.log.committed and self.id in snapshot.configuration.members:
             self._restore(snapshot)
         self._answer_append(message, self.log.committed)

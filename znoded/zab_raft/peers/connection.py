@@ -122,6 +122,7 @@ class PeerConnection(TwistedProtocol):
         self._is_open = False
         self.closing = False
         self.received_bytes = 0
+        self.heard_s = 0.0
         self.on_payload: Callable[[bytes], None] = self._shake
         #: Told the size of whatever arrives, also of a part of a frame.
         self.on_bytes: Callable[[int], None] | None = None
@@ -138,6 +139,7 @@ class PeerConnection(TwistedProtocol):
     def dataReceived(self, data: bytes) -> None:
         fit_reads(self.transport, len(data))
         self.received_bytes += len(data)
+        self.heard_s = self._reactor.seconds()
         if self.on_bytes:
             self.on_bytes(len(data))
         start = 0

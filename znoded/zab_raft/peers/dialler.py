@@ -21,7 +21,7 @@ from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import Gate, why_not_expected
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.host_names import ResolvingEndpoint, remember_addresses
-from znoded.zab_raft.peers.identity import Identity, is_successor
+from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
@@ -129,17 +129,31 @@ class Dialled(PeerConnection):
             self._replied = True
             self.say(self._handshake.proof)
         else:
-            self._handshake.judged(payload)
-            if self._purpose is not Purpose.ENTER and self.other.cell != self._dialler.gate.identity.cell:
-                raise Mistrusted(f"member {self._number} {Cause.NOT_JOINED_YET}")  # it has joined since its reply
-            if self._purpose is not Purpose.ENTER and self.other.raft_id != self._raft_id:
-                raise Mistrusted(why_not_expected(self.other, self._raft_id))
+            self._take_verdict(payload)
+            if self._purpose is not Purpose.ENTER:
+                self._accept_member(self._dialler.gate)
             self.opened.callback(self)
+
+    def _take_verdict(self, payload: bytes) -> None:
+        """The acceptor has proven who it is, so its cause counts."""
+        try:
+            self._handshake.judged(payload)
+        except Refused as refusal:
+            if refusal.cause:
+                self._dialler.gate.on_refused(refusal.cause)
+            raise
+
+    def _accept_member(self, gate: Gate) -> None:
+        if self.other.cell != gate.identity.cell:
+            raise Mistrusted(f"member {self._number} {Cause.NOT_JOINED_YET}")  # it has joined since its reply
+        if self.other.raft_id != self._raft_id:
+            raise Mistrusted(why_not_expected(self.other, self._raft_id))
+        if why := gate.why_not_process(self.other, self.versions):
+            raise Mistrusted(why)
+        gate.holders.add(self._raft_id, self.versions.process, self)
 
     def refused(self, reason: str) -> None:
         self._refusal = Refused(reason)
-        if self._replied and self._refusal.cause is Cause.ADDED_AGAIN:  # the acceptor has proven to be a member
-            self._dialler.gate.on_added_again()
         self._dialler.refusals.add(self.host, f"member {self._number} at {self._address}", reason)
 
     def ended(self, by_other: bool, why: str) -> None:
@@ -156,8 +170,9 @@ class Dialled(PeerConnection):
         why = why or gate.why_not_certificate(identity, self._purpose, self.transport, incoming=False)
         # These get the proof before they refuse, as they may know nobody to dial: a blank member learns that a cluster
         # counts on it, and one from before a recovery that it was given up.
-        refuses = identity.blank or is_successor(gate.identity.cell, of=identity.cell)
+        refuses = identity.blank or gate.gives_up(identity)
         if self._purpose is not Purpose.ENTER and not refuses:
+            why = why or gate.why_not_process(identity, self.versions)
             why = why or gate.why_not_acceptor(identity, self._raft_id, self._number)
             why = why or gate.why_not_versions(self._number, self.versions)
         if why:

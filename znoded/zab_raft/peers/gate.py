@@ -8,6 +8,7 @@ from typing import Any, Protocol, SupportsBytes
 from znoded.addresses import listens_at
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.handshake import Hello, Purpose
+from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import Identity, is_successor
 from znoded.zab_raft.peers.levels import Levels, Versions
 from znoded.zab_raft.peers.pinning import Pinning
@@ -29,7 +30,7 @@ class Gate:
 
     `members` is raft id -> (member number, "host:port"), `highest_id` the greatest raft id there ever was.
     `on_abandoned(reason)` is called when a member of this cluster turns out to have gone on without it, and
-    `on_added_again()` when one reports that this member was removed and has a new raft id. `callers` are the
+    `on_refused(cause)` when one refuses this member for a cause that it has to act on. `callers` are the
     members of a cluster that have dialled this one while it was blank: number -> the address that they announced.
     """
 
@@ -40,10 +41,11 @@ class Gate:
         secret: SupportsBytes,
         *,
         incarnations: KnownIncarnations,
+        holders: Holders,
         pinning: Pinning | None = None,
         proxy_door: ProxyDoor | None = None,
         on_abandoned: Callable[[str], object] = lambda reason: None,
-        on_added_again: Callable[[], object] = lambda: None,
+        on_refused: Callable[[Cause], object] = lambda cause: None,
     ) -> None:
         self.identity = identity
         self.address = address
@@ -55,7 +57,8 @@ class Gate:
         self.pinning = pinning or Pinning({})
         self.proxy_door = proxy_door
         self.on_abandoned = on_abandoned
-        self.on_added_again = on_added_again
+        self.on_refused = on_refused
+        self.holders = holders
         self._incarnations = incarnations
 
     @property
@@ -89,9 +92,29 @@ class Gate:
             return self.levels.why_too_old(other.number, hello.versions)  # the rest is in the answer that it gets
         if own.blank and not other.blank and len(self.callers) < CALLERS_LIMIT:
             self.callers[other.number] = hello.address
+        if why := self.why_not_process(other, hello.versions):
+            return why
         if self._was_added_again(hello):
             return f"{_name(other)} {Cause.ADDED_AGAIN}"
         return self._why_not_member(other) or self.why_not_versions(other.number, hello.versions)
+
+    def why_not_process(self, other: Identity, versions: Versions) -> str:
+        """Why a process is a second one on a member's directory; empty if it is not. Ask before believing it.
+
+        `znoded recover` keeps the incarnation, so this also keeps a recovered copy from giving up its original.
+        """
+        own = self.identity
+        if not own.blank and other.incarnation == own.incarnation:
+            return f"{_name(other)} has a copy of the data directory of member {own.number}"
+        is_known = self._incarnations.has(other.raft_id, other.incarnation)
+        if is_known and self.holders.is_rival(other.raft_id, versions.process):
+            return f"{_name(other)} {Cause.HELD}: it has just restarted, or one of them runs on a copy of the directory"
+        return ""
+
+    def gives_up(self, other: Identity) -> bool:
+        """Whether this cluster has taken the place of the other's. Not if that has the original of a directory here."""
+        is_original = self._incarnations.has(other.raft_id, other.incarnation)
+        return is_successor(self.identity.cell, of=other.cell) and not is_original
 
     def _was_added_again(self, hello: Hello) -> bool:
         """Only at the dialler's own address: a replaced machine that comes back must not take its successor's place."""
@@ -150,10 +173,7 @@ class Gate:
             if other.number != number:
                 return f"raft id {other.raft_id} belongs to member {number}, not to member {other.number}"
         elif other.raft_id <= self.highest_id:
-            return (
-                f"{_name(other)} was removed from the cluster; add it again with reconfig, `znoded members add` or "
-                "the configuration files"
-            )
+            return f"{_name(other)} {Cause.REMOVED} with reconfig, `znoded members add` or the configuration files"
         return self.why_not_incarnation(other, other.raft_id)
 
     def _why_not_of_another_cluster(self, other: Identity) -> str:
@@ -168,6 +188,8 @@ class Gate:
         cells += self.identity.cell.hex()
         was_removed = other.raft_id not in self.members and other.raft_id <= self.highest_id
         is_survivor = self._incarnations.has(other.raft_id, other.incarnation)
+        if is_successor(self.identity.cell, of=other.cell):
+            return cells
         if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
                 f"{cells}, {Cause.GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "

@@ -50,7 +50,9 @@ CHECKS_PER_FILLER = 5
 _FILLER = frame(b"")
 _RECEIPT = Struct(">Q")
 _KIND_AT, _CODE_AT = 4, 5
-_RAFT, _LEVEL, _APPEND_CODE = FrameKind.RAFT.value, FrameKind.LEVEL.value, 1
+_RAFT, _APPEND_CODE = FrameKind.RAFT.value, 1
+#: Nothing may pass these.
+_ON_BOTH_LANES = (FrameKind.LEVEL.value, FrameKind.LINEAGE.value)
 #: Of `Heartbeat`, `VoteRequest` and `ReadRequest`.
 _REQUEST_CODES = (3, 5, 9)
 
@@ -198,7 +200,7 @@ class Lanes:
             return self._send_entries(encoded)
         if not is_control(encoded):
             is_sent = self._send_entries(encoded)
-            if not is_sent or encoded[_KIND_AT] != _LEVEL:  # nothing may pass a level, so it goes on both
+            if not is_sent or encoded[_KIND_AT] not in _ON_BOTH_LANES:
                 return is_sent
         if self._overtaking.is_allowed and not self._held:
             return self._send_control(self._control, encoded)

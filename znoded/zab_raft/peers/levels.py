@@ -9,6 +9,7 @@ A member with a hold allows less than it supports. It still uses the newer frame
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable
 from struct import Struct
@@ -17,9 +18,11 @@ from typing import NamedTuple
 from znoded import __version__
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
 
+PROCESS_BYTES = 6
 #: znoded 0.1 accepts no additional field in a handshake, so the levels take the start of the nonce. The proofs cover
-#: them, and 18 bytes remain random. Below `Level.HEALING` the last one, the allowed level, is random too.
-_IN_NONCE = Struct(">8sBB3BB")
+#: them, and 12 bytes remain random. The allowed level is random too below `Level.HEALING`, and the process id below
+#: `Level.LINEAGE`.
+_IN_NONCE = Struct(f">8sBB3BB{PROCESS_BYTES}s")
 _MARKER = b"\xd2levels\x00"
 _RELEASE = tuple(int(part) for part in re.findall(r"\d+", __version__)[:3])
 
@@ -31,16 +34,18 @@ class Versions(NamedTuple):
     required: int
     allowed: int
     release: str
+    #: Drawn at each start; it tells a member from a copy of it.
+    process: bytes = b""
 
     @classmethod
     def of_nonce(cls, nonce: bytes) -> Versions:
         """A nonce without the marker comes from znoded 0.1."""
-        marker, supported, required, *release, allowed = _IN_NONCE.unpack_from(nonce)
+        marker, supported, required, *release, allowed, process = _IN_NONCE.unpack_from(nonce)
         if marker != _MARKER:
             return cls(Level.BASE, Level.BASE, Level.BASE, "0.1.0")
-        return cls(
-            supported, required, allowed if supported >= Level.HEALING else supported, ".".join(map(str, release))
-        )
+        allowed = allowed if supported >= Level.HEALING else supported
+        process = process if supported >= Level.LINEAGE else b""
+        return cls(supported, required, allowed, ".".join(map(str, release)), process)
 
 
 class Levels:
@@ -50,6 +55,7 @@ class Levels:
     """
 
     def __init__(self) -> None:
+        self._process = os.urandom(PROCESS_BYTES)
         self.supported: int = CURRENT
         self.required: int = Level.BASE
         #: The operator's limit for the required level; 0 for none.
@@ -64,6 +70,11 @@ class Levels:
         """The highest level that this member lets the cluster rise to. It adopts a higher one that is required."""
         return min(self.supported, self.hold or self.supported)
 
+    @property
+    def own_process(self) -> bytes:
+        """This process' id, as the other side of a handshake reads it."""
+        return Versions.of_nonce(self.in_nonce(bytes(_IN_NONCE.size))).process
+
     def keep_in(self, stored: int, store: Callable[[int], None], on_outdated: Callable[[UpgradeNeeded], None]) -> None:
         """Start from the level that the data directory requires. `store(level)` raises it there, or raises OSError.
 
@@ -73,7 +84,7 @@ class Levels:
 
     def in_nonce(self, random: bytes) -> bytes:
         """A nonce of the same length as `random` that carries the levels."""
-        levels = _IN_NONCE.pack(_MARKER, self.supported, self.required, *_RELEASE, self.allowed)
+        levels = _IN_NONCE.pack(_MARKER, self.supported, self.required, *_RELEASE, self.allowed, self._process)
         return levels + random[len(levels) :]
 
     def require(self, level: int) -> None:

@@ -14,6 +14,7 @@ from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.connection import DelayedCall
 from znoded.zab_raft.peers.handshake import Refused
 from znoded.zab_raft.peers.lanes import LaneDialler, Lanes
+from znoded.zab_raft.peers.placement import Placement
 
 FIRST_PAUSE_S = 0.05
 LONGEST_PAUSE_S = 1.0
@@ -33,8 +34,7 @@ class Link:
     """Frames to one member, in order within each of its `Lanes`. Addresses are "host:port".
 
     `address` is the one in the membership. A member may have moved before the membership says so; therefore the link
-    also tries `configured`, the one in this member's file, and the one that the member announces. The handshake proves
-    who answers. `dialled` is the address that was tried last.
+    tries in turn all that `Placement` allows. The handshake proves who answers. `dialled` was tried last.
     """
 
     def __init__(
@@ -47,11 +47,11 @@ class Link:
         events: LinkEvents,
         random: Callable[[], float],
         log: RateLimitedLog,
-        configured: str = "",
+        placement: Placement,
     ) -> None:
         self.number = number
         self.address = self.dialled = address
-        self._configured = configured
+        self._placement = placement
         self._announced = ""
         self._next_address = ""
         self._dialler = dialler
@@ -95,7 +95,11 @@ class Link:
     def start(self) -> None:
         """Dial, and go on until `stop`."""
         self._pause = None
-        self.dialled, self._next_address = self._next_address or self.dialled, ""
+        if not (known := self._addresses()):
+            self._try_again()
+            return
+        wanted, self._next_address = self._next_address or self.dialled, ""
+        self.dialled = wanted if wanted in known else known[0]
         self._dialling = self._dialler.dial(self.dialled)
         self._dialling.addCallbacks(self._opened, self._failed)
 
@@ -140,6 +144,9 @@ class Link:
             self._connection.close()
             self._connection = None
 
+    def _addresses(self) -> list[str]:
+        return self._placement.addresses(self.number, self.address, self._announced)
+
     def _opened(self, connection: Lanes) -> None:
         self._dialling = None
         connection.on_ended = self._lost
@@ -163,7 +170,7 @@ class Link:
                 address=self.dialled,
                 why=failure.getErrorMessage(),
             )
-        known = [each for each in dict.fromkeys((self.address, self._configured, self._announced)) if each]
+        known = self._addresses()
         if known and self._next_address in ("", self.dialled):
             self._next_address = known[(known.index(self.dialled) + 1) % len(known) if self.dialled in known else 0]
         self._try_again()

@@ -13,6 +13,7 @@ from twisted.internet.interfaces import (
     IOpenSSLServerConnectionCreator,
 )
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from znoded.addresses import bracketed, is_ip_address, is_wildcard
@@ -23,6 +24,7 @@ from znoded.net.listen import Listener, listen
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import InstallSnapshot, Message
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.bootstrap import (
@@ -44,6 +46,7 @@ from znoded.zab_raft.peers.bootstrap import (
 from znoded.zab_raft.peers.dialler import Connect, Dialled, Dialler, connector
 from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import Hello, Purpose
+from znoded.zab_raft.peers.holders import Holders
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.join import Entering
@@ -52,6 +55,7 @@ from znoded.zab_raft.peers.link import Link
 from znoded.zab_raft.peers.liveness import RESPONSES, SilenceWatch
 from znoded.zab_raft.peers.own_line import QUESTION, Listing, OwnLineQuery
 from znoded.zab_raft.peers.pinning import Pinning
+from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.proxies import ProxyDoor
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 from znoded.zab_raft.peers.snapshot_receive import SnapshotReceiver
@@ -128,8 +132,11 @@ class PeerHandler(Protocol):
     def abandoned(self, reason: str) -> None:
         """The cluster was given up, and goes on as another one: this member must not go on."""
 
-    def added_again(self) -> None:
-        """This member's raft id was removed, and its number has a new one. It may be told more than once."""
+    def refused(self, cause: Cause) -> None:
+        """A member of the cluster does not accept this one. Told at each attempt to connect."""
+
+    def original_answers(self, address: str) -> None:
+        """Another process answers for this member, at its address in the membership."""
 
 
 class Peers:
@@ -175,9 +182,11 @@ class Peers:
         self._incoming_path = os.path.join(directory, "incoming")
         self._refusals = RefusalLog(reactor.seconds)
         self.incarnations = Incarnations(directory, is_blank=identity.blank)
+        addresses = {number: listing.address for number, listing in self._configured.items()}
+        self.placement = Placement(address, addresses)
+        self._probe: Deferred[Dialled] | None = None
         pinning = None
         if tls is not None:
-            addresses = {number: listing.address for number, listing in self._configured.items()}
             pinning = Pinning(addresses, tls.verify_hosts, tls.verify_incoming_hosts)
             pinning.warn_if_off(identity)
         self._gate = Gate(
@@ -185,10 +194,11 @@ class Peers:
             address,
             secret,
             incarnations=self.incarnations,
+            holders=Holders(reactor.seconds),
             pinning=pinning,
             proxy_door=proxy_door,
-            on_abandoned=lambda reason: reactor.callLater(0, self._abandoned, reason),
-            on_added_again=lambda: reactor.callLater(0, self._added_again),
+            on_abandoned=lambda reason: reactor.callLater(0, self._tell, handler.abandoned, reason),
+            on_refused=lambda cause: reactor.callLater(0, self._tell, handler.refused, cause),
         )
         self.levels = self._gate.levels
         self.levels.on_raised = self._level_raised
@@ -228,6 +238,8 @@ class Peers:
         self._stopped = True
         if self._own_line is not None:
             self._own_line.cancel()
+        if self._probe is not None:
+            self._probe.cancel()
         if self._entering is not None:
             self._entering.decided.cancel()
         for link in self._links.values():
@@ -272,6 +284,9 @@ class Peers:
         self._gate.members = dict(members)
         self._gate.highest_id = highest_id
         self._gate.pinning.set_members(members)
+        self.placement.set_members(self.identity.raft_id, members)
+        if self.placement.awaits_probe:
+            self.probe_own_address()
         for connection in list(self._connections):  # a member may have got another host
             if self._gate.pinning.knows(connection.hello.identity.number) and (why := self._why_not_pinned(connection)):
                 connection.refuse(why)
@@ -321,6 +336,16 @@ class Peers:
     def identify(self, raft_id: int) -> Deferred[Identity]:
         """Who answers, and proves it, at the address that the membership has for this member. Fails if nobody does."""
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, *self._gate.members[raft_id]).addCallback(_identity_at)
+
+    def probe_own_address(self) -> None:
+        """Find out who answers at this member's address in the membership, unless that is under way."""
+        if self._probe is None and (address := self.placement.recorded):
+            self._probe = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, self.identity.number, address)
+            self._probe.addBoth(self._probed, address)
+
+    def number_of(self, raft_id: int) -> int:
+        """The number of another member, also of one that is not in the membership here; 0 if it is unknown."""
+        return self._links[raft_id].number if raft_id in self._links else 0
 
     def fault(self, raft_id: int) -> str:
         """What is wrong with the network to a member; empty if nothing is known to be."""
@@ -388,6 +413,8 @@ class Peers:
             self._gate.proxy_door.proxies.accepted(connection)
             return
         self._connections.add(connection)
+        if hello.purpose is not Purpose.ENTER:
+            self._gate.holders.add(hello.identity.raft_id, hello.versions.process, connection)
         if hello.purpose is Purpose.FRAMES:
             self._accept_frames(connection, hello)
         elif hello.purpose is Purpose.CONTROL:
@@ -440,13 +467,22 @@ class Peers:
         if not self._stopped:
             self._handler.snapshot_finished(raft_id, delivered)
 
-    def _abandoned(self, reason: str) -> None:
+    def _tell(self, event: Callable[[Any], None], argument: object) -> None:
         if not self._stopped:
-            self._handler.abandoned(reason)
+            event(argument)
 
-    def _added_again(self) -> None:
-        if not self._stopped:
-            self._handler.added_again()
+    def _probed(self, answer: Dialled | Failure, address: str) -> None:
+        """A later raft id there is the original too: it was replaced since the copy was made."""
+        self._probe = None
+        if isinstance(answer, Failure):
+            self.placement.probed(found_itself=False)
+            return
+        own, other = self.identity, _identity_at(answer)
+        found_itself = answer.versions.process == self.levels.own_process
+        if not found_itself and other.cell == own.cell and other.raft_id >= own.raft_id:
+            self._tell(self._handler.original_answers, address)
+        else:
+            self.placement.probed(found_itself)
 
     def _entered(self, decision: Decision) -> Decision:
         """A new cluster starts at the highest level that all of its founders allow."""
@@ -574,7 +610,6 @@ class Peers:
     def _add_link(self, raft_id: int, number: int, address: str) -> None:
         if raft_id == self._gate.identity.raft_id or raft_id in self._links:
             return
-        listing = self._configured.get(number)
         link_log = RateLimitedLog.about(log, self._reactor, f"the link to member {number}", LOG_LINES_PER_MINUTE)
         dialler = LaneDialler(self._dialler, raft_id, number, self._election_s, link_log)
         link = Link(
@@ -585,7 +620,7 @@ class Peers:
             events=self,
             random=self._random,
             log=link_log,
-            configured=listing.address if listing else "",
+            placement=self.placement,
         )
         self._links[raft_id] = link
         link.start()

@@ -73,6 +73,8 @@ class FrameKind(IntEnum):
     REPORT = 31
     #: Bytes, for one member: a question of a `ClusterSurvey`, or the answers to one.
     SURVEY = 32
+    #: Bytes, for every member: the sender's `Lineage`, before any message of the core on a link.
+    LINEAGE = 33
 
 
 #: The feature level that a peer must support to be sent a kind of frame. All peers know the kinds without an entry.
@@ -88,6 +90,7 @@ FRAME_LEVELS: dict[FrameKind, Level] = {
     FrameKind.MEMORY: Level.HEALING,
     FrameKind.REPORT: Level.HEALING,
     FrameKind.SURVEY: Level.HEALING,
+    FrameKind.LINEAGE: Level.LINEAGE,
 }
 #: Frames of bytes that the `PeerBus` sends to the leader. It sends the others to all members.
 TO_LEADER = frozenset({FrameKind.TELL, FrameKind.CONFIGURED, FrameKind.MEMORY})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import AppendRequest, InstallSnapshot
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import ClusterAbandoned, Excluded
@@ -37,6 +38,8 @@ class PeerEvents:
             if type(record) is AppendRequest and record.term == node.term and to.backpressure.refuses_entries:
                 return  # as if it were lost: the leader asks again with each heartbeat
             self._driver.guarded(node.step, record)
+        elif raft_id in node.raft.conflicts and kind is not FrameKind.LINEAGE:
+            return
         elif isinstance(record, (Forward, Change)):
             to.proposals.forwarded(node, raft_id, record)
         elif isinstance(record, bytes):
@@ -54,6 +57,7 @@ class PeerEvents:
     def opened(self, raft_id: int) -> None:
         if (to := self._running) is None:
             return
+        to.rollbacks.opened(raft_id)
         to.members.forget_file_report(raft_id)
         to.fitness.reconnected(raft_id)
         to.snapshots.counts.connected(raft_id)
@@ -86,9 +90,19 @@ class PeerEvents:
         if to := self._running:
             to.snapshots.finished(raft_id, delivered)
 
-    def added_again(self) -> None:
-        if not self._driver.closed:
+    def refused(self, cause: Cause) -> None:
+        if (to := self._running) is None or self._driver.closed:
+            return
+        if cause is Cause.ADDED_AGAIN:
             self._driver.fail(Excluded("this member was replaced, or removed from the cluster and added again"))
+        if cause in (Cause.HELD, Cause.REMOVED):
+            to.rollbacks.prolong_wait()
+        if cause is Cause.HELD:
+            to.copy_check.refused()
+
+    def original_answers(self, address: str) -> None:
+        if to := self._running:
+            to.stop_as_copy(f"its original answers at {address}")
 
     def abandoned(self, reason: str) -> None:
         """What this member acknowledges from now on would be known to no one."""

@@ -168,6 +168,8 @@ class Replica:
         if self._is_being_repaired and not self.applied_index:
             return "this member is being repaired and waits for a snapshot from the leader"
         running = self._running
+        if running and running.node.raft.conflicts and (conflict := running.rollbacks.fault):
+            return conflict
         if running is None or not running.meter.is_stalled:
             return self.digests.doubt
         cause = self.disk_fault or ("" if running.log.has_room else "the disk is full")

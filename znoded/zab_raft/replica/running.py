@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred, inlineCallbacks
@@ -11,6 +12,7 @@ from twisted.internet.interfaces import IDelayedCall
 from znoded.zab_raft.core.messages import NOBODY, Heartbeat, HeartbeatResponse
 from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.raft import Role
+from znoded.zab_raft.errors import IsCopy
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.checkpoints import Checkpoints
@@ -29,6 +31,8 @@ from znoded.zab_raft.replica.loop.proposals import Proposals
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
 from znoded.zab_raft.replica.machine import Application
+from znoded.zab_raft.replica.members.copy_check import CopyCheck, advice_for_copy
+from znoded.zab_raft.replica.members.rollbacks import RollbackGuard
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.recovery.digests import Digests, DigestStatus
@@ -104,6 +108,9 @@ class RunningReplica:
             events=events,
             timings=timings,
         )
+        stand = partial(elections.replace_leader, node)
+        self.rollbacks = RollbackGuard(node, members, peers, options, stand, application.on_diverged)
+        self.copy_check = CopyCheck(peers, options, self.stop_as_copy)
         self.handover = Handover(node, driver, members, fitness, events, environment.random_below)
         self.log = log = LogWriter(recovered, driver, environment.make_log_thread, self)
         self.checkpointer = checkpointer = Checkpointer(
@@ -157,6 +164,7 @@ class RunningReplica:
             applier=applier,
             timings=timings,
         )
+        bus.on(FrameKind.LINEAGE, self.rollbacks.received)
         bus.on(FrameKind.REPORT, fitness.reported)
         bus.on(FrameKind.CONFIGURED, members.file_reported)
         bus.on(FrameKind.APPLICANT, members.take_applicant)
@@ -207,6 +215,11 @@ class RunningReplica:
         self.checkpointer.stop()
         self._log_reads.pool.stop()
 
+    def stop_as_copy(self, evidence: str) -> None:
+        storage = self._options.storage
+        text = f"{storage.data_dir} is a copy of the data directory of member {storage.member}: {evidence}"
+        self._driver.fail(IsCopy(f"{text}. {advice_for_copy(self._options)}. To move the member, stop the original"))
+
     # ---- ticks
 
     def _schedule_tick(self) -> None:
@@ -233,6 +246,9 @@ class RunningReplica:
             leaders.committed_index if leaders else 0, self.reaches_leader and not self._options.standalone
         )
         if not self._options.standalone:
+            self.rollbacks.tick()
+            if not self.members.had_leader:
+                self.copy_check.tick()
             self.fitness.tick(self.backpressure.with_rates(measured))
             self.handover.tick()
             self.snapshots.tick()

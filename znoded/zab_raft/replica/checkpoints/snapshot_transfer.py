@@ -159,7 +159,7 @@ class SnapshotTransfer:
     def wants(self, message: InstallSnapshot) -> bool:
         """Whether a state would be of use: not if it is old, or while another one is put in place."""
         node = self._node
-        if self._driver.failed or self._checkpoints.arrival:
+        if self._driver.failed or self._checkpoints.arrival or message.sender in node.raft.conflicts:
             return False
         if message.term >= node.term and message.snapshot.index > node.committed_index:
             return True

@@ -79,6 +79,7 @@ class Elections:
         if node.role is not Role.LEADER:
             self._peers.end_snapshots()
         if node.leader != NOBODY:
+            self._members.had_leader = True
             self.withdraw()
             self._driver.wake()
         self._listener.leader_changed(self._members.number(node.leader), node.term)

@@ -92,6 +92,7 @@ class Applier:
             if entry.kind is EntryKind.CONFIGURATION:
                 self._apply_change(node, entry)
             else:
+                self._members.note_term(entry)
                 node.applied(entry.index)
                 self._elections.term_started(node, entry.term)
         self._apply_commands(node, first, run)
@@ -102,6 +103,7 @@ class Applier:
 
     def _apply_commands(self, node: Node, first_index: int, commands: list[bytes]) -> None:
         if commands:
+            self._members.note_command(first_index, commands[0])
             self._machine.apply_batch(first_index, commands)
             node.applied(first_index + len(commands) - 1)
             self._proposals.own.applied(commands)

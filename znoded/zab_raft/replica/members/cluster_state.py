@@ -23,6 +23,7 @@ from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.errors import LogDamaged
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES, NO_INCARNATIONS, Found, SeedMark
+from znoded.zab_raft.replica.members.lineage import TermStart, encode_starts, read_starts
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.increment import Changes
 
@@ -32,6 +33,7 @@ _FOUNDING_MEMBERSHIP = b"founding roster"
 _ADDRESSES = b"addresses"
 _BINDINGS = b"bindings"
 _FOUNDATION = b"foundation"
+_TERM_STARTS = b"term starts"
 _FOUNDATION_FIELDS = Struct(f">{HISTORY_BYTES}sqQQ")
 _LONG_BYTES = 8
 _LEAST_ADDRESS_BYTES = 16
@@ -61,6 +63,7 @@ class ClusterState(NamedTuple):
 
     A member that joins later knows neither before its first snapshot, but the `addresses` of those who welcomed it.
     `bindings` is raft id -> incarnation, until the id is removed. It and `foundation` need feature level 4.
+    `term_starts` may have gaps, since versions before 0.6 leave them as they are.
     """
 
     configuration: Configuration
@@ -68,6 +71,7 @@ class ClusterState(NamedTuple):
     addresses: Addresses
     bindings: Mapping[int, bytes] = NO_INCARNATIONS
     foundation: Foundation | None = None
+    term_starts: tuple[TermStart, ...] = ()
 
     @classmethod
     def founding(cls, membership: Membership) -> ClusterState:
@@ -103,6 +107,7 @@ class ClusterState(NamedTuple):
                 _ADDRESSES: encode_vector(sorted(self.addresses.items()), _encode_address),
                 _BINDINGS: encode_bindings(self.bindings.items()) if self.bindings else None,
                 _FOUNDATION: self.foundation.encode() if self.foundation else None,
+                _TERM_STARTS: encode_starts(self.term_starts) if self.term_starts else None,
             }
         }
 
@@ -118,6 +123,7 @@ class ClusterState(NamedTuple):
             dict(Reader(stored[_ADDRESSES]).vector(_read_address, _LEAST_ADDRESS_BYTES) or ()),
             dict(read_bindings(Reader(stored[_BINDINGS]))) if _BINDINGS in stored else {},
             Foundation.decode(stored[_FOUNDATION]) if _FOUNDATION in stored else None,
+            read_starts(Reader(stored[_TERM_STARTS])) if _TERM_STARTS in stored else (),
         )
 
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from zlib import crc32
+
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.errors import Refused
+from znoded.zab_raft.core.messages import Entry
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.membership.changes import MemberStatus, promotion, statuses, synced
 from znoded.zab_raft.membership.members import Membership
@@ -14,6 +17,7 @@ from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.bindings import Binder
 from znoded.zab_raft.replica.members.cluster_state import Addresses, ClusterState
+from znoded.zab_raft.replica.members.lineage import MAX_TERMS, TermStart
 from znoded.zab_raft.replica.members.replacement import Replacer
 from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.directory import DataDirectory
@@ -37,6 +41,8 @@ class MembershipTracker:
         self._options = options
         self._planner = application.planner
         self._leads_in_term = -1
+        #: Since this process started.
+        self.had_leader = False
         self.cluster = cluster
         self._replacer = Replacer(node, peers, options.core.election_ticks, application.membership_command)
         self._binder = Binder(peers, self._replacer)
@@ -89,15 +95,32 @@ class MembershipTracker:
             node.committed_index,
             node.leader,
             self.is_connected,
-            self._peers.fault,
+            self._fault,
             bindings=self.cluster.bindings,
         )
+
+    def _fault(self, raft_id: int) -> str:
+        if index := self._node.raft.conflicts.get(raft_id):
+            return f"it has committed other entries than this member at index {index}, see the log"
+        return self._peers.fault(raft_id)
 
     # ---- changes
 
     def bind(self, change: ConfChange) -> None:
         """This change is about to be applied."""
         self.cluster = self.cluster.bound(change.bindings)
+
+    def note_term(self, entry: Entry) -> None:
+        """The first entry of a term is about to be applied."""
+        start = TermStart(entry.term, entry.index, self._node.raft.log.term(entry.index - 1) or 0)
+        self.cluster = self.cluster._replace(term_starts=(*self.cluster.term_starts, start)[-MAX_TERMS:])
+
+    def note_command(self, index: int, command: bytes) -> None:
+        """A run of commands begins with this one, which may be the first of its term."""
+        starts = self.cluster.term_starts
+        if starts and starts[-1].at == index - 1:
+            last = starts[-1]._replace(checksum=crc32(command))
+            self.cluster = self.cluster._replace(term_starts=(*starts[:-1], last))
 
     def load(self, cluster: ClusterState) -> None:
         """A snapshot takes the place of the state."""

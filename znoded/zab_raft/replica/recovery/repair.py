@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
-from znoded.zab_raft.core.errors import CommitConflict, LostTail
+from znoded.zab_raft.core.errors import LostTail
 from znoded.zab_raft.core.messages import NO_FLOOR, HardState, LogEnd
 from znoded.zab_raft.errors import (
     RESTORE_BACKUP,
@@ -52,7 +52,7 @@ FILE_NAME = "repair"
 SET_ASIDE = "damaged"
 REPAIRED_AT_NEXT_START = "start this member again: it then repairs itself from the leader"
 #: After these failures a member rejoins under a new raft id.
-REJOINS = LostTail | CommitConflict | Excluded
+REJOINS = LostTail | Excluded
 _HEAD = b"znoded repair\nformat 1\n"
 _NO_PROMISES = Promises(0, 0, NO_FLOOR)
 

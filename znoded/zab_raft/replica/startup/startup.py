@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Generator
 from contextlib import ExitStack
 from functools import partial
@@ -14,7 +13,6 @@ from twisted.logger import Logger
 from znoded.feature_level import Level
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.errors import CommitConflict
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import Excluded
@@ -155,8 +153,6 @@ class Startup:
         )
         if Cause.of(str(error)) is Cause.GIVEN_UP:
             self._given_up = self.directory.identity.cell
-        if conflict := re.search(CommitConflict.PATTERN, str(error)):
-            application.on_diverged(self.options.storage.member, int(conflict[1]))
         self._open_directory(rejoins=True)
         self.floor, self.knows_cluster = None, True
         self._open_peers(application)

@@ -1,0 +1,68 @@
+"""Finds out whether this process runs on a copy of a data directory whose member still runs.
+
+It looks until it has had a leader. From then on it is the holder of its raft id, and no other process displaces it.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable
+from math import ceil
+
+from twisted.logger import Logger
+
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.options import ReplicaOptions
+
+_log = Logger()
+
+PROBE_MS = 1000
+#: Refusals in so many periods are not explained by the last bytes of this member's earlier process.
+MAX_REFUSED_PERIODS = 10
+#: After so many periods, a member logs why it does not dial the membership's addresses.
+WARNING_PERIODS = 5
+
+
+class CopyCheck:
+    """`on_copy(evidence)` is called if this process is a copy."""
+
+    def __init__(self, peers: Peers, options: ReplicaOptions, on_copy: Callable[[str], None]) -> None:
+        self._peers = peers
+        self._options = options
+        self._on_copy = on_copy
+        self._period_ticks = ceil(PROBE_MS / options.heartbeat_ms)
+        self._ticks = 0
+        self._refused_periods: set[int] = set()
+
+    def tick(self) -> None:
+        """Once every heartbeat, until this member has had a leader."""
+        placement = self._peers.placement
+        if placement.is_confirmed:
+            return
+        if self._ticks % self._period_ticks == 0:
+            self._peers.probe_own_address()
+        self._ticks += 1
+        if len(self._refused_periods) >= MAX_REFUSED_PERIODS:
+            self._on_copy("the other members are connected to its original")
+        elif placement.keeps_to_file and self._ticks == WARNING_PERIODS * self._period_ticks:
+            _log.warn(
+                "this member was at {recorded}, and its file does not list the others where they were: the cluster has "
+                "moved, or this data directory is a copy. It waits for a quorum at the addresses in its file; to join "
+                "members that have not moved, list them where they are. {advice}",
+                event="moved_or_copied",
+                recorded=placement.recorded,
+                advice=advice_for_copy(self._options),
+            )
+
+    def refused(self) -> None:
+        """A member says that another process has this raft id."""
+        self._refused_periods.add(self._ticks // self._period_ticks)
+
+
+def advice_for_copy(options: ReplicaOptions) -> str:
+    """Names the command that makes a copy independent. It only reads the copy, and opens no connection."""
+    source, member = shlex.quote(options.storage.data_dir), options.storage.member
+    return (
+        f"To make copies a cluster of their own, run `znoded restore {source} --data-dir NEW --member {member}` and "
+        "start this member on NEW, and do the same for the other copies"
+    )

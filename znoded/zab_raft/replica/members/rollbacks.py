@@ -1,0 +1,157 @@
+"""Keeps old copies of data directories from outvoting or overwriting newer data.
+
+A member cannot know that its directory was rolled back. So each link begins with the sender's `Lineage`, and a member
+that has started waits briefly for them. It votes for no log that lacks what another member has committed; Raft would
+not elect such a log unless disks went back. Members that have committed different entries ignore each other, so both
+keep their data until an operator chooses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import ceil
+
+from twisted.logger import Logger
+
+from znoded.feature_level import Level
+from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY
+from znoded.zab_raft.core.node import Node
+from znoded.zab_raft.peers.join import LISTEN_S
+from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.replica.members.lineage import Lineage
+from znoded.zab_raft.replica.members.tracker import MembershipTracker
+from znoded.zab_raft.replica.options import ReplicaOptions
+
+_log = Logger()
+
+#: After so many election timeouts without a leader, a member logs that it waits for newer data.
+WARNING_ELECTIONS = 5
+_CHOICE = (
+    "Data directories were rolled back, and each side keeps its files. To go on with one member's data, stop all and "
+    "run `znoded recover` on it; to drop a member's data, run `znoded members replace` for it"
+)
+
+
+class RollbackGuard:
+    """`stand()` begins an election at the end of the wait. `on_diverged(number, index)` raises the alarm."""
+
+    def __init__(
+        self,
+        node: Node,
+        members: MembershipTracker,
+        peers: Peers,
+        options: ReplicaOptions,
+        stand: Callable[[], None],
+        on_diverged: Callable[[int, int], None],
+    ) -> None:
+        self._node, self._raft = node, node.raft
+        self._members = members
+        self._peers = peers
+        self._stand = stand
+        self._on_diverged = on_diverged
+        self._listed = options.membership.by_number.keys() - {options.storage.member}
+        self._wait_ticks = self._ticks_left = ceil(LISTEN_S * 1000 / options.heartbeat_ms)
+        self._lacking_ticks = 0
+        self._met: set[int] = set()
+        self._lineages: dict[int, Lineage] = {}
+        self._sent_starts = members.cluster.term_starts
+        #: Of each conflict: whether this member led when it last reported it.
+        self._reported: dict[int, bool] = {}
+        self._raft.abstains = not self._has_heard_all()
+
+    @property
+    def fault(self) -> str:
+        """Why this member must not serve: it conflicts with another one, and no quorum is on its side."""
+        conflicts = self._raft.conflicts
+        if not conflicts or self._node.leader != NOBODY:
+            return ""
+        configuration = self._node.configuration
+        if configuration.is_quorum(set(filter(self._members.is_connected, configuration.deciders - conflicts.keys()))):
+            return ""
+        return self._describe(min(conflicts))
+
+    def opened(self, raft_id: int) -> None:
+        """There is a new link, perhaps to a process with an older directory.
+
+        Such a follower gives up its raft id when it is told a commit that it has lost. Only a quorum of the others can
+        give it a new one; without that, it has to catch up under the old id.
+        """
+        self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
+        if self._raft.leadership and not self._node.configuration.is_quorum(self._members.synced() - {raft_id}):
+            self._raft.leadership.forget_match(raft_id)
+        if raft_id not in self._met:
+            self._met.add(raft_id)
+            self.prolong_wait()
+        if self._peers.level_of(raft_id) < Level.LINEAGE:
+            self._take(raft_id, Lineage(NO_FLOOR, ()))
+
+    def received(self, raft_id: int, payload: bytes) -> None:
+        """Raises JuteError."""
+        self._take(raft_id, Lineage.decode(payload))
+
+    def prolong_wait(self) -> None:
+        """A member has come into reach, and others may follow; or one is in reach that does not accept this one."""
+        self._ticks_left = self._wait_ticks
+        self._raft.abstains = not self._members.had_leader and not self._has_heard_all()
+
+    def tick(self) -> None:
+        node, raft = self._node, self._raft
+        if raft.abstains:
+            self._ticks_left -= 1
+            raft.abstains = self._ticks_left > 0 and not self._members.had_leader
+            if not raft.abstains and node.leader == NOBODY:
+                self._stand()
+        if self._sent_starts != self._members.cluster.term_starts:
+            self._sent_starts = self._members.cluster.term_starts
+            for raft_id in self._lineages:
+                self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
+        for raft_id in list(filter(node.configuration.has_left, self._lineages)):
+            self._met.discard(raft_id)
+            raft.conflicts.pop(raft_id, None)
+            del self._lineages[raft_id]
+        self._report_conflicts()
+        self._lacking_ticks = self._lacking_ticks + 1 if node.leader == NOBODY and raft.lacks_known_commit else 0
+        if self._lacking_ticks == WARNING_ELECTIONS * raft.options.election_ticks:
+            _log.warn(
+                "another member has committed up to index {known}, and this member's log ends at {own}: waiting for a "
+                "voter that has those entries. If only a learner has them, run `znoded recover` on it. To lose them "
+                "instead, stop the members that have them and restart the others",
+                event="newer_data_exists",
+                known=raft.known_commit.index,
+                own=node.last_index,
+            )
+
+    def _own(self) -> Lineage:
+        return Lineage(self._node.committed_end, self._members.cluster.term_starts)
+
+    def _take(self, raft_id: int, lineage: Lineage) -> None:
+        raft, own = self._raft, self._own()
+        self._lineages[raft_id] = lineage
+        before = raft.conflicts.pop(raft_id, 0)
+        is_forgotten = own.has_forgotten(before) or lineage.has_forgotten(before)
+        if index := own.conflict_with(lineage) or (before if is_forgotten else 0):
+            raft.conflicts[raft_id] = index
+        agreeing = self._lineages.keys() - raft.conflicts.keys()
+        raft.known_commit = max((self._lineages[each].committed for each in agreeing), default=NO_FLOOR)
+        if raft.abstains and self._has_heard_all():
+            raft.abstains = False
+
+    def _has_heard_all(self) -> bool:
+        """The file counts too: the directory may be from before the cluster grew."""
+        others = self._node.configuration.members - {self._node.id}
+        return others <= self._lineages.keys() and self._listed <= set(map(self._members.number, others))
+
+    def _report_conflicts(self) -> None:
+        conflicts, leads = self._raft.conflicts, self._members.leads
+        for raft_id, index in conflicts.items():
+            if raft_id not in self._reported:
+                _log.error("{text}", event="logs_conflict", text=self._describe(raft_id))
+                self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
+            if leads and not self._reported.get(raft_id):
+                self._on_diverged(self._peers.number_of(raft_id), index)
+        self._reported = dict.fromkeys(conflicts, leads)
+
+    def _describe(self, raft_id: int) -> str:
+        number, index = self._peers.number_of(raft_id), self._raft.conflicts[raft_id]
+        return f"this member and member {number} have committed different entries at index {index}. {_CHOICE}"
