@@ -16,7 +16,9 @@ if "gevent-early" in case:
     from gevent import monkey; monkey.patch_all()
 if "gevent-late" in case:
     from gevent import monkey
-import atexit, ctypes, os, signal, subprocess, time, types
+if "no-hooks" in case:
+    sys.setswitchinterval(1000)  # a thread gives up the GIL only when it blocks, which `is_parked` relies on
+import atexit, ctypes, os, signal, subprocess, threading, time, types
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 from znoded.recipes import CachedConfig, cached_config
@@ -59,8 +61,26 @@ def sleep_until_patched(time_s, sleep=time.sleep):  # on a busy machine, patchin
 if "gevent-late" in case:
     cached_config.time = types.SimpleNamespace(sleep=sleep_until_patched)
 
+def is_parked(frame):
+    "Whether its thread waits, without a timeout, for a notification that has not come."
+    if frame.f_code is not threading.Condition.wait.__code__:
+        return False
+    names = frame.f_locals
+    return names["timeout"] is None and names["waiter"] in names["self"]._waiters
+
+def fork_without_hooks():
+    "Fork while no thread can be waiting for the GIL: the child's copy of the GIL would wait for that thread forever."
+    fork, main = ctypes.PyDLL(None).fork, threading.get_ident()
+    forked, select = threading.Event(), given.handler.select
+    given.handler.select = lambda *arguments: forked.wait() and select(*arguments)  # or it would wake up to ping
+    given.exists_async("/")  # ends the select that has begun
+    wait_until(lambda: all(is_parked(frame) for thread, frame in sys._current_frames().items() if thread != main))
+    if child := fork():
+        forked.set()
+    return child
+
 first_pid = os.getpid()
-child = ctypes.PyDLL(None).fork() if "no-hooks" in case else os.fork()
+child = fork_without_hooks() if "no-hooks" in case else os.fork()
 if not child:
     signal.alarm(100)
     if "pid-reused" in case:
