@@ -98,16 +98,18 @@ class ConnectedWitness:
             require(False, "connected session is live", text)
 
     def _is_beyond_assumption(self, client: Client) -> bool:
-        """Its server has not heard it for a whole timeout, or too late to count, and has too slow a clock."""
+        """Whether its server has heard no ping that counts for a whole timeout, and has too slow a clock."""
         simulation, line = self._simulation, client.line
         if line is None:
             return False
-        live = line.connection.live
-        is_late = live is not None and live.late_ms > live.heard_ms
-        if not is_late and simulation.world.now_s - line.heard_s < client.timeout_ms / 1000:
+        live, rate = line.connection.live, simulation.proxies.server(line.machine_number).rate
+        heard_s = line.heard_s
+        if live is not None and live.late_ms > live.heard_ms:  # the last ping came too late to count
+            heard_s = live.heard_ms / 1000 / rate
+        if simulation.world.now_s - heard_s < client.timeout_ms / 1000:
             return False
         fastest = max(machine.rate for machine in simulation.machines.values())
-        return simulation.proxies.server(line.machine_number).rate < MIN_CLOCK_RATE * fastest
+        return rate < MIN_CLOCK_RATE * fastest
 
     def served(self, client: Client) -> None:
         """A client got a frame that tells it that it has its session."""
