@@ -127,7 +127,10 @@ class Backpressure:
         return joint_committed(node.configuration.voters, node.configuration.outgoing, indexes)
 
     def _storing_voters(self) -> set[int]:
-        """A new leader has the reports at once, but needs time to see a follower stall."""
+        """The raft ids of the voters that are reachable and store new entries.
+
+        It also uses their reports: a new leader has those at once, but needs time to see a follower stall.
+        """
         node = self._node
         blocked = {raft_id for raft_id, report in self._reports.items() if report.hangs or report.is_full}
         voters = ((each, node.progress[each]) for each in node.configuration.deciders - blocked)
