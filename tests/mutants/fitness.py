@@ -48,7 +48,7 @@ SIMULATED = {
     "a_moved_client_is_not_refused_if_its_session_would_end_before_the_next_try": [
         Mutant("refusal-costs-the-session", "server/handshake.py", " + RETRY_MS", ""),
     ],
-    "a_follower_at_its_limit_takes_the_place_of_a_leader_whose_disk_hangs": [
+    "a_follower_at_its_limit_completes_the_quorum_when_the_leaders_disk_hangs": [
         Mutant("hung-voter-counts-as-storing", BACKPRESSURE, " - blocked", ""),
         Mutant(
             "leader-always-counts-as-storing", BACKPRESSURE, "if not progress.", "if each == node.id or not progress."

@@ -210,7 +210,7 @@ def test_a_leader_whose_disk_hangs_yields_although_a_follower_is_unfit():
         assert healthy.leads
 
 
-def test_a_follower_at_its_limit_takes_the_place_of_a_leader_whose_disk_hangs():
+def test_a_follower_at_its_limit_completes_the_quorum_when_the_leaders_disk_hangs():
     with cluster(has_backpressure=True) as run, clients_at(run, [run.leader()]):
         old, (sick, healthy) = run.leader(), followers(run)
         run.sick.sicken(sick, "no checkpoint")
