@@ -33,6 +33,16 @@ def test_the_readme_and_the_site_list_every_page_once_in_the_same_groups_and_ord
     assert misplaced == ["index.md"]
 
 
+def test_all_pages_and_sample_files_name_the_same_data_directory():
+    """With two, an operator restores into one while the member starts on the other."""
+    samples = (path for folder in ("conf", "charts") for path in (ROOT / folder).rglob("*") if path.is_file())
+    data_dir = re.compile(r"""(?:data[-_]dir|dataDir|znoded recover)[\s\\=:"']+(/var/lib/znoded(?:[\w/.-]*\w)?)""")
+    files = (ROOT / "README.md", *DOCS.rglob("*.md"), *samples, *SOURCES)
+    named = [(file, path) for file in files for path in data_dir.findall(file.read_text())]
+    assert len(named) > 30
+    assert [(file, path) for file, path in named if path != "/var/lib/znoded/data"] == []
+
+
 def test_troubleshooting_quotes_real_messages():
     nodes = (node for path in SOURCES for node in ast.walk(ast.parse(path.read_text())))
     texts = "\n".join(str(node.value) for node in nodes if isinstance(node, ast.Constant))
