@@ -11,6 +11,9 @@ RELEASED = {
     "cluster. Add this member to the new cluster with `znoded members add`, and start it again": Cause.GIVEN_UP,
     "a committed entry conflicts with the leader's at index 7: the cluster has lost acknowledged writes, which this "
     "member's old files still have": Cause.CONFLICT,
+    "member 3 (raft id 3) was removed from the cluster; add it again with reconfig, `znoded members add` or the "
+    "configuration files": Cause.REMOVED,
+    "member 3 (raft id 3) is already connected from another process": Cause.HELD,
     "this member was replaced, or removed from the cluster and added again": None,
     "it is member 2, not member 3: check the peer addresses": None,
 }

@@ -103,6 +103,8 @@ def test_only_the_partner_is_excused_and_only_for_what_followed_the_change_to_tw
     cell[1].kill()
     damage(cell[1])
     raft = cell[1].start().replica._running.node.raft
+    cell.network.cut(1)
+    cell.run_until(lambda: not raft.abstains)
     raft.step(VoteRequest(candidate, 1, term + 1, False, False, changed_at - lacks, term, 0, 0))
     assert (raft.vote == candidate) == is_granted
 

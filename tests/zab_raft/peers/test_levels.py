@@ -24,10 +24,11 @@ def refusals_of(member: Member) -> list[str]:
     return reasons
 
 
-def test_a_nonce_keeps_its_length_and_most_of_its_randomness() -> None:
+def test_a_nonce_keeps_its_length_and_96_random_bits() -> None:
     random = bytes(range(32))
     nonce = Levels().in_nonce(random)
-    assert (len(nonce), nonce[-18:]) == (32, random[-18:])
+    assert (len(nonce), nonce[-12:]) == (32, random[-12:])
+    assert Versions.of_nonce(nonce).process != Levels().own_process
     assert Versions.of_nonce(nonce)[:2] == (CURRENT, Level.BASE)
     assert Versions.of_nonce(random)[:2] == (Level.BASE, Level.BASE)
 

@@ -167,7 +167,7 @@ def test_a_member_that_shows_up_is_dialled_at_once() -> None:
 
 def test_a_member_without_an_address_is_dialled_once_it_announces_one() -> None:
     bench = Bench(address="")
-    bench.fail()
+    assert not bench.dialler.dials
     bench.dialler.expected_address = "second:2888"
     bench.link.hurry("second:2888")
     bench.answer()

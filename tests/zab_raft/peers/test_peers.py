@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 
 from tests.zab_raft.peers.loop import CELL, Loop, Member, connect, introduce, table_of
 from znoded.jute.frames import frame
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot, Snapshot
 from znoded.zab_raft.peers import join
@@ -203,7 +204,7 @@ def test_who_does_not_belong_is_refused_with_one_line_a_side(
 def test_a_replaced_member_that_knows_nobody_is_told_when_it_is_dialled(loop: Loop, member: Make) -> None:
     first, second = member(1), member(2)
     first.peers.set_members({1: (1, first.address), 3: (2, second.address)}, 3)
-    loop.run_until(lambda: ("added again",) in second.handler.events)
+    loop.run_until(lambda: Cause.ADDED_AGAIN in second.handler.causes)
     assert not first.peers.connected(3)
     assert not first.handler.frames
 

@@ -247,6 +247,8 @@ class Cell:
 
     def elect(self, number: int) -> None:
         """Let this member lead: the first one to, or by the hand of the present leader."""
+        entered = [each.replica._running for each in self.running if each.replica.has_entered]
+        self.run_until(lambda: not any(each.node.raft.abstains for each in entered))
         if self[number].replica.has_leader:
             hand_over(self.leader.replica, number)
         else:

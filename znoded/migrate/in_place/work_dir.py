@@ -105,8 +105,11 @@ class WorkDir:
 
     def write_member(self, plan: Plan, offers: Mapping[int, Offer]) -> None:
         """Its configuration and its directories. Raises ConfigError."""
-        plan.ensemble_dir.parent.mkdir(parents=True, exist_ok=True)
         for path in filter(None, (str(plan.ensemble_dir), plan.data_dir, plan.log_dir)):
+            for parent in reversed(Path(path).parents):
+                if not parent.exists():
+                    parent.mkdir(exist_ok=True)
+                    parent.chmod(0o755)  # whatever the umask, the member's user has to pass
             os.makedirs(path, mode=0o750, exist_ok=True)
             give_to(path, plan.owner)
         for name, text in ensemble_files(plan, offers).items():

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from znoded.zab_raft.core.errors import InvariantBroken
+from znoded.zab_raft.core.quorum import VoteResult, joint_vote
 
 NONE: frozenset[int] = frozenset()
 
@@ -49,9 +50,9 @@ class Configuration:
     def members(self) -> frozenset[int]:
         return self.voters | self.outgoing | self.learners
 
-    def is_quorum(self, members: Collection[int]) -> bool:
+    def is_quorum(self, members: Iterable[int]) -> bool:
         """Whether these are a majority of the voters, and of the outgoing ones."""
-        return all(2 * len(half.intersection(members)) > len(half) for half in (self.voters, self.outgoing) if half)
+        return joint_vote(self.voters, self.outgoing, dict.fromkeys(members, True)) is VoteResult.WON
 
     def has_left(self, member: int) -> bool:
         """The id was removed, so that its messages mean nothing any more."""

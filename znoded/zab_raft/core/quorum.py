@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from enum import Enum
+from typing import TYPE_CHECKING
 
-from znoded.zab_raft.core.configuration import Configuration
+if TYPE_CHECKING:
+    from znoded.zab_raft.core.configuration import Configuration
 
 
 class Tally:

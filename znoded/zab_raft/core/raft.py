@@ -88,7 +88,7 @@ class Raft:
         self.pace = Pace(options.election_ticks)
         #: The highest index at which a leader has confirmed a read of this member.
         self.confirmed_index = 0
-        #: Set by the driver: it neither votes nor stands for now; and an entry that another member has committed.
+        #: Set by the driver: it neither votes nor stands for now.
         self.abstains = False
         self.known_commit = NO_FLOOR
         #: The members that have committed other entries than this one, each with an index. They are ignored.
@@ -173,6 +173,12 @@ class Raft:
         """The leader is known to be gone: others' votes are no longer refused for its sake."""
         if not self.leadership and not self.tally:
             self.become_follower(self.term, NOBODY)
+
+    def note_commit(self, entry: LogEnd) -> None:
+        """Another member has committed this entry: vote for no log without it, and follow no leader from before it."""
+        self.known_commit = entry
+        if entry.term > self.term:
+            self.become_follower(entry.term, NOBODY)
 
     def read_index(self, context: int) -> None:
         """Have a read confirmed, here or by the leader. Raises Refused."""

@@ -18,7 +18,6 @@ from dataclasses import dataclass
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange, Step, StepKind
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.progress import Mode, Progress
-from znoded.zab_raft.core.quorum import VoteResult, joint_vote
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Role
 from znoded.zab_raft.peers.bootstrap import NO_INCARNATIONS
@@ -73,7 +72,7 @@ def keeps_quorum(after: Configuration, synced: Collection[int], before: Membersh
         for raft_id in before.members.keys() & wanted.members.keys()
         if before.members[raft_id].peer != wanted.members[raft_id].peer and after.deciders != {raft_id}
     }
-    return joint_vote(after.voters, after.outgoing, dict.fromkeys(set(synced) - moving, True)) is VoteResult.WON
+    return after.is_quorum(set(synced) - moving)
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,9 @@ class PeerEvents:
             if type(record) is AppendRequest and record.term == node.term and to.backpressure.refuses_entries:
                 return  # as if it were lost: the leader asks again with each heartbeat
             self._driver.guarded(node.step, record)
-        elif raft_id in node.raft.conflicts and kind is not FrameKind.LINEAGE:
+        elif kind is FrameKind.LINEAGE and isinstance(record, bytes):
+            to.rollbacks.received(raft_id, record)
+        elif raft_id in node.raft.conflicts:
             return
         elif isinstance(record, (Forward, Change)):
             to.proposals.forwarded(node, raft_id, record)

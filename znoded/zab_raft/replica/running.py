@@ -164,7 +164,6 @@ class RunningReplica:
             applier=applier,
             timings=timings,
         )
-        bus.on(FrameKind.LINEAGE, self.rollbacks.received)
         bus.on(FrameKind.REPORT, fitness.reported)
         bus.on(FrameKind.CONFIGURED, members.file_reported)
         bus.on(FrameKind.APPLICANT, members.take_applicant)

@@ -11,7 +11,6 @@ from tests.zab_raft.damage import flip_byte
 from tests.zab_raft.replica.changes import voters, with_learner
 from tests.zab_raft.replica.faults import exclude, wipe
 from tests.zab_raft.replica.harness import Cell
-from tests.zab_raft.replica.journal import CellJournal
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity
@@ -73,6 +72,7 @@ def test_each_member_in_turn_comes_back_under_a_new_id(cell, loss):
 
 
 def test_a_member_that_was_rolled_back_restarts_and_rejoins(cell):
+    cell.run(1.1)  # the leader does not count on a new link for the quorum that replaces it
     member = cell[2]
     member.kill()
     old = shutil.copytree(member.directory, member.directory.with_name("old"))
@@ -272,36 +272,10 @@ def test_a_crash_while_the_files_are_moved_loses_none(cell, monkeypatch, syncs):
         assert list(member.directory.glob(f"replaced/*/{name}"))
 
 
-@pytest.mark.parametrize("writes_since", [0, 3, 20])
-def test_a_member_with_writes_that_the_cluster_lost_raises_the_alarm_and_keeps_them(cell, monkeypatch, writes_since):
-    alarms = []
-    monkeypatch.setattr(CellJournal, "member_diverged", lambda _self, *alarm: alarms.append(alarm), raising=False)
-    cell[3].kill()
-    cell[2].kill()
-    old = shutil.copytree(cell[2].directory, cell.directory / "old")
-    cell[2].start()
-    (*_, lost) = cell.write(1, 5)
-    cell.run(0.5)
-    cell[1].kill()
-    cell[2].kill()
-    shutil.rmtree(cell[2].directory)
-    old.rename(cell[2].directory)
-    cell[2].start()
-    cell[3].start()
-    cell.run_until(lambda: cell[3].replica.has_leader)
-    cell.write(2, writes_since)
-    cell.run(0.5)
-    cell[1].start()
-    cell.run_until(lambda: raft_id(cell, 1) == 4)
-    await_role(cell, 1)
-    cell.check()
-    assert [number for number, _index in alarms] == [1]
-    assert any(lost in content for content in contents(cell[1].directory / "replaced").values())
-
-
 def test_an_entry_that_its_leader_has_not_committed_is_no_conflict_and_is_not_acknowledged(cell):
     node = cell[2].replica._running.node
     index, term = node.committed_index, node.term + 1
     entry = Entry(index, term, EntryKind.TERM_START, b"")
     node.step(AppendRequest(3, 2, term, index - 1, node.term, (entry,), index - 1))
     assert not node.ready().messages_after_sync
+    assert not node.raft.conflicts

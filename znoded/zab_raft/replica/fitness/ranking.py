@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.core.quorum import VoteResult, joint_vote
 from znoded.zab_raft.replica.fitness.report import SEVERE_LOSS, UNLIMITED, UNREACHABLE, Report
 
 #: Grades. Proxies prefer the lowest, and clients are moved from a member that is `FAILING`.
@@ -78,8 +77,8 @@ def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[in
     for cause, (is_worse, text) in CAUSES.items():
         for raft_id in sorted(reports.keys() - unfit.keys()):
             own = reports[raft_id]
-            better = {each: True for each, other in fit_voters.items() if each != raft_id and is_worse(own, other)}
-            if better and joint_vote(configuration.voters, configuration.outgoing, better) is VoteResult.WON:
+            better = {each for each, other in fit_voters.items() if each != raft_id and is_worse(own, other)}
+            if better and configuration.is_quorum(better):
                 unfit[raft_id] = cause, text.format(own=own, quorum_ms=max(reports[each].fsync_ms for each in better))
                 fit_voters.pop(raft_id, None)
     ranks = {}

@@ -53,7 +53,8 @@ class RollbackGuard:
         self._listed = options.membership.by_number.keys() - {options.storage.member}
         self._wait_ticks = self._ticks_left = ceil(LISTEN_S * 1000 / options.heartbeat_ms)
         self._lacking_ticks = 0
-        self._met: set[int] = set()
+        #: The age in ticks of the latest link to each member.
+        self._link_ticks: dict[int, int] = {}
         self._lineages: dict[int, Lineage] = {}
         self._sent_starts = members.cluster.term_starts
         #: Of each conflict: whether this member led when it last reported it.
@@ -67,7 +68,7 @@ class RollbackGuard:
         if not conflicts or self._node.leader != NOBODY:
             return ""
         configuration = self._node.configuration
-        if configuration.is_quorum(set(filter(self._members.is_connected, configuration.deciders - conflicts.keys()))):
+        if configuration.is_quorum(filter(self._members.is_connected, configuration.deciders - conflicts.keys())):
             return ""
         return self._describe(min(conflicts))
 
@@ -75,14 +76,15 @@ class RollbackGuard:
         """There is a new link, perhaps to a process with an older directory.
 
         Such a follower gives up its raft id when it is told a commit that it has lost. Only a quorum of the others can
-        give it a new one; without that, it has to catch up under the old id.
+        give it a new one; without that, it has to catch up under the old id. Those with a new link may be next.
         """
         self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
-        if self._raft.leadership and not self._node.configuration.is_quorum(self._members.synced() - {raft_id}):
-            self._raft.leadership.forget_match(raft_id)
-        if raft_id not in self._met:
-            self._met.add(raft_id)
+        if raft_id not in self._link_ticks:
             self.prolong_wait()
+        self._link_ticks[raft_id] = 0
+        new = {each for each, ticks in self._link_ticks.items() if ticks < self._raft.options.election_ticks}
+        if self._raft.leadership and not self._node.configuration.is_quorum(self._members.synced() - new):
+            self._raft.leadership.forget_match(raft_id)
         if self._peers.level_of(raft_id) < Level.LINEAGE:
             self._take(raft_id, Lineage(NO_FLOOR, ()))
 
@@ -97,6 +99,7 @@ class RollbackGuard:
 
     def tick(self) -> None:
         node, raft = self._node, self._raft
+        self._link_ticks = {each: ticks + 1 for each, ticks in self._link_ticks.items()}
         if raft.abstains:
             self._ticks_left -= 1
             raft.abstains = self._ticks_left > 0 and not self._members.had_leader
@@ -107,7 +110,7 @@ class RollbackGuard:
             for raft_id in self._lineages:
                 self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
         for raft_id in list(filter(node.configuration.has_left, self._lineages)):
-            self._met.discard(raft_id)
+            self._link_ticks.pop(raft_id, None)
             raft.conflicts.pop(raft_id, None)
             del self._lineages[raft_id]
         self._report_conflicts()
@@ -133,7 +136,7 @@ class RollbackGuard:
         if index := own.conflict_with(lineage) or (before if is_forgotten else 0):
             raft.conflicts[raft_id] = index
         agreeing = self._lineages.keys() - raft.conflicts.keys()
-        raft.known_commit = max((self._lineages[each].committed for each in agreeing), default=NO_FLOOR)
+        raft.note_commit(max((self._lineages[each].committed for each in agreeing), default=NO_FLOOR))
         if raft.abstains and self._has_heard_all():
             raft.abstains = False
 

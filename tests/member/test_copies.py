@@ -1,0 +1,92 @@
+"""Real members on copies of data directories, beside their originals, and the commands that their logs name."""
+
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from contextlib import closing
+
+import pytest
+
+from tests.cli.running import Znoded
+from tests.support.cluster_processes import CellProcesses
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+
+def cluster(path):
+    return CellProcesses(path, lambda _number: "[cell]\nheartbeat_ms = 50\nelection_ms = 500\n")
+
+
+def copy(member, target):
+    member.pause()
+    shutil.copytree(member.data_dir, target)
+    member.resume()
+
+
+def names(member):
+    wait_until(lambda: member.probe("/readyz") == 200)
+    return set(Znoded(member.address).ok("ls", "/").split()) - {"zookeeper"}
+
+
+def znoded(*arguments):
+    subprocess.run([sys.executable, "-m", "znoded", *map(str, arguments)], check=True)
+
+
+def test_a_copied_cluster_says_what_it_is_and_its_command_makes_it_independent(tmp_path):
+    with cluster(tmp_path / "production") as production, closing(cluster(tmp_path / "stag ing")) as staging:
+        Znoded(production.hosts).ok("create", "/shared", "")
+        for original, member in zip(production, staging, strict=True):
+            copy(original, member.data_dir)
+        production[0].stop()
+        for member in staging:
+            member.launch()
+        wait_until(lambda: not staging[1].running and not staging[2].running)
+        assert f"its original answers at {production.peer_addresses[1]}" in staging[1].log()
+        wait_until(lambda: "or this data directory is a copy" in staging[0].log())
+        assert "connected to member" not in staging[0].log()
+        production[0].start()
+        wait_until(lambda: not staging[0].running)
+        for member in staging:
+            member.kill()
+            assert "Traceback" not in member.log()
+            command, new = shlex.split(re.search(r"`znoded (restore .*?)`", member.log())[1]), member.directory / "new"
+            znoded(*(new if word == "NEW" else word for word in command))
+            member.data_dir = new
+        staging.start()
+        Znoded(staging.hosts).ok("create", "/staging", "")
+        Znoded(production.hosts).ok("create", "/production", "")
+        assert names(staging[0]) == {"shared", "staging"}
+        assert names(production[0]) == {"shared", "production"}
+
+
+@pytest.mark.parametrize("choice", ["replace", "recover"])
+def test_a_survivor_that_was_outvoted_while_it_was_down_waits_for_the_operators_choice(tmp_path, choice):
+    with cluster(tmp_path) as members:
+        *pair, survivor = members
+        for member in pair:
+            copy(member, member.directory / "snapshot")
+        Znoded(survivor.address).ok("create", "/before", "")
+        survivor.stop()
+        for member in pair:
+            member.kill()
+            member.data_dir = member.directory / "snapshot"
+        for member in pair:
+            member.launch()
+        assert not names(pair[0])
+        Znoded(pair[0].address).ok("create", "/after", "")
+        survivor.launch()
+        wait_until(lambda: "have committed different entries" in survivor.log())
+        assert survivor.probe("/readyz") == 503
+        assert not (survivor.data_dir / "replaced").exists()
+        if choice == "replace":
+            znoded("members", "replace", 3, "--admin", pair[0].admin_url, "--data-dir", pair[0].data_dir)
+            assert names(survivor) == {"after"}
+            assert (survivor.data_dir / "replaced/first/meta").exists()
+        else:
+            members.stop()
+            znoded("recover", survivor.data_dir, "--give-up", "1,2")
+            survivor.launch()
+            assert names(survivor) == {"before"}
