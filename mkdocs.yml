@@ -77,6 +77,7 @@ nav:
           - operate/slow-members.md
           - operate/disk-failures.md
           - operate/healing.md
+          - operate/copies.md
           - operate/disaster-recovery.md
   - Reference:
       - General:
