@@ -82,7 +82,9 @@ def test_a_survivor_that_was_outvoted_while_it_was_down_waits_for_the_operators_
         assert survivor.probe("/readyz") == 503
         assert not (survivor.data_dir / "replaced").exists()
         if choice == "replace":
+            survivor.stop()
             znoded("members", "replace", 3, "--admin", pair[0].admin_url, "--data-dir", pair[0].data_dir)
+            survivor.launch()
             assert names(survivor) == {"after"}
             assert (survivor.data_dir / "replaced/first/meta").exists()
         else:

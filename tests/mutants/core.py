@@ -420,12 +420,7 @@ MUTANTS = [
         "        if self._raft.id not in configuration.deciders:\n",
         "        if False:\n",
     ),
-    Mutant(
-        "removed-member-is-heard",
-        "raft.py",
-        "        if message.to != self.id or self.configuration.has_left(message.sender):\n",
-        "        if message.to != self.id:\n",
-    ),
+    Mutant("removed-member-is-heard", "raft.py", " or self.configuration.has_left(message.sender)", ""),
     Mutant(
         "id-is-used-again",
         "conf_change.py",
@@ -505,8 +500,8 @@ MUTANTS = [
         "if not (snapshot and unstable.entries):",
         "if True:",
     ),
-    Mutant("vote-ignores-the-floor", "raft.py", "< self._floor_for(request.sender):", "< (0, 0):"),
-    Mutant("campaign-below-the-floor", "raft.py", "        if self.is_below_floor:\n            return False\n", ""),
+    Mutant("vote-ignores-the-floor", "raft.py", "self._floor_for(request.sender),", "(0, 0),"),
+    Mutant("campaign-below-the-floor", "raft.py", "if self.is_below_floor or ", "if "),
     Mutant("floor-excuses-any-lost-tail", "raft.py", " < index <= self.floor.index and", " < index and"),
     Mutant(
         "lost-tail-is-passed-over",

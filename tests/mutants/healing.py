@@ -19,13 +19,11 @@ MUTANTS = [
     Mutant("bindings-pile-up", "replica/members/cluster_state.py", " if not configuration.has_left(raft_id)}", "}"),
     Mutant("given-up-cluster-is-joined", "peers/join.py", "connection.other.cell == self.table.given_up", "False"),
     Mutant("meeting-is-forgotten", "peers/join.py", "self.table._replace(was_member=True)", "self.table"),
-    Mutant("conflict-is-ignored", "core/raft.py", "if contradicts and index <= leader_commit:", "if False:"),
     Mutant("deposed-leader-raises-the-alarm", "core/raft.py", " and index <= leader_commit:", ":"),
-    Mutant("conflict-raises-no-alarm", "replica/startup/startup.py", "if conflict := re.", "if conflict := 0 and re."),
     Mutant("callers-are-not-asked", "peers/join.py", "**self._dialler.gate.callers, ", ""),
     Mutant("predecessor-is-not-called", "peers/gate.py", '"" if is_predecessor else ', ""),
     Mutant("caller-is-forgotten", "peers/peers.py", "if self._gate.members and raft_id", "if raft_id"),
-    Mutant("given-up-member-is-not-called", "peers/dialler.py", " or is_successor(", " or 0 and is_successor("),
+    Mutant("given-up-member-is-not-called", "peers/dialler.py", " or gate.gives_up(identity)", ""),
     Mutant("voters-id-is-free", "replica/members/bindings.py", "raft_id in node.configuration.deciders if", "False if"),
 ]
 #: The simulator has to notice these.

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from tests.mutants import (
     catch_up,
+    copies,
     core,
     costs,
     digests,
@@ -82,6 +83,11 @@ HEALING = Target(
     healing.MUTANTS,
     ["tests/zab_raft/replica/recovery/test_replacement.py", "tests/zab_raft/peers/test_peers.py"],
 )
+COPIES = Target(
+    "znoded/zab_raft",
+    copies.MUTANTS,
+    ["tests/zab_raft/peers/test_copies.py", "tests/zab_raft/replica/recovery/test_rollbacks.py"],
+)
 SIMULATED_HEALING = Target("znoded/zab_raft", healing.SIMULATED, ["tests/simulation/test_lost_data.py"])
 LEASES = Target(
     "znoded",
@@ -97,7 +103,21 @@ LEASES = Target(
     ],
 )
 TIMEOUTS = Target("znoded", timeouts.MUTANTS, timeouts.TESTS)
-TARGETS = [CORE, LOG, ACKNOWLEDGED, TREE, REPLAY, REPAIR, LEASES, DIGESTS, VOTERS, HEALING, SIMULATED_HEALING, TIMEOUTS]
+TARGETS = [
+    CORE,
+    LOG,
+    ACKNOWLEDGED,
+    TREE,
+    REPLAY,
+    REPAIR,
+    LEASES,
+    DIGESTS,
+    VOTERS,
+    HEALING,
+    SIMULATED_HEALING,
+    TIMEOUTS,
+    COPIES,
+]
 TARGETS += [
     Target(
         "znoded", fitness.MUTANTS, ["tests/zab_raft/replica/fitness", "tests/zab_raft/replica/loop/test_apply_ahead.py"]

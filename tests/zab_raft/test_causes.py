@@ -14,6 +14,7 @@ RELEASED = {
     "member 3 (raft id 3) was removed from the cluster; add it again with reconfig, `znoded members add` or the "
     "configuration files": Cause.REMOVED,
     "member 3 (raft id 3) is already connected from another process": Cause.HELD,
+    "member 3 (raft id 3) is already connected, and has another address in the membership": Cause.HELD_ELSEWHERE,
     "this member was replaced, or removed from the cluster and added again": None,
     "it is member 2, not member 3: check the peer addresses": None,
 }

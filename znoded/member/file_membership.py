@@ -155,7 +155,7 @@ class FileMembership:
     def _rewrite(self, members: Members, version: int) -> bool:
         """Bring the dynamic configuration file up to date, if there is one. A removed member keeps its own."""
         own = self._state.config.member
-        if not self._dynamic.path or own not in members:
+        if not self._dynamic.path or own not in members or self._replica.keeps_to_file:
             return False
         try:
             written = self._dynamic.server_lines()

@@ -15,6 +15,7 @@ class Cause(StrEnum):
     ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
     REMOVED = "was removed from the cluster; add it again"
     HELD = "is already connected from another process"
+    HELD_ELSEWHERE = "is already connected, and has another address in the membership"
     GIVEN_UP = "which was given up: `znoded recover`"
     CONFLICT = "conflicts with the leader's at index"
 

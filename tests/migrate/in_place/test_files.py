@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 from dataclasses import replace
 
@@ -83,6 +84,19 @@ def test_servers_on_one_machine_share_no_port_and_avoid_one_in_use(plan_of, firs
     assert plan_of(f"clientPort=2181\n{LINES}").ports == choices[0][0]
     with socket.create_server(("127.0.0.1", choices[0][0].admin)):
         assert plan_of(f"clientPort=2181\n{LINES}").ports == choices[0][1]
+
+
+def test_the_members_user_can_pass_the_parent_directories_under_any_umask(plan_of, work_dir, tmp_path):
+    plan = plan_of(f"clientPort=2181\n{LINES}")
+    plan.table["data_dir"] = str(tmp_path / "new" / "data")
+    work_dir.write_plan(plan)
+    lines = {str(each): f"zk{each}:2888:3888" for each in (1, 2, 3)}
+    before = os.umask(0o077)
+    try:
+        work_dir.write_member(plan, {each: replace(plan.offer, server=each, lines=lines) for each in (1, 2, 3)})
+    finally:
+        os.umask(before)
+    assert (tmp_path / "new").stat().st_mode & 0o777 == 0o755
 
 
 def test_the_member_learns_its_own_host_and_every_client_address_from_the_others(plan_of, work_dir):

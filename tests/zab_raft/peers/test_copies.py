@@ -3,7 +3,7 @@
 import pytest
 
 from tests.zab_raft.peers.loop import CELL, Member, connect
-from tests.zab_raft.peers.test_liveness import Relay
+from tests.zab_raft.peers.relay import Relay
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.holders import SILENT_S
@@ -78,7 +78,7 @@ def test_a_holder_that_answers_is_not_displaced_and_its_cluster_is_not_given_up(
     copy, told = second_process(relay, tmp_path, cell)
     relay.run(20)
     assert not copy.connected(1)
-    assert set(told.causes) == {Cause.HELD}
+    assert set(told.causes) == {Cause.HELD_ELSEWHERE}
     assert (relay.handlers[1].events, relay.handlers[2].events) == ([("opened", 2)], [("opened", 1)])
 
 
@@ -89,7 +89,9 @@ def test_a_restart_behind_half_open_connections_is_accepted_once_they_are_silent
         way.is_dead = True
     relay.peers[2].stop()
     relay.peers[2], relay.handlers[2] = second_process(relay, tmp_path)
+    relay.peers[2]._gate.address = "relay:2"
     relay.run(SILENT_S + 3)
+    assert relay.handlers[2].causes[-1] is Cause.HELD
     assert relay.peers[2].connected(1)
     assert relay.peers[1].connected(2)
 

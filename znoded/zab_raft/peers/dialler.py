@@ -148,7 +148,7 @@ class Dialled(PeerConnection):
             raise Mistrusted(f"member {self._number} {Cause.NOT_JOINED_YET}")  # it has joined since its reply
         if self.other.raft_id != self._raft_id:
             raise Mistrusted(why_not_expected(self.other, self._raft_id))
-        if why := gate.why_not_process(self.other, self.versions):
+        if why := gate.why_not_process(self.other, self.versions, self._address):
             raise Mistrusted(why)
         gate.holders.add(self._raft_id, self.versions.process, self)
 
@@ -172,7 +172,7 @@ class Dialled(PeerConnection):
         # counts on it, and one from before a recovery that it was given up.
         refuses = identity.blank or gate.gives_up(identity)
         if self._purpose is not Purpose.ENTER and not refuses:
-            why = why or gate.why_not_process(identity, self.versions)
+            why = why or gate.why_not_process(identity, self.versions, self._address)
             why = why or gate.why_not_acceptor(identity, self._raft_id, self._number)
             why = why or gate.why_not_versions(self._number, self.versions)
         if why:

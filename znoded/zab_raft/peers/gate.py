@@ -92,13 +92,13 @@ class Gate:
             return self.levels.why_too_old(other.number, hello.versions)  # the rest is in the answer that it gets
         if own.blank and not other.blank and len(self.callers) < CALLERS_LIMIT:
             self.callers[other.number] = hello.address
-        if why := self.why_not_process(other, hello.versions):
+        if why := self.why_not_process(other, hello.versions, hello.address):
             return why
         if self._was_added_again(hello):
             return f"{_name(other)} {Cause.ADDED_AGAIN}"
         return self._why_not_member(other) or self.why_not_versions(other.number, hello.versions)
 
-    def why_not_process(self, other: Identity, versions: Versions) -> str:
+    def why_not_process(self, other: Identity, versions: Versions, address: str) -> str:
         """Why a process is a second one on a member's directory; empty if it is not. Ask before believing it.
 
         `znoded recover` keeps the incarnation, so this also keeps a recovered copy from giving up its original.
@@ -107,9 +107,11 @@ class Gate:
         if not own.blank and other.incarnation == own.incarnation:
             return f"{_name(other)} has a copy of the data directory of member {own.number}"
         is_known = self._incarnations.has(other.raft_id, other.incarnation)
-        if is_known and self.holders.is_rival(other.raft_id, versions.process):
-            return f"{_name(other)} {Cause.HELD}: it has just restarted, or one of them runs on a copy of the directory"
-        return ""
+        if not is_known or not self.holders.is_rival(other.raft_id, versions.process):
+            return ""
+        _, recorded = self.members.get(other.raft_id, (other.number, address))
+        cause = Cause.HELD if listens_at(address, recorded) else Cause.HELD_ELSEWHERE
+        return f"{_name(other)} {cause}: it has just restarted, or one of the two runs on a copy of the data directory"
 
     def gives_up(self, other: Identity) -> bool:
         """Whether this cluster has taken the place of the other's. Not if that has the original of a directory here."""

@@ -97,10 +97,9 @@ class PeerEvents:
             return
         if cause is Cause.ADDED_AGAIN:
             self._driver.fail(Excluded("this member was replaced, or removed from the cluster and added again"))
-        if cause in (Cause.HELD, Cause.REMOVED):
+        elif cause in (Cause.HELD, Cause.HELD_ELSEWHERE, Cause.REMOVED):
             to.rollbacks.prolong_wait()
-        if cause is Cause.HELD:
-            to.copy_check.refused()
+            to.copy_check.refused(cause)
 
     def original_answers(self, address: str) -> None:
         if to := self._running:

@@ -125,6 +125,11 @@ class Replica:
         return self._startup.peers.levels.required
 
     @property
+    def keeps_to_file(self) -> bool:
+        """The cluster has moved or was copied, and its membership still has addresses that must not be dialled."""
+        return self._startup.peers.placement.keeps_to_file
+
+    @property
     def has_entered(self) -> bool:
         """It is in its cluster: `start` does not wait for the others any more."""
         return self._running is not None

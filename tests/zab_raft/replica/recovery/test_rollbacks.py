@@ -12,7 +12,9 @@ from tests.zab_raft.replica.journal import CellJournal
 from znoded.feature_level import Level
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
+from znoded.zab_raft.errors import IsCopy
 from znoded.zab_raft.peers.join import LISTEN_S
+from znoded.zab_raft.replica.members.copy_check import MAX_REFUSED_PERIODS
 from znoded.zab_raft.replica.members.lineage import MAX_TERMS
 
 
@@ -148,6 +150,25 @@ def test_the_wait_lasts_while_a_member_refuses_this_one(quick_path, cause):
         cell.run(1)
     assert not has_leader(cell)
     cell.run_until(lambda: has_leader(cell), 2 * LISTEN_S)
+
+
+@pytest.mark.parametrize(
+    ("cause", "answers_at_its_address", "stops"),
+    [(Cause.HELD, False, True), (Cause.HELD, True, False), (Cause.HELD_ELSEWHERE, True, True)],
+)
+def test_a_second_process_stops_unless_it_is_at_the_members_address(quick_path, cause, answers_at_its_address, stops):
+    cell = started(quick_path)
+    cell.network.cut(3)
+    cell[3].kill()
+    replica = cell[3].start().replica
+    errors, cell[3].errors = cell[3].errors, []
+    replica._startup.peers.placement.probed(answers_at_its_address)
+    for _ in range(MAX_REFUSED_PERIODS):
+        assert not errors
+        cell.run(0.5)
+        replica._peer_events.refused(cause)
+        cell.run(0.5)
+    assert [type(each) for each in errors] == [IsCopy] * stops
 
 
 def forked(path, elections=0, writes_since=3, **options):

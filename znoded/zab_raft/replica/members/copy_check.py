@@ -11,6 +11,7 @@ from math import ceil
 
 from twisted.logger import Logger
 
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.options import ReplicaOptions
 
@@ -37,9 +38,7 @@ class CopyCheck:
     def tick(self) -> None:
         """Once every heartbeat, until this member has had a leader."""
         placement = self._peers.placement
-        if placement.is_confirmed:
-            return
-        if self._ticks % self._period_ticks == 0:
+        if not placement.is_confirmed and self._ticks % self._period_ticks == 0:
             self._peers.probe_own_address()
         self._ticks += 1
         if len(self._refused_periods) >= MAX_REFUSED_PERIODS:
@@ -54,9 +53,10 @@ class CopyCheck:
                 advice=advice_for_copy(self._options),
             )
 
-    def refused(self) -> None:
-        """A member says that another process has this raft id."""
-        self._refused_periods.add(self._ticks // self._period_ticks)
+    def refused(self, cause: Cause) -> None:
+        """A member does not accept this one. The process at the membership's address waits for its rival to end."""
+        if cause is Cause.HELD_ELSEWHERE or (cause is Cause.HELD and not self._peers.placement.is_confirmed):
+            self._refused_periods.add(self._ticks // self._period_ticks)
 
 
 def advice_for_copy(options: ReplicaOptions) -> str:

@@ -7,6 +7,7 @@ histories then part at the start of a term. So each member keeps where its recen
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import pairwise
 from struct import Struct
 from typing import NamedTuple
 
@@ -41,13 +42,8 @@ class Lineage(NamedTuple):
 
     def conflict_with(self, other: Lineage) -> int:
         """An index up to which the two have not committed the same entries; 0 if none is known."""
-        theirs = other._entries()
-        found = [
-            min(own.index, each.index)
-            for own in self._entries()
-            for each in theirs
-            if own.term != each.term and min(own, each).index >= max(own, each).index
-        ]
+        neighbours = pairwise(sorted(self._entries() + other._entries()))
+        found = [later.index for each, later in neighbours if each.term < later.term and each.index >= later.index]
         checksums = {start.at: start.checksum for start in other.starts if start.checksum}
         found += [own.at for own in self.starts if own.checksum not in (0, checksums.get(own.at, own.checksum))]
         return min(found, default=0)

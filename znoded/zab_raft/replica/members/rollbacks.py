@@ -29,7 +29,7 @@ _log = Logger()
 WARNING_ELECTIONS = 5
 _CHOICE = (
     "Data directories were rolled back, and each side keeps its files. To go on with one member's data, stop all and "
-    "run `znoded recover` on it; to drop a member's data, run `znoded members replace` for it"
+    "run `znoded recover` on it; to drop a member's data, stop it, run `znoded members replace` and start it"
 )
 
 
