@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, cast
 import lmdb
 from twisted.internet.defer import Deferred, fail, succeed
 
+from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.bootstrap import Answer, Blank, Decision, Denied, Found, Join, Table, decide
 from znoded.zab_raft.peers.identity import Identity
@@ -174,7 +175,7 @@ class SimulatedPeers:
         """Nothing is buffered here."""
 
     def send(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> bool:
-        if not self.connected(raft_id):
+        if not self.connected(raft_id) or (kind is FrameKind.LINEAGE and self.level_of(raft_id) < Level.LINEAGE):
             return False
         frame = encode_frame(kind, record)
         self.network.sent.append((self.identity.raft_id, raft_id, kind, record))

@@ -216,12 +216,15 @@ def test_a_conflict_does_not_keep_the_quorum_from_restarting_and_outlasts_many_e
         cell[number].kill()
         cell[number].start()
     cell.write(2)
+    cell.network.cut(3)
     for _ in range(MAX_TERMS + 4):
         other = cell[3 - cell.leader.number].replica
         cell.leader.replica.transfer_leadership(3 - cell.leader.number)
         cell.run_until(lambda other=other: other.leads)
         cell.checkpoint(cell.leader.number)
+    cell.network.heal()
     cell.run(2)
+    assert cell[3].replica._running.node.raft.conflicts.keys() == {1, 2}
     assert cell[3].journal.effects[-5:] == lost
 
 
