@@ -1,6 +1,6 @@
-"""Check the model of who may vote with spin.
+"""Check the models of who may vote with spin.
 
-    python -m tests.model             every check, and that each action of the model was reached
+    python -m tests.model             every check, and that each action of the models was reached
     python -m tests.model NAME ..     some checks, with their counterexamples
 
 In a counterexample, m is the member that acts, p the other one, and set a bit mask of those that take part.
@@ -18,7 +18,7 @@ from tests.model.verifier import SearchFailed, landmarks, search
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description="Check the model of who may vote.")
+    parser = argparse.ArgumentParser(description="Check the models of who may vote.")
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(CHECKS))
     names = parser.parse_args().names
     if unknown := [name for name in names if name not in CHECKS]:
@@ -30,7 +30,7 @@ def main() -> None:
     for name in names or CHECKS:
         check = CHECKS[name]
         try:
-            result = search(check.defines, optimise=check.is_large)
+            result = search(check.model, check.defines, optimise=check.is_large)
         except SearchFailed as error:
             print(f"FAILED {name}: {error}", flush=True)
             failed.append(name)

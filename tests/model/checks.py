@@ -1,4 +1,4 @@
-"""The searches of the model: their bounds, the rule or assumption that each takes out, and the expected result."""
+"""The searches of the models: their bounds, the rule or assumption that each takes out, and the expected result."""
 
 from __future__ import annotations
 
@@ -6,11 +6,12 @@ from typing import NamedTuple
 
 
 class Check(NamedTuple):
-    """`defines` are macros of voters.pml. Without `violates`, the search must be complete and find nothing."""
+    """`defines` are macros of the `model`. Without `violates`, the search must be complete and find nothing."""
 
     defines: str
     violates: str = ""
     is_large: bool = False
+    model: str = "voters"
 
 
 LOST_WRITE = "no_acknowledged_write_is_lost"

@@ -1,4 +1,4 @@
-"""One search of the model by spin: generate the verifier, compile it, run it within limits, and read its report."""
+"""One search of a model by spin: generate the verifier, compile it, run it within limits, and read its report."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
-MODEL = Path(__file__).with_name("voters.pml")
+MODELS = sorted(Path(__file__).parent.glob("*.pml"))
 MEMORY_MB = 1000
 DEPTH = 10_000
 TIMEOUT_S = 600
@@ -31,15 +31,16 @@ class Result(NamedTuple):
 
 
 def landmarks() -> set[str]:
-    """The actions and states that the model marks with REACHED."""
-    return set(re.findall(r"(?<!#define )REACHED\((\w+)\)", MODEL.read_text()))
+    """The actions and states that the models mark with REACHED."""
+    return set(re.findall(r"(?<!#define )REACHED\((\w+)\)", "".join(map(Path.read_text, MODELS))))
 
 
-def search(defines: str, *, optimise: bool = False) -> Result:
-    """Search the model with these macros, such as "N=5 NO_FLOOR". Raises SearchFailed."""
+def search(model: str, defines: str, *, optimise: bool = False) -> Result:
+    """Search a model, such as "voters", with these macros, such as "N=5 NO_FLOOR". Raises SearchFailed."""
     with tempfile.TemporaryDirectory() as directory:
-        shutil.copy(MODEL, directory)
-        _run(directory, "spin", *(f"-D{define}" for define in defines.split()), "-a", MODEL.name)
+        for path in MODELS:
+            shutil.copy(path, directory)
+        _run(directory, "spin", *(f"-D{define}" for define in defines.split()), "-a", f"{model}.pml")
         options = "-O1" if optimise else "-O0", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MB}"
         _run(directory, "gcc", "-w", *options, "-o", "pan", "pan.c")
         result = read_report(_run(directory, "./pan", f"-m{DEPTH}", "-w22", "-n"))

@@ -71,15 +71,8 @@
  * SURVIVOR_UNREACHABLE   old members start after a recovery and do not reach the survivor
  */
 
-#define ALL ((1 << N) - 1)
-#define BIT(m) (1 << (m))
-#define IN(set, m) (((set) >> (m)) & 1)
-#define COUNT(set) (IN(set, 0) + IN(set, 1) + IN(set, 2) + IN(set, 3) + IN(set, 4))
-#define EACH(m) for (m : 0 .. N - 1)
-
-/* A line of a counterexample, and reported once by a search. The runner fails unless some check reaches each of them. */
-#define REACHED(name) printf(#name); printf(" m=%d p=%d set=%d head=%d\n", m, p, set, head); \
-    c_code { static int seen; if (!seen) { seen = 1; puts("reached " #name); } }
+#define ARGUMENTS " m=%d p=%d set=%d head=%d\n", m, p, set, head
+#include "common.pml"
 
 /* ---- The committed entries of all clusters, in the order of their commits. Entry 0 is "no state". ---- */
 
@@ -158,8 +151,6 @@ hidden byte i, j, k, view, votes, ok, best;
 hidden byte no_acknowledged_write_is_lost, one_cluster_is_writable, tokens_only_grow;
 hidden byte repair_does_not_deadlock, repair_follows_the_membership, newest_seed_is_kept;
 hidden byte processes_do_not_take_turns, last_copy_is_kept, known_cluster_is_not_bootstrapped_again;
-
-#define CHECK(invariant, condition) invariant = (condition); assert(invariant)
 
 /* ---- The gate (peers/gate.py): whether a, which has applied entry k, accepts b. ---- */
 
