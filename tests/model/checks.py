@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import NamedTuple
 
 
@@ -13,6 +14,10 @@ class Check(NamedTuple):
     is_large: bool = False
     model: str = "voters"
 
+
+copies = partial(Check, model="copies")
+numbers = partial(Check, model="numbers")
+rollbacks = partial(Check, model="rollbacks")
 
 LOST_WRITE = "no_acknowledged_write_is_lost"
 TWO_CLUSTERS = "one_cluster_is_writable"
@@ -70,4 +75,28 @@ CHECKS = {
     # An assumption is taken out: these are limits of the product.
     "all_founders_wiped": Check(f"{ONE_TO_THREE} FOUNDERS_ALL_WIPED", TWO_CLUSTERS),
     "survivor_unreachable": Check("N=3 RECOVERIES=1 SURVIVOR_UNREACHABLE", TWO_CLUSTERS),
+    # In the small models, each complete search is followed by those that take a rule out of it.
+    "single_copy": copies("SINGLE"),
+    "rival_displaces_the_holder": copies("SINGLE LAST_CALLER_WINS", "holder_keeps_its_id"),
+    "rival_is_believed": copies("SINGLE RIVAL_IS_BELIEVED", "rival_changes_no_standing"),
+    "copy_does_not_probe": copies("SINGLE NO_PROBE", "copy_yields_to_its_original"),
+    "copied_cluster": copies(""),
+    "copies_dial_the_membership": copies("DIALS_MEMBERSHIP", "copied_cluster_stays_apart"),
+    "restored_pair": rollbacks("RESTORED=3"),
+    "restored_pair_outvotes": rollbacks("RESTORED=3 NO_FLOOR", LOST_WRITE),
+    "floor_has_no_term": rollbacks("RESTORED=3 FLOOR_IS_AN_INDEX", LOST_WRITE),
+    "restarts": rollbacks("RESTARTS=2"),
+    "floor_is_uncommitted": rollbacks("RESTARTS=2 FLOOR_IS_LOG_END", "a_quorum_can_elect"),
+    "noticed_rollback": rollbacks("RESTORED=1 NOTICES"),
+    "needed_follower_gives_up": rollbacks("RESTORED=1 NOTICES ALWAYS_NEW_ID", "a_quorum_can_elect"),
+    "conflict": rollbacks("RESTORED=3 UNSEEN ENTRIES=2"),
+    "leader_wins_a_conflict": rollbacks("RESTORED=3 UNSEEN ENTRIES=2 LEADER_WINS", "committed_entries_are_kept"),
+    "wrong_numbers": numbers(""),
+    "number_is_final": numbers("NUMBER_IS_FINAL", "refusal_protects_something"),
+    "voter_is_renumbered": numbers("VOTE_IS_NOTHING", "elected_cluster_keeps_its_quorum"),
+    "write_is_renumbered": numbers("WRITE_IS_NOTHING", LOST_WRITE),
+    "renumbered_keeps_incarnation": numbers("KEEPS_INCARNATION", LOST_WRITE),
+    # An assumption is taken out: these are limits of the product.
+    "copies_move_one_by_one": copies("SINGLE_MOVES", "copied_cluster_stays_apart"),
+    "term_is_rolled_back": rollbacks("RESTORED=1 ENTRIES=2 ANY_TERM", "commits_form_one_history"),
 }
