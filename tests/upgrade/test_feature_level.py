@@ -12,7 +12,7 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade.members import have_one_digest, metric, restart
 from tests.upgrade.workload import connected
-from znoded.feature_level import CURRENT
+from znoded.feature_level import CURRENT, first_release
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.tables import NODES
 from znoded.zab_raft.storage.checkpoint import Checkpoint
@@ -57,7 +57,7 @@ def test_the_level_waits_for_a_learner_then_locks_the_old_release_out(tmp_path: 
         learner.data_dir.rename(tmp_path / "after")
         (tmp_path / "before").rename(learner.data_dir)
         learner.launch()
-        wait_until(lambda: "upgrade member 4 to znoded" in learner.log_path.read_text())
+        wait_until(lambda: f"upgrade member 4 to znoded {first_release(CURRENT)} " in learner.log_path.read_text())
         assert not learner.serves()
         learner.kill()
 

@@ -16,7 +16,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from znoded import __version__
-from znoded.feature_level import CURRENT, Level, UpgradeNeeded
+from znoded.feature_level import CURRENT, Level, UpgradeNeeded, first_release
 
 PROCESS_BYTES = 6
 #: znoded 0.1 accepts no additional field in a handshake, so the levels take the start of the nonce. The proofs cover
@@ -100,7 +100,8 @@ class Levels:
             return ""
         return (
             f"member {number} runs znoded {other.release}, which supports feature level {other.supported:d}, and the "
-            f"cluster is at level {self.required:d}; upgrade member {number} to znoded {__version__} or later"
+            f"cluster is at level {self.required:d}; upgrade member {number} to znoded {first_release(self.required)} "
+            "or later"
         )
 
     def adopt(self, number: int, other: Versions) -> str:
