@@ -16,7 +16,7 @@ import pytest
 
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, ServerProcess, free_port
-from znoded.feature_level import CURRENT, first_release
+from znoded.feature_level import CURRENT, Level, first_release
 
 COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7", "0.3": "b76a829b2b84", "0.4": "c3eb245c52c0", "0.5": "ccbf73f46dfc"}
 #: The releases that this version takes to a higher feature level.
@@ -35,6 +35,7 @@ class Release(NamedTuple):
 
     python: Path
     format: int
+    level: int
     refusal: str
 
 
@@ -42,8 +43,9 @@ class Release(NamedTuple):
 def release(request: pytest.FixtureRequest) -> Release:
     """Each earlier release in turn."""
     if request.param == "0.1":
-        return Release(python_of("0.1"), 1, "says 'format 2', this version reads format 1")
-    return Release(python_of(request.param), 2, f"needs feature level {CURRENT:d}, and znoded {request.param}")
+        return Release(python_of("0.1"), 1, 1, "says 'format 2', this version reads format 1")
+    level = next(level.value for level in Level if first_release(level) == request.param)
+    return Release(python_of(request.param), 2, level, f"needs feature level {CURRENT:d}, and znoded {request.param}")
 
 
 @pytest.fixture(scope="session")

@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 from tests.upgrade import page
 from tests.upgrade.conftest import Release, toml
 from tests.upgrade.workload import PATIENCE_S, Stored, Writer, check_session_goes_on, connected, dump, levels, post
-from znoded.feature_level import CURRENT
+from znoded.feature_level import CURRENT, Level
 from znoded.zab_raft.storage.directory import read_meta
 
 pytestmark = pytest.mark.slow
@@ -53,7 +53,9 @@ def test_standalone_upgrades_as_the_page_says(old_server: ServerProcess, release
     stored.check(old_server.address, api_port)
 
 
-def test_directory_of_a_killed_standalone_member_opens_whole(old_server: ServerProcess, api_port: int) -> None:
+def test_directory_of_a_killed_standalone_member_opens_whole(
+    old_server: ServerProcess, release: Release, api_port: int
+) -> None:
     with connected(old_server.address) as client:
         stored = Stored(client)
         old_server.kill()
@@ -66,7 +68,8 @@ def test_directory_of_a_killed_standalone_member_opens_whole(old_server: ServerP
         client.set("/app/config", b"new")
     history = Znoded(admin_port=old_server.admin_port).ok("history", "-r", "/app", "--data-dir", old_server.data_dir)
     authors = {row[5]: row[6] for row in (line.split("\t") for line in history.splitlines())}
-    assert (authors["early"], authors["new"]) == ("unknown", f"digest:ann 127.0.0.1 {stored.session_id:#x}")
+    ann = f"digest:ann 127.0.0.1 {stored.session_id:#x}"
+    assert (authors["early"], authors["new"]) == (ann if release.level >= Level.HEALING else "unknown", ann)
 
 
 def test_directories_of_a_killed_cluster_open_whole(old_cluster: CellProcesses, api_port: int) -> None:
@@ -101,7 +104,16 @@ def test_backup_opens_whole(request: pytest.FixtureRequest, source: str, tmp_pat
 
 @pytest.mark.parametrize(
     ("release", "leader_first"),
-    [("0.1", False), ("0.1", True), ("0.2", True), ("0.3", False), ("0.4", False), ("0.4", True)],
+    [
+        ("0.1", False),
+        ("0.1", True),
+        ("0.2", True),
+        ("0.3", False),
+        ("0.4", False),
+        ("0.4", True),
+        ("0.5", False),
+        ("0.5", True),
+    ],
     ids=[
         "0.1 leader last",
         "0.1 leader first",
@@ -109,6 +121,8 @@ def test_backup_opens_whole(request: pytest.FixtureRequest, source: str, tmp_pat
         "0.3 leader last",
         "0.4 leader last",
         "0.4 leader first",
+        "0.5 leader last",
+        "0.5 leader first",
     ],
     indirect=["release"],
 )

@@ -13,15 +13,13 @@ from tests.cli.running import Znoded
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.upgrade import page
-from tests.upgrade.conftest import toml
+from tests.upgrade.conftest import EARLIER, toml
 from tests.upgrade.members import have_one_digest, restart
 from tests.upgrade.workload import Stored, Writer, check_session_goes_on, connected, levels
 from znoded.feature_level import CURRENT
 from znoded.service import HOLD_VARIABLE
 
 pytestmark = pytest.mark.slow
-
-HOLD = {HOLD_VARIABLE: "4"}
 
 
 def status(server):
@@ -40,8 +38,9 @@ def test_the_page_names_the_variable():
     assert f"Environment={HOLD_VARIABLE}={CURRENT - 1}\n" in page.PAGE.read_text()
 
 
-@pytest.mark.parametrize(("release", "level"), [("0.2", 2), ("0.3", 3), ("0.4", 4)], indirect=["release"])
-def test_standalone_goes_back_with_later_writes_or_is_finalized(old_server, release, api_port, level):
+@pytest.mark.parametrize("release", EARLIER[1:], indirect=True)
+def test_standalone_goes_back_with_later_writes_or_is_finalized(old_server, release, api_port):
+    level = release.level
     old_server.variables = {HOLD_VARIABLE: str(level)}
     page.run("Standalone", old_server)
     assert status(old_server) == (level, "held")
@@ -67,9 +66,10 @@ def test_standalone_goes_back_with_later_writes_or_is_finalized(old_server, rele
     assert "is too late" in old_server.log_path.read_text()
 
 
-@pytest.mark.parametrize("release", ["0.4"], indirect=True)
+@pytest.mark.parametrize("release", EARLIER[-2:], indirect=True)
 def test_a_cluster_goes_back_member_by_member_and_is_finalized_later(old_cluster, release, api_port):
     first, second, third = old_cluster
+    level, hold = release.level, {HOLD_VARIABLE: str(release.level)}
     with connected(old_cluster.addresses) as client, ExitStack() as at_end:
         states = []
         client.add_listener(states.append)
@@ -85,29 +85,29 @@ def test_a_cluster_goes_back_member_by_member_and_is_finalized_later(old_cluster
                 writer.wait_for_more()
 
         in_turn([first], None, {})
-        assert status(first) == (4, "in progress")
-        in_turn(old_cluster, None, HOLD)
-        assert status(first) == (4, "held")
-        assert "by member 1, member 2, member 3, so a rollback to znoded 0.4 is possible" in text(first)
+        assert status(first) == (level, "in progress")
+        in_turn(old_cluster, None, hold)
+        assert status(first) == (level, "held")
+        assert f"by member 1, member 2, member 3, so a rollback to znoded 0.{level} is possible" in text(first)
 
-        # Only the new release replaces a member, and the old one must understand what that leaves behind.
+        # The new release replaces a member, and the old one must understand what that leaves behind.
         third.kill()
         shutil.rmtree(third.data_dir)
         third.start()
         writer.wait_for_more()
         stored = Stored(client)
         second.kill()
-        in_turn([second, third, first], release.python, HOLD)
-        assert levels(old_cluster) == {4}
+        in_turn([second, third, first], release.python, hold)
+        assert levels(old_cluster) == {level}
         stored.check(old_cluster.addresses, api_port)
         wait_until(lambda: have_one_digest(list(old_cluster)))
 
         # One hold is enough, whoever leads.
-        in_turn([third], None, HOLD)
+        in_turn([third], None, hold)
         in_turn([first, second], None, {})
         Znoded(admin_port=first.admin_port).ok("transfer-leader", "1", "--data-dir", first.data_dir)
         writer.wait_for_more()
-        assert (status(first), levels(old_cluster)) == ((4, "held"), {4})
+        assert (status(first), levels(old_cluster)) == ((level, "held"), {level})
         in_turn([third], None, {})
         wait_until(lambda: levels(old_cluster) == {CURRENT} and status(first) == (CURRENT, "finalized"))
         writer.finish()
@@ -119,11 +119,11 @@ def test_a_cluster_goes_back_member_by_member_and_is_finalized_later(old_cluster
     assert not any("Traceback" in member.log_path.read_text() for member in old_cluster)
 
 
-@pytest.mark.parametrize("release", ["0.4"], indirect=True)
+@pytest.mark.parametrize("release", EARLIER[-2:], indirect=True)
 def test_a_backup_and_a_recovery_under_a_hold_open_in_the_old_release(old_cluster, release, api_port, tmp_path):
     survivor = old_cluster[0]
     for member in old_cluster:
-        member.variables = HOLD
+        member.variables = {HOLD_VARIABLE: str(release.level)}
         restart(member)
     with connected(survivor.address) as client:
         stored = Stored(client)
@@ -133,7 +133,7 @@ def test_a_backup_and_a_recovery_under_a_hold_open_in_the_old_release(old_cluste
             member.kill()
         Znoded().ok("recover", survivor.data_dir, "--give-up", "2,3")
         survivor.start()
-        assert status(survivor) == (4, "held")
+        assert status(survivor) == (release.level, "held")
         restart(survivor, release.python)
         stored.check(survivor.address, api_port)
         survivor.kill()
