@@ -85,6 +85,7 @@ CHECKS = {
     "restored_pair": rollbacks("RESTORED=3"),
     "restored_pair_outvotes": rollbacks("RESTORED=3 NO_FLOOR", LOST_WRITE),
     "floor_has_no_term": rollbacks("RESTORED=3 FLOOR_IS_AN_INDEX", LOST_WRITE),
+    "deposed_leader_is_followed": rollbacks("RESTORED=1 ENTRIES=2 KEEPS_OLD_TERM", "commits_form_one_history"),
     "restarts": rollbacks("RESTARTS=2"),
     "floor_is_uncommitted": rollbacks("RESTARTS=2 FLOOR_IS_LOG_END", "a_quorum_can_elect"),
     "noticed_rollback": rollbacks("RESTORED=1 NOTICES"),

@@ -23,12 +23,13 @@
  * NO_FLOOR          a member votes by its own log alone
  * FLOOR_IS_AN_INDEX the term of the committed entry is not compared
  * FLOOR_IS_LOG_END  uncommitted entries of the others count too
+ * KEEPS_OLD_TERM    a member does not enter the term of the committed entry
  * ALWAYS_NEW_ID     a follower gives up its raft id although the leader has no quorum without it
  * LEADER_WINS       a member that conflicts with the leader takes the leader's log
  *
  * These drop an assumption instead:
  *
- * ANY_TERM          a rollback may take back a term
+ * ANY_TERM          a rollback may take back a term of which no commit is known
  * UNSEEN            a rolled-back member may reach nobody. Writes are then lost, and only the files are checked
  */
 
@@ -165,17 +166,21 @@ inline start() {
 #elif !defined(UNSEEN)
     floor[m] = dir[p].commit;
 #endif
+#ifndef KEEPS_OLD_TERM
+    /* The code leaves the vote free, but no candidate of that term reaches the floor. */
+    dir[m].term = (entry[floor[m]].term > dir[m].term -> entry[floor[m]].term : dir[m].term);
+#endif
     skip
 }
 
-/* Assumed: p knows all that is committed, and the copy has the term that m has now. */
+/* Assumed: p knows all that is committed, and the copy or that commit gives m its term back. */
 #define KNOWS_COMMITS (BOTH(VOTERS) && INCLUDES(dir[p].commit, acknowledged))
 #if defined(UNSEEN)
 #define MAY_ROLL_BACK true
 #elif defined(ANY_TERM)
 #define MAY_ROLL_BACK KNOWS_COMMITS
 #else
-#define MAY_ROLL_BACK (KNOWS_COMMITS && copy[m].term == dir[m].term)
+#define MAY_ROLL_BACK (KNOWS_COMMITS && (copy[m].term == dir[m].term || entry[dir[p].commit].term >= dir[m].term))
 #endif
 
 inline roll_back() {
