@@ -125,5 +125,6 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/raft.md
+      - internals/start.md
       - internals/consistency-checks.md
       - internals/protocol.md

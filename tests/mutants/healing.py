@@ -30,7 +30,10 @@ MUTANTS = [
 SIMULATED = [
     Mutant("nobody-is-replaced", "replica/members/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),
     Mutant(
-        "excluded-member-stays-down", "replica/startup/startup.py", "except Excluded as error", "except () as error"
+        "excluded-member-stays-down",
+        "replica/startup/decision.py",
+        "EXCLUSION: Action.REJOIN",
+        "EXCLUSION: Action.REFUSE_ONLY_COPY",
     ),
     Mutant(
         "successor-is-not-asked",

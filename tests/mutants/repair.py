@@ -20,14 +20,14 @@ MUTANTS = [
     Mutant(
         "segment-is-not-copied-after-enospc", "storage/log.py", "        if self._needs_copy:\n", "        if False:\n"
     ),
-    Mutant("repair-has-no-floor", "replica/recovery/repair.py", "return repair.promises.floor", "return NO_FLOOR"),
+    Mutant("repair-has-no-floor", "replica/startup/startup.py", "self.floor or NO_FLOOR", "NO_FLOOR"),
     Mutant(
         "repair-forgets-the-vote",
         "replica/recovery/repair.py",
-        "(promises.term, promises.vote, 0)",
-        "(promises.term, 0, 0)",
+        "repair.promises.vote, 0)",
+        "0, 0)",
     ),
-    Mutant("second-repair-lowers-the-floor", "replica/recovery/repair.py", ", repair.promises.floor)", ", NO_FLOOR)"),
+    Mutant("second-repair-lowers-the-floor", "replica/recovery/repair.py", ", due.promises.floor)", ", NO_FLOOR)"),
     Mutant("lost-tail-is-forgotten", "replica/recovery/repair.py", "REJOINS = LostTail | ", "REJOINS = "),
     Mutant("stall-is-not-noticed", "replica/fitness/meter.py", "= is_stuck, committed", "= False, committed"),
     Mutant("stalled-follower-is-counted-on", "membership/changes.py", "if progress.is_stalled:", "if False:"),

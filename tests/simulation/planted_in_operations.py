@@ -15,7 +15,7 @@ from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.replica import replica
 from znoded.zab_raft.replica.members.bindings import Binder
 from znoded.zab_raft.replica.members.cluster_state import ClusterState
-from znoded.zab_raft.replica.recovery import repair
+from znoded.zab_raft.replica.startup import facts
 
 
 def _gives(value: object) -> Callable[[Any], Any]:
@@ -34,7 +34,7 @@ def _given_up_members_forget() -> list[Plant]:
 
 
 def _a_stale_file_prevents_a_repair() -> list[Plant]:
-    return [(repair, "read_standing", _gives(None))]
+    return [(facts, "read_standing", _gives(None))]
 
 
 def _a_stale_file_discards_the_only_copy() -> list[Plant]:

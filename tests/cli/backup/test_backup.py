@@ -20,11 +20,12 @@ from tests.backup.clients import connected, token
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_for_text, wait_until
+from tests.zab_raft.members import JournalMember
 from znoded.backup.routes import DOWNLOADS_LIMIT
 from znoded.command import main
 from znoded.member.offline_tree import read_stopped
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.directory import DataDirectory, Origin
+from znoded.zab_raft.storage.directory import Origin
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.seed import new_seed
 
@@ -160,7 +161,7 @@ def test_no_member_starts_on_a_killed_restore_and_it_can_be_repeated(archive: Pa
         Path(seed, "state", "data.mdb").write_text("half")
         shutil.copytree(seed, tmp_path / "killed")
     with pytest.raises(DirectoryError, match="was interrupted"):
-        DataDirectory(str(tmp_path / "killed"), 1)
+        JournalMember(tmp_path / "killed").start()
     assert restore(archive, tmp_path / "killed") == 0
     assert b"/large-0" in read_stopped(str(tmp_path / "killed")).nodes
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.zab_raft.members import JournalMember
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import DataDirectory, Meta
@@ -26,9 +27,9 @@ def test_new_directory_gets_an_identity_that_stays(tmp_path: Path) -> None:
 
 
 def test_directory_of_another_member_is_refused(tmp_path: Path) -> None:
-    DataDirectory(str(tmp_path), member=1).close()
-    with pytest.raises(DirectoryError, match=rf"{tmp_path} belongs to member 1, not to member 2; set member = 1 or"):
-        DataDirectory(str(tmp_path), member=2)
+    DataDirectory(str(tmp_path), member=2).close()
+    with pytest.raises(DirectoryError, match=rf"{tmp_path} belongs to member 2, not to member 1; set member = 2 or"):
+        JournalMember(tmp_path).start()
 
 
 def test_file_is_no_directory(tmp_path: Path) -> None:
@@ -56,9 +57,10 @@ def test_lock_of_a_dead_process_is_free(tmp_path: Path) -> None:
 
 
 def test_refused_directory_is_not_left_locked(tmp_path: Path) -> None:
-    DataDirectory(str(tmp_path), member=1).close()
+    (tmp_path / "meta").write_text("damaged")
     with pytest.raises(DirectoryError):
-        DataDirectory(str(tmp_path), member=2)
+        DataDirectory(str(tmp_path), member=1)
+    (tmp_path / "meta").unlink()
     DataDirectory(str(tmp_path), member=1).close()
 
 

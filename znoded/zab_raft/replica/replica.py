@@ -280,7 +280,7 @@ class Replica:
         self._application = application
         yield self._startup.open(application)
         self._is_open = True
-        self._run((yield self._startup.enter(application)))
+        self._run((yield self._startup.enter()))
         if self.standalone:
             yield self._driver.wait_until(self._joined.has_begun_term, timeout_s=None)
             if self._driver.error:

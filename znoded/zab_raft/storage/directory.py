@@ -81,10 +81,6 @@ class Meta:
         """The member is the only voter of its cluster and has no peers."""
         return not self.incarnation
 
-    def may_be_seed(self, standalone: bool) -> bool:
-        """Whether a member that is `standalone`, or is not, takes the directory for a seed if it holds a state."""
-        return self.seed is not None or (self.standalone and not (self.initialised and standalone))
-
     def encode(self) -> bytes:
         """The content of the file, its checksum last."""
         text = (
@@ -134,14 +130,21 @@ class Meta:
         )
 
 
-def read_meta(path: str) -> Meta:
-    """What the file `meta` of a data directory says. Raises DirectoryError or OSError."""
+def find_meta(path: str) -> Meta | None:
+    """What the file `meta` of a directory says; None if it has none. Raises DirectoryError or OSError."""
     meta_path = os.path.join(path, "meta")
     try:
         with open(meta_path, "rb") as file:
             return Meta.decode(file.read(), meta_path)
     except FileNotFoundError:
-        raise DirectoryError(f"{path} is not a data directory: it has no file `meta`") from None
+        return None
+
+
+def read_meta(path: str) -> Meta:
+    """What the file `meta` of a data directory says. Raises DirectoryError or OSError."""
+    if meta := find_meta(path):
+        return meta
+    raise DirectoryError(f"{path} is not a data directory: it has no file `meta`")
 
 
 class DataDirectory:
@@ -155,17 +158,14 @@ class DataDirectory:
         *,
         standalone: bool = False,
         log_dir: str | None = None,
-        rejoins: bool = False,
+        lock_only: bool = False,
     ) -> None:
-        """Open the directory for this member, making it when there is none.
+        """Open the directory, making one for this member when there is none. Who may run on it is for `Startup`.
 
-        Raises `DirectoryError` when it belongs to another member or process, or is damaged; also when it is that of a
-        cluster member and `standalone` is asked for. A seed is opened as it is, see `seed_origin`.
-
-        If it `rejoins`, the member is an empty one whose `meta` is in memory only, and the files are neither read nor
-        changed until `begin_empty`.
+        Raises `DirectoryError` when another process has it, or it is damaged. With `lock_only` the member is an empty
+        one whose `meta` is in memory only, and the files stay as they are until `open` or `begin_empty`.
         """
-        self.has_old_files = rejoins
+        self.has_old_files = True
         self.log_dir = log_dir
         self.path = os.path.abspath(path)
         self.log_path = os.path.join(self.path, "log")
@@ -182,12 +182,10 @@ class DataDirectory:
         self._folders: dict[str, os.stat_result] = {}
         try:
             self._hold(self.path, self.log_path, self.state_path)
-            if rejoins:
-                self.meta = _empty_member(member)
-                self._old_files = self._list_files()
-            else:
-                self.meta = self._read_meta(member, standalone)
-                self._find_log()
+            self.meta = _empty_member(member)
+            self._old_files = self._list_files()
+            if not lock_only:
+                self.open(standalone)
         except BaseException:
             self.close()
             raise
@@ -218,6 +216,12 @@ class DataDirectory:
                 if not os.path.samestat(os.stat(path), held):
                     return True
         return self.has_old_files and self._list_files() != self._old_files
+
+    def open(self, standalone: bool) -> None:
+        """Read `meta` or make it, and find the log. Raises DirectoryError or OSError."""
+        self.has_old_files = False
+        self.meta = find_meta(self.path) or self._found(self.meta.member, standalone)
+        self._find_log()
 
     def begin_empty(self) -> None:
         """The old files are gone: the directory is that of the empty member now. Raises DirectoryError or OSError."""
@@ -301,25 +305,7 @@ class DataDirectory:
     def _lock(self, directory: str) -> None:
         self._descriptors.append(take_lock(directory))
 
-    def _read_meta(self, member: int, standalone: bool) -> Meta:
-        try:
-            with open(self.meta_path, "rb") as file:
-                meta = Meta.decode(file.read(), self.meta_path)
-        except FileNotFoundError:
-            return self._found(member, standalone)
-        if meta.may_be_seed(standalone):
-            return meta
-        if meta.member != member:
-            raise DirectoryError(
-                f"{self.path} belongs to member {meta.member}, not to member {member}; "
-                f"set member = {meta.member} or name the data directory of member {member}"
-            )
-        self._check_kind(meta, standalone)
-        return meta
-
     def _found(self, member: int, standalone: bool) -> Meta:
-        if os.path.exists(os.path.join(self.path, UNFINISHED_SEED)):
-            raise DirectoryError(f"a restore or import into {self.path} was interrupted; run it again")
         for path in (self.log_path, self.state_path):
             if names := contents_of(path):
                 raise FileDamaged(f"{self.meta_path} is missing, but {path} is not empty: it has {min(names)}")
@@ -329,15 +315,7 @@ class DataDirectory:
         self.files.sync_directory(os.path.dirname(self.path))
         if standalone:
             return self.set_meta(Meta(os.urandom(CLUSTER_ID_BYTES).hex(), member, initialised=False))
-        return self.set_meta(_empty_member(member))
-
-    def _check_kind(self, meta: Meta, standalone: bool) -> None:
-        """A cluster member whose file lost its members must never become a second writable cluster."""
-        if standalone and not meta.standalone:
-            raise DirectoryError(
-                f"{self.path} belongs to a cluster member; start it with that cluster's [cluster.members] in its "
-                "configuration, or use another data directory"
-            )
+        return self.set_meta(self.meta)
 
     def set_meta(self, meta: Meta) -> Meta:
         """Replace the file, atomically and durably."""

@@ -12,7 +12,6 @@ from dataclasses import asdict, dataclass
 from twisted.logger import Logger
 
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
 FORMAT = 1
@@ -75,16 +74,8 @@ class Renewals:
         self._records = records
 
 
-def look_for_renewal(directory: DataDirectory) -> None:
-    """Log the recovery that made this directory's cluster. Raises DirectoryError if that is not finished."""
-    record = Renewals(directory.path).of(directory.meta.cell)
-    if record is None:
-        return
-    if not record.finished:
-        raise DirectoryError(
-            f"{directory.path} is partly recovered: `znoded recover` was interrupted on {record.begun}; run it again "
-            "with the same options"
-        )
+def log_renewal(record: Renewal) -> None:
+    """Log the recovery that made this member's cluster."""
     _log.warn(
         "cluster {record.new_cell} was created by quorum-loss recovery on {record.begun} by {record.user} on "
         "{record.host}, with znoded {record.version}, from member {record.member} of cluster {record.old_cell}: "

@@ -16,8 +16,8 @@ from __future__ import annotations
 import json
 import os
 import shutil
-from collections.abc import Iterable, Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Iterable
+from contextlib import closing
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -26,22 +26,17 @@ from twisted.logger import Logger
 from znoded.zab_raft.core.errors import LostTail
 from znoded.zab_raft.core.messages import NO_FLOOR, HardState, LogEnd
 from znoded.zab_raft.errors import (
-    RESTORE_BACKUP,
-    RESTORE_CLUSTER,
     CheckpointDamaged,
     ClusterAbandoned,
     DirectoryError,
     Excluded,
-    FileDamaged,
     LogDamaged,
     StateDiverged,
 )
-from znoded.zab_raft.membership.standing import read_standing
 from znoded.zab_raft.replica.members.cluster_state import ClusterState, read_cluster_state
-from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
-from znoded.zab_raft.storage.directory import DataDirectory, read_meta
+from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.recovery import Recovery
@@ -54,7 +49,7 @@ REPAIRED_AT_NEXT_START = "start this member again: it then repairs itself from t
 #: After these failures a member rejoins under a new raft id.
 REJOINS = LostTail | Excluded
 _HEAD = b"znoded repair\nformat 1\n"
-_NO_PROMISES = Promises(0, 0, NO_FLOOR)
+NO_PROMISES = Promises(0, 0, NO_FLOOR)
 
 _log = Logger()
 
@@ -77,7 +72,7 @@ class Repair(NamedTuple):
 
     stage: Stage
     reason: str
-    promises: Promises = _NO_PROMISES
+    promises: Promises = NO_PROMISES
 
 
 def read_repair(directory: DataDirectory) -> Repair | None:
@@ -96,47 +91,13 @@ def read_repair(directory: DataDirectory) -> Repair | None:
     return Repair(Stage(stage), reason, Promises(term, vote, LogEnd(*floor)))
 
 
-@contextmanager
-def advising(options: ReplicaOptions) -> Iterator[None]:
-    """Damage in a small file excludes a member that others can replace. Otherwise say what the operator can do."""
-    try:
-        yield
-    except FileDamaged as error:
-        if _is_seed(options):
-            raise
-        if _has_other_voters(options, None):
-            raise Excluded(str(error)) from error
-        raise FileDamaged(f"{error}; {_manual_remedy(options)}") from error
-
-
-@contextmanager
-def repairing(directory: DataDirectory, options: ReplicaOptions) -> Iterator[LogEnd | None]:
-    """Around a start's reading of the checkpoint and the log. Gives the floor of a member that is being repaired.
-
-    Goes on with a repair that is due. Damage that the start meets is raised with a remedy, and noted for the next one.
-    """
-    floor = _go_on(directory, options)
-    try:
-        with watching_for_a_crash(directory.state_path):
-            yield floor
-    except (LogDamaged, CheckpointDamaged) as error:
-        if _is_seed(options):
-            raise type(error)(f"{error}; empty the data directory, or restore a backup into it again") from error
-        if not _has_other_voters(options, directory.meta.cell):
-            raise type(error)(f"{error}; {_manual_remedy(options)}") from error
-        if directory.identity.blank or not salvage(directory.log_path):
-            raise Excluded(str(error)) from error
-        _note(directory, Stage.DAMAGED, str(error))
-        raise type(error)(f"{error}; {REPAIRED_AT_NEXT_START}") from error
-
-
 def note_failure(directory: DataDirectory, error: BaseException) -> bool:
     """The running member fails: leave for its next start what that must know. False if that cannot be stored."""
     try:
         if isinstance(error, REJOINS | ClusterAbandoned):
-            _note(directory, Stage.EXCLUDED, str(error))
+            note_repair(directory, Stage.EXCLUDED, str(error))
         elif isinstance(error, StateDiverged):
-            _note(directory, Stage.DIVERGED, str(error))
+            note_repair(directory, Stage.DIVERGED, str(error))
     except (OSError, DirectoryError) as cause:
         _log.critical("Do not start this member again: its failure cannot be recorded ({cause})", cause=cause)
         return False
@@ -148,41 +109,23 @@ def finish_repair(directory: DataDirectory) -> None:
     try:
         for path in (directory.log_path, directory.state_path):
             shutil.rmtree(os.path.join(path, SET_ASIDE), ignore_errors=True)
-        _remove_file(directory)
+        forget_repair(directory)
     except OSError as error:
         _log.warn("The repair is finished, but its files are not removed: {error}", error=error)
     else:
         _log.info("The repair is finished: this member has caught up and is a full member again")
 
 
-def _go_on(directory: DataDirectory, options: ReplicaOptions) -> LogEnd | None:
-    repair = read_repair(directory)
-    if repair is None:
-        return None
-    if repair.stage is Stage.EXCLUDED:
-        raise Excluded(f"{directory.path} is excluded from its cluster: {repair.reason}")
-    if repair.stage is Stage.DAMAGED and _is_whole(directory):
-        if repair.promises == _NO_PROMISES:
-            _remove_file(directory)
-            return None
-    elif repair.stage in (Stage.DAMAGED, Stage.DIVERGED):
-        if not _has_other_voters(options, directory.meta.cell):
-            raise LogDamaged(f"{repair.reason}; {_manual_remedy(options)}")
-        if (promises := salvage(directory.log_path)) is None:
-            raise Excluded(repair.reason)
-        floor = max(promises.floor, repair.promises.floor)  # an earlier repair may be unfinished
-        repair = _write(directory, Repair(Stage.DISCARDING, repair.reason, promises._replace(floor=floor)))
-    if repair.stage is Stage.DISCARDING:
-        _discard(directory, repair.promises, options.storage.segment_bytes)
-        _write(directory, repair._replace(stage=Stage.REFILLING))
-    _log.warn(
-        "This member is being repaired from the leader, and serves no clients until then. The cause: {reason}",
-        reason=repair.reason,
-    )
-    return repair.promises.floor
+def begin_repair(directory: DataDirectory, due: Repair) -> Repair:
+    """Record what the log has promised, so that the files can be discarded. Raises LogDamaged if that is lost."""
+    if (promises := salvage(directory.log_path)) is None:
+        raise LogDamaged(due.reason)
+    floor = max(promises.floor, due.promises.floor)  # an earlier repair may be unfinished
+    return _write(directory, Repair(Stage.DISCARDING, due.reason, promises._replace(floor=floor)))
 
 
-def _is_whole(directory: DataDirectory) -> bool:
+def is_whole(directory: DataDirectory) -> bool:
+    """Whether the checkpoint and the log can be read."""
     try:
         with (
             watching_for_a_crash(directory.state_path),
@@ -197,7 +140,7 @@ def _is_whole(directory: DataDirectory) -> bool:
         return False
 
 
-def _discard(directory: DataDirectory, promises: Promises, segment_bytes: int) -> None:
+def discard_damaged(directory: DataDirectory, repair: Repair, segment_bytes: int) -> None:
     """Leave the directory as that of a member that joins. It can be repeated after a crash."""
     segments = [name for name in os.listdir(directory.log_path) if sequence_of(name) is not None]
     _set_aside(directory.files, directory.log_path, segments)
@@ -207,8 +150,9 @@ def _discard(directory: DataDirectory, promises: Promises, segment_bytes: int) -
     with closing(Checkpoint(directory.state_path, directory.files)) as store:
         store.write(ClusterState.joining({}).changes(), 0, 0)
     log = Log(directory.log_path, segment_bytes, directory.files)
-    log.begin(1, HardState(promises.term, promises.vote, 0), 1, 0, ())
+    log.begin(1, HardState(repair.promises.term, repair.promises.vote, 0), 1, 0, ())
     log.close()
+    _write(directory, repair._replace(stage=Stage.REFILLING))
 
 
 def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
@@ -223,29 +167,10 @@ def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
     files.sync_directory(path)
 
 
-def _has_other_voters(options: ReplicaOptions, cluster: str | None) -> bool:
-    """The file decides only for a member that has recorded no membership, as after an older version."""
-    if options.standalone:
-        return False
-    if (standing := read_standing(options.storage.data_dir, cluster)) and standing.cell:
-        return bool(standing.other_voters)
-    return bool(options.membership.voters - {options.membership.raft_id(options.storage.member)})
-
-
-def _is_seed(options: ReplicaOptions) -> bool:
-    """A cluster was to begin from this directory, so no other member need have its data."""
-    with suppress(DirectoryError):
-        return not options.standalone and read_meta(options.storage.data_dir).may_be_seed(standalone=False)
-    return False
-
-
-def _manual_remedy(options: ReplicaOptions) -> str:
-    return RESTORE_BACKUP if options.standalone else RESTORE_CLUSTER
-
-
-def _note(directory: DataDirectory, stage: Stage, reason: str) -> None:
+def note_repair(directory: DataDirectory, stage: Stage, reason: str) -> None:
+    """Leave a repair for the next start, and keep the promises of an unfinished one."""
     earlier = read_repair(directory)
-    _write(directory, Repair(stage, reason, earlier.promises if earlier else _NO_PROMISES))
+    _write(directory, Repair(stage, reason, earlier.promises if earlier else NO_PROMISES))
 
 
 def _write(directory: DataDirectory, repair: Repair) -> Repair:
@@ -254,6 +179,7 @@ def _write(directory: DataDirectory, repair: Repair) -> Repair:
     return repair
 
 
-def _remove_file(directory: DataDirectory) -> None:
+def forget_repair(directory: DataDirectory) -> None:
+    """Remove the file, durably."""
     directory.files.remove(os.path.join(directory.path, FILE_NAME))
     directory.files.sync_directory(directory.path)

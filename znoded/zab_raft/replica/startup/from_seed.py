@@ -20,13 +20,13 @@ from twisted.logger import Logger
 from znoded.feature_level import Level
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
-from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged
+from znoded.zab_raft.errors import CheckpointDamaged, LogDamaged
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.membership.standing import has_been_member
 from znoded.zab_raft.peers.bootstrap import Found, SeedMark, Table
 from znoded.zab_raft.peers.identity import new_cluster_id
 from znoded.zab_raft.replica.machine import OfflineMachine
 from znoded.zab_raft.replica.members.cluster_state import ClusterState, Foundation, founding_bindings
+from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
 from znoded.zab_raft.storage.recovery import read_log
@@ -149,7 +149,7 @@ class Seed(StoredState):
         directory.found_copy(path)
         files.sync_directory(directory.path)
         directory.set_meta(replace(directory.meta, seed=Origin.SET_ASIDE))
-        _clear(directory, store)
+        clear(directory, store)
         log.warn(
             "joining a cluster that has its own data; this member's seed (zxid {zxid:#x}) is not used and was moved to "
             "{path}, which may be deleted",
@@ -158,33 +158,21 @@ class Seed(StoredState):
         )
 
 
-def seed_origin(directory: DataDirectory, store: Checkpoint, member: int, standalone: bool) -> Origin | None:
-    """Where the state in the directory comes from, if it is a seed: then the directory becomes this member's.
+def take_seed(directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, options: ReplicaOptions) -> Seed:
+    """Make the state in the directory this member's seed, and read it. Raises StorageError or OSError.
 
     A copy of a seed gets a new incarnation. Otherwise it could pass for the member that the original became, and
-    vote again without that member's log. Raises StorageError or OSError.
+    vote again without that member's log.
     """
     meta = directory.meta
-    if standalone and has_been_member(directory.path):
-        raise DirectoryError(
-            f"{directory.path} belongs to a removed or joining member of a cluster; start it with that cluster's "
-            "[cluster.members] in its configuration, or use another data directory"
-        )
-    if meta.seed is Origin.SET_ASIDE:
-        _clear(directory, store)
-        return None
-    if not meta.may_be_seed(standalone):
-        return None
-    if meta.seed and not store.index and not meta.initialised:
+    if not store.index and not meta.initialised:
         raise CheckpointDamaged(f"{directory.state_path} holds no checkpoint: the backup was not copied completely")
-    # A backup of format 1 is a standalone directory with a checkpoint, whose log was never begun.
-    origin = meta.seed or (Origin.STANDALONE if meta.initialised else Origin.RESTORE if store.index else None)
-    if origin or (meta.member, meta.standalone) != (member, standalone):
-        directory.renew(member, standalone, origin)
-    return origin
+    origin = meta.seed or (Origin.STANDALONE if meta.initialised else Origin.RESTORE)
+    directory.renew(options.storage.member, options.standalone, origin)
+    return Seed(directory, store, machine, origin)
 
 
-def _clear(directory: DataDirectory, store: Checkpoint) -> None:
+def clear(directory: DataDirectory, store: Checkpoint) -> None:
     """Remove the log and the checkpoint of a seed that was set aside."""
     files = directory.files
     for name in os.listdir(directory.log_path):

@@ -15,7 +15,16 @@ from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd
 from znoded.zab_raft.core.node import Node
-from znoded.zab_raft.errors import Excluded
+from znoded.zab_raft.errors import (
+    RESTORE_BACKUP,
+    RESTORE_CLUSTER,
+    CheckpointDamaged,
+    DirectoryError,
+    Excluded,
+    FileDamaged,
+    LogDamaged,
+    StorageError,
+)
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import OUTSIDE, has_been_member, read_standing, write_standing
 from znoded.zab_raft.peers.bootstrap import Found, Join
@@ -23,15 +32,19 @@ from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, new_cluster_id
 from znoded.zab_raft.peers.peers import PeerHandler, Peers
 from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.driver import Driver
-from znoded.zab_raft.replica.machine import Application, StateMachine
+from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.cluster_state import ClusterState, founding_bindings, read_cluster_state
 from znoded.zab_raft.replica.options import Environment, ReplicaOptions
-from znoded.zab_raft.replica.recovery.records import look_for_renewal
+from znoded.zab_raft.replica.recovery import repair
+from znoded.zab_raft.replica.recovery.records import Renewal, Renewals, log_renewal
 from znoded.zab_raft.replica.recovery.rejoin import set_aside
-from znoded.zab_raft.replica.recovery.repair import advising, repairing
-from znoded.zab_raft.replica.startup.from_seed import Seed, seed_origin
+from znoded.zab_raft.replica.startup.decision import Action, Answers, Damage, Facts, Kind, Pending, Phase, decide
+from znoded.zab_raft.replica.startup.facts import damage_of, has_other_voters, kind_of, pending_of
+from znoded.zab_raft.replica.startup.from_seed import Seed, clear, take_seed
+from znoded.zab_raft.replica.startup.refusals import REFUSALS
 from znoded.zab_raft.storage.checkpoint import Checkpoint
-from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
+from znoded.zab_raft.storage.directory import DataDirectory, Meta, find_meta
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.log_reader import trim_log
 from znoded.zab_raft.storage.recovery import Recovery, read_log
@@ -57,14 +70,18 @@ class Recovered(NamedTuple):
 
 
 class Startup:
-    """`open`, then `enter`. `directory`, `store` and `peers` are there as soon as `open` has got to them.
+    """Performs the actions that `decide` chooses, and keeps the `facts` up to date. Call `open`, then `enter`.
 
+    `directory`, `store` and `peers` are there as soon as `open` has got to them.
     A member that is excluded begins as an empty one, and has no `store` until it has entered.
     """
 
     directory: DataDirectory
     store: Checkpoint
     peers: Peers
+    _application: Application
+    _repair: repair.Repair
+    _seed: Seed
 
     def __init__(
         self,
@@ -83,23 +100,33 @@ class Startup:
         self.options = options
         #: Where the log ended before a repair that is under way at the start.
         self.floor: LogEnd | None = None
-        #: This member is or was in a cluster, or has met one. It never bootstraps another.
-        self.knows_cluster = False
+        self.facts = Facts(options.standalone)
         self._given_up = NO_CLUSTER
         self._opened = ExitStack()
-        self._seed: Seed | None = None
+        self._meta: Meta | None = None  # as the start found it
+        self._renewal: Renewal | None = None
+        self._error: StorageError = DirectoryError()  # the damage, or the reason for a repair
+        self._decision: Found | Join = Found()
         self._recovered: Recovered | None = None
+
+    @property
+    def knows_cluster(self) -> bool:
+        """Whether this member is or was in a cluster, or has met one. It never bootstraps another."""
+        return self.facts.has_standing
 
     @inlineCallbacks
     def open(self, application: Application) -> Generator[Deferred[Any], Any, None]:
         """Read the directory, and listen for peers. Fails with `StorageError` or `OSError`, with all closed again."""
+        self._application = application
         try:
+            self._lock_directory()
             try:
-                with advising(self.options):
-                    self._read_directory(application)
-            except Excluded as error:
-                self.close()
-                self._prepare_to_rejoin(error, application)
+                self._read_meta()
+                action = self._prepare()
+            except (FileDamaged, LogDamaged, CheckpointDamaged) as error:
+                self._note_damage(error)
+                action = self._prepare()
+            self._raise_refusal(action)
             if not self.options.standalone:
                 yield self.peers.start()
         except BaseException:
@@ -111,71 +138,189 @@ class Startup:
         self._opened.close()
 
     @inlineCallbacks
-    def enter(self, application: Application) -> Generator[Deferred[Any], Any, Recovered]:
+    def enter(self) -> Generator[Deferred[Any], Any, Recovered]:
         """Fires with what the member begins with. An empty one waits for the others first."""
-        seed, recovered = self._seed, self._recovered
-        self._seed = self._recovered = None
+        recovered, self._recovered = self._recovered, None
         if recovered is not None:
             return recovered
         if self.options.lacks_own_host:
             self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
         table = self.options.table._replace(was_member=self.knows_cluster, given_up=self._given_up)
-        decision = yield self.peers.enter_cluster(seed.listed_in(table) if seed else table, self._met_cluster)
-        if seed and isinstance(decision, Found):
-            seed.bootstrap_cluster(self.options.membership, decision)
-            self.peers.levels.require(self.directory.meta.level)
-        else:
-            if seed:
-                seed.set_aside()
-            elif self.directory.has_old_files:
-                set_aside(self.directory)
-                self._open_store(application.machine)
-            _enter(self.directory, self.store, decision, self.options.membership)
-        del seed  # it holds a whole state in memory
-        recovered = self._recover(application)
+        if self.facts.phase is Phase.SEEDED:
+            table = self._seed.listed_in(table)
+        self._decision = yield self.peers.enter_cluster(table, self._met_cluster)
+        answers = Answers.NO_CLUSTER if isinstance(self._decision, Found) else Answers.WELCOME
+        self.facts = self.facts._replace(peers=answers)
+        self._raise_refusal(self._advance())
+        self.peers.levels.require(self.directory.meta.level)  # the bootstrap from a seed raises it
+        recovered = self._recover()
         self.peers.adopt(self.directory.identity)
         return recovered
 
-    def _read_directory(self, application: Application) -> None:
-        self._open_directory(rejoins=False)
-        with repairing(self.directory, self.options) as self.floor:
-            self._open_store(application.machine)
-            self._seed = self._open_seed(application.machine)
-            self.knows_cluster = has_been_member(self.directory.path)
-            self._open_peers(application)
-            self._recovered = None if self.directory.identity.blank else self._recover(application)
+    def _prepare(self) -> Action:
+        """Do all that needs no answer from a peer. Returns the last action."""
+        action = self._advance()
+        if action not in REFUSALS:
+            self._open_peers()
+        if action is Action.RUN:
+            with watching_for_a_crash(self.directory.state_path):
+                self._recovered = self._recover()
+        return action
 
-    def _prepare_to_rejoin(self, error: Excluded, application: Application) -> None:
+    def _advance(self) -> Action:
+        """Perform actions until one is due that runs the member, asks the peers or ends the start."""
+        steps = {
+            Action.OPEN: self._open_directory,
+            Action.CANCEL_REPAIR: self._cancel_repair,
+            Action.BEGIN_REPAIR: self._begin_repair,
+            Action.DISCARD_DAMAGED: self._discard_damaged,
+            Action.LOAD: self._load,
+            Action.CLEAR: self._clear,
+            Action.TAKE_OVER: self._take_over,
+            Action.READ_SEED: self._read_seed,
+            Action.REJOIN: self._rejoin,
+            Action.SET_SEED_ASIDE: self._set_seed_aside,
+            Action.SET_FILES_ASIDE: self._set_files_aside,
+            Action.BOOTSTRAP_FROM_SEED: self._bootstrap_from_seed,
+            Action.ENTER_CLUSTER: self._enter_cluster,
+        }
+        while (action := decide(self.facts)) in steps:
+            self.facts = steps[action]()
+        return action
+
+    def _raise_refusal(self, action: Action) -> None:
+        if action not in REFUSALS:
+            return
+        if action is Action.STOP_FOR_REPAIR:
+            repair.note_repair(self.directory, repair.Stage.DAMAGED, str(self._error))
+        message = REFUSALS[action].format(
+            path=self.directory.path,
+            member=self.options.storage.member,
+            meta=self._meta,
+            renewal=self._renewal,
+            error=self._error,
+            restore=RESTORE_BACKUP if self.options.standalone else RESTORE_CLUSTER,
+        )
+        raise type(self._error)(message)
+
+    # ---- facts
+
+    def _read_meta(self) -> None:
+        self._meta = meta = find_meta(self.directory.path)
+        self.facts = self._with_meta(meta)._replace(
+            has_standing=has_been_member(self.directory.path),
+            has_other_voters=has_other_voters(self.options, meta.cell if meta else ""),
+        )
+
+    def _with_meta(self, meta: Meta | None, has_checkpoint: bool = False) -> Facts:
+        return self.facts._replace(
+            kind=kind_of(self.directory.path, meta, has_checkpoint),
+            has_other_number=meta is not None and meta.member != self.options.storage.member,
+        )
+
+    def _note_damage(self, error: StorageError) -> None:
+        self._error, damage = error, damage_of(self.directory, error)
+        cluster = None if damage is Damage.SMALL_FILE else self.directory.meta.cell
+        self.facts = self.facts._replace(damage=damage, has_other_voters=has_other_voters(self.options, cluster))
+
+    # ---- actions, each of which returns the facts after it
+
+    def _open_directory(self) -> Facts:
+        directory = self.directory
+        directory.open(self.options.standalone)
+        if due := repair.read_repair(directory):
+            self._repair, self.floor, self._error = due, due.promises.floor, LogDamaged(due.reason)
+            if due.stage is repair.Stage.EXCLUDED:
+                self._error = Excluded(f"{directory.path} is excluded from its cluster: {due.reason}")
+            if Cause.of(due.reason) is Cause.GIVEN_UP:
+                self._given_up = directory.identity.cell
+        return self._with_meta(directory.meta)._replace(phase=Phase.OPEN, pending=pending_of(directory, due))
+
+    def _cancel_repair(self) -> Facts:
+        repair.forget_repair(self.directory)
+        self.floor = None
+        return self.facts._replace(pending=Pending.NOTHING)
+
+    def _begin_repair(self) -> Facts:
+        self._repair = repair.begin_repair(self.directory, self._repair)
+        self.floor = self._repair.promises.floor
+        return self.facts._replace(pending=Pending.DISCARDING)
+
+    def _discard_damaged(self) -> Facts:
+        repair.discard_damaged(self.directory, self._repair, self.options.storage.segment_bytes)
+        return self.facts._replace(pending=Pending.NOTHING)
+
+    def _load(self) -> Facts:
+        directory, machine = self.directory, self._application.machine
+        if self.floor is not None:
+            _log.warn(
+                "This member is being repaired from the leader, and serves no clients until then. The cause: {reason}",
+                reason=self._repair.reason,
+            )
+        with watching_for_a_crash(directory.state_path):
+            self.store = Checkpoint(directory.state_path, self._files, machine.loose_tables, machine.check_loose)
+        self._opened.callback(self.store.close)
+        self._renewal = Renewals(directory.path).of(directory.meta.cell)
+        if self._renewal and not self._renewal.finished:
+            return self.facts._replace(phase=Phase.LOADED, kind=Kind.UNFINISHED_RECOVERY)
+        return self._with_meta(directory.meta, bool(self.store.index))._replace(phase=Phase.LOADED)
+
+    def _clear(self) -> Facts:
+        clear(self.directory, self.store)
+        return self._with_meta(self.directory.meta)
+
+    def _take_over(self) -> Facts:
+        self.directory.renew(self.options.storage.member, self.options.standalone, None)
+        return self._with_meta(self.directory.meta)
+
+    def _read_seed(self) -> Facts:
+        with watching_for_a_crash(self.directory.state_path):
+            self._seed = take_seed(self.directory, self.store, self._application.machine.offline(), self.options)
+        return self._with_meta(self.directory.meta)._replace(phase=Phase.SEEDED)
+
+    def _rejoin(self) -> Facts:
         _log.error(
             "{error}; this member rejoins its cluster as an empty one, and keeps its files until it is accepted",
             event="excluded",
-            error=error,
+            error=self._error,
         )
-        if Cause.of(str(error)) is Cause.GIVEN_UP:
-            self._given_up = self.directory.identity.cell
-        self._open_directory(rejoins=True)
-        self.floor, self.knows_cluster = None, True
-        self._open_peers(application)
+        self.close()
+        self._lock_directory()
+        self.floor = None
+        return Facts(self.options.standalone, has_standing=True, phase=Phase.REJOINING)
 
-    def _open_directory(self, rejoins: bool) -> None:
+    def _set_seed_aside(self) -> Facts:
+        self._seed.set_aside()
+        del self._seed  # it holds a whole state in memory
+        return self.facts._replace(phase=Phase.LOADED, kind=Kind.EMPTY)
+
+    def _set_files_aside(self) -> Facts:
+        set_aside(self.directory)
+        return self.facts._replace(phase=Phase.OPEN, kind=Kind.EMPTY)
+
+    def _bootstrap_from_seed(self) -> Facts:
+        assert isinstance(self._decision, Found)
+        self._seed.bootstrap_cluster(self.options.membership, self._decision)
+        del self._seed
+        return self.facts._replace(phase=Phase.LOADED, kind=Kind.STANDALONE if self.options.standalone else Kind.MEMBER)
+
+    def _enter_cluster(self) -> Facts:
+        _enter(self.directory, self.store, self._decision, self.options.membership)
+        return self.facts._replace(kind=Kind.MEMBER)
+
+    # ---- the parts that a member runs on
+
+    def _lock_directory(self) -> None:
         storage = self.options.storage
         self.directory = DataDirectory(
-            storage.data_dir,
-            storage.member,
-            self._files,
-            standalone=self.options.standalone,
-            log_dir=storage.log_dir,
-            rejoins=rejoins,
+            storage.data_dir, storage.member, self._files, log_dir=storage.log_dir, lock_only=True
         )
         self._opened.callback(self.directory.close)
 
-    def _open_store(self, machine: StateMachine) -> None:
-        self.store = Checkpoint(self.directory.state_path, self._files, machine.loose_tables, machine.check_loose)
-        self._opened.callback(self.store.close)
-
-    def _open_peers(self, application: Application) -> None:
-        self.peers = self._make_peers(self.directory.identity, self.directory.path, self._handler, application.proxies)
-        self.peers.levels.keep_in(self.directory.meta.level, self.directory.require_level, self._outdated)
+    def _open_peers(self) -> None:
+        directory = self.directory
+        self.peers = self._make_peers(directory.identity, directory.path, self._handler, self._application.proxies)
+        self.peers.levels.keep_in(directory.meta.level, directory.require_level, self._outdated)
         self.peers.levels.hold = self.options.hold_level
 
     def _outdated(self, error: BaseException) -> None:
@@ -183,27 +328,17 @@ class Startup:
         self._driver.call_soon(partial(self._driver.fail, error))  # not within the handshake that found it out
 
     def _met_cluster(self) -> None:
-        self.knows_cluster = True
+        self.facts = self.facts._replace(has_standing=True)
         try:
             write_standing(self.directory, OUTSIDE)
         except OSError as error:
             _log.warn("cannot record that this member has met a cluster: {error}", error=error)
 
-    def _open_seed(self, machine: StateMachine) -> Seed | None:
-        """The seed in the directory, if it needs the other members; a standalone one becomes a cluster at once."""
-        origin = seed_origin(self.directory, self.store, self.options.storage.member, self.options.standalone)
-        if origin is None:
-            return None
-        seed = Seed(self.directory, self.store, machine.offline(), origin)
-        if not self.options.standalone:
-            return seed
-        seed.bootstrap_cluster(Membership(), Found())
-        return None
-
-    def _recover(self, application: Application) -> Recovered:
+    def _recover(self) -> Recovered:
         """Bring the machine to the checkpoint, and the core to the log. Raises StorageError or OSError."""
         options, directory, store, floor = self.options, self.directory, self.store, self.floor or NO_FLOOR
-        look_for_renewal(directory)
+        if self._renewal:
+            log_renewal(self._renewal)
         trim_log(directory.log_path, store.index, options.tail_bytes, directory.files)
         # First: a member without its log rejoins, and needs an empty machine.
         recovery = read_log(directory, store, options.core.applied_bytes)
@@ -213,9 +348,9 @@ class Startup:
                 cluster = ClusterState(Configuration.of([directory.identity.raft_id]), Membership(), {})
             else:
                 cluster = read_cluster_state(read_table)
-                application.planner.bootstrap(cluster.founding_membership)
+                self._application.planner.bootstrap(cluster.founding_membership)
             if store.index:
-                application.machine.load(read_table)
+                self._application.machine.load(read_table)
         standing = read_standing(directory.path, directory.meta.cell)
         if standing:
             recovery.learn_commit(standing.at)  # a change of the voters that was applied stays in force

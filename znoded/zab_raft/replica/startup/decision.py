@@ -1,0 +1,190 @@
+"""What a start does next, from the data directory, the configuration and the peers' answers. No I/O and no memory.
+
+`docs/internals/start.md` has the diagram, and what each refusal protects.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+
+class Kind(Enum):
+    """What the data directory is."""
+
+    #: It has no `meta` that can be read.
+    UNKNOWN = auto()
+    UNFINISHED_SEED = auto()
+    #: Of a cluster member that has not joined yet.
+    EMPTY = auto()
+    #: Of a standalone server that has not begun its log.
+    EMPTY_STANDALONE = auto()
+    SEED = auto()
+    #: Its log and checkpoint are being removed.
+    DISCARDED = auto()
+    STANDALONE = auto()
+    MEMBER = auto()
+    UNFINISHED_RECOVERY = auto()
+
+
+class Phase(Enum):
+    """How much the start has read. Facts that a later phase finds have their defaults until then."""
+
+    #: `meta` and `standing`. Nothing is changed yet.
+    LOCKED = auto()
+    #: Also the log's location and `repair`.
+    OPEN = auto()
+    #: Also the checkpoint and `renewals`.
+    LOADED = auto()
+    #: The seed is in memory, and this member's.
+    SEEDED = auto()
+    #: The files do not count, and stay as they are until the cluster accepts the member.
+    REJOINING = auto()
+
+
+class Pending(Enum):
+    """What `DATA/repair` leaves for this start to do."""
+
+    NOTHING = auto()
+    #: The files are whole again, as when a volume was missing.
+    NEEDLESS_REPAIR = auto()
+    REPAIR = auto()
+    REPAIR_WITHOUT_VOTE = auto()
+    DISCARDING = auto()
+    EXCLUSION = auto()
+
+
+class Damage(Enum):
+    """What this start could not read."""
+
+    NONE = auto()
+    SMALL_FILE = auto()
+    #: The log or the checkpoint, but term and vote can be salvaged.
+    DATA = auto()
+    DATA_AND_VOTE = auto()
+
+
+class Answers(Enum):
+    """The summary of what the peers say; for an empty member, see `peers.bootstrap.decide`."""
+
+    NONE = auto()
+    NO_CLUSTER = auto()
+    WELCOME = auto()
+    #: Another live process holds this member's id.
+    ORIGINAL_ANSWERS = auto()
+
+
+class Facts(NamedTuple):
+    """All that decides a start."""
+
+    #: The configuration lists no members.
+    standalone: bool
+    kind: Kind = Kind.UNKNOWN
+    #: The member numbers in `meta` and in the configuration differ.
+    has_other_number: bool = False
+    #: The directory is or was in a cluster, or has met one.
+    has_standing: bool = False
+    has_other_voters: bool = False
+    phase: Phase = Phase.LOCKED
+    pending: Pending = Pending.NOTHING
+    damage: Damage = Damage.NONE
+    peers: Answers = Answers.NONE
+
+
+class Action(Enum):
+    """`Startup` performs these. The messages of those that end the start are in `refusals`."""
+
+    OPEN = auto()
+    CANCEL_REPAIR = auto()
+    BEGIN_REPAIR = auto()
+    DISCARD_DAMAGED = auto()
+    LOAD = auto()
+    CLEAR = auto()
+    TAKE_OVER = auto()
+    READ_SEED = auto()
+    REJOIN = auto()
+    ASK_PEERS = auto()
+    SET_SEED_ASIDE = auto()
+    SET_FILES_ASIDE = auto()
+    BOOTSTRAP_FROM_SEED = auto()
+    ENTER_CLUSTER = auto()
+    RUN = auto()
+    STOP_FOR_REPAIR = auto()
+    STOP_AS_COPY = auto()
+    REFUSE_UNFINISHED_SEED = auto()
+    REFUSE_UNFINISHED_RECOVERY = auto()
+    REFUSE_OTHER_NUMBER = auto()
+    REFUSE_MEMBER_ALONE = auto()
+    REFUSE_JOINER_ALONE = auto()
+    REFUSE_DAMAGED_SEED = auto()
+    REFUSE_ONLY_COPY = auto()
+
+
+def decide(facts: Facts) -> Action:
+    """The next action. One that neither runs nor ends the member changes the facts."""
+    if facts.phase is Phase.REJOINING:
+        return Action.SET_FILES_ASIDE if facts.peers is Answers.WELCOME else Action.ASK_PEERS
+    if facts.damage is not Damage.NONE:
+        return _after_damage(facts)
+    if facts.phase is Phase.LOCKED:
+        return _when_locked(facts)
+    if facts.phase is Phase.OPEN:
+        return _when_open(facts)
+    if facts.phase is Phase.LOADED:
+        return _when_loaded(facts)
+    if facts.standalone or facts.peers is Answers.NO_CLUSTER:
+        return Action.BOOTSTRAP_FROM_SEED
+    return Action.SET_SEED_ASIDE if facts.peers is Answers.WELCOME else Action.ASK_PEERS
+
+
+def _after_damage(facts: Facts) -> Action:
+    if not facts.standalone and facts.kind in (Kind.SEED, Kind.DISCARDED, Kind.STANDALONE, Kind.EMPTY_STANDALONE):
+        return Action.REFUSE_DAMAGED_SEED  # no other member need have its data
+    if not facts.has_other_voters:
+        return Action.REFUSE_ONLY_COPY
+    if facts.damage is Damage.DATA and facts.kind is not Kind.EMPTY:
+        return Action.STOP_FOR_REPAIR
+    return Action.REJOIN
+
+
+def _when_locked(facts: Facts) -> Action:
+    if facts.kind is Kind.UNFINISHED_SEED:
+        return Action.REFUSE_UNFINISHED_SEED
+    is_of_cluster = facts.kind in (Kind.EMPTY, Kind.MEMBER)
+    if facts.has_other_number and (is_of_cluster or (facts.kind is Kind.STANDALONE and facts.standalone)):
+        return Action.REFUSE_OTHER_NUMBER
+    if facts.standalone and is_of_cluster:
+        return Action.REFUSE_MEMBER_ALONE
+    return Action.OPEN
+
+
+def _when_open(facts: Facts) -> Action:
+    if facts.pending in (Pending.REPAIR, Pending.REPAIR_WITHOUT_VOTE) and not facts.has_other_voters:
+        return Action.REFUSE_ONLY_COPY
+    return {
+        Pending.NOTHING: Action.LOAD,
+        Pending.NEEDLESS_REPAIR: Action.CANCEL_REPAIR,
+        Pending.REPAIR: Action.BEGIN_REPAIR,
+        Pending.REPAIR_WITHOUT_VOTE: Action.REJOIN,
+        Pending.DISCARDING: Action.DISCARD_DAMAGED,
+        Pending.EXCLUSION: Action.REJOIN,
+    }[facts.pending]
+
+
+def _when_loaded(facts: Facts) -> Action:
+    kind = facts.kind
+    if facts.standalone and facts.has_standing:
+        return Action.REFUSE_JOINER_ALONE
+    if kind is Kind.UNFINISHED_RECOVERY:
+        return Action.REFUSE_UNFINISHED_RECOVERY
+    if kind is Kind.DISCARDED:
+        return Action.CLEAR
+    if kind is Kind.SEED or (kind is Kind.STANDALONE and not facts.standalone):
+        return Action.READ_SEED
+    if kind is Kind.EMPTY_STANDALONE and (facts.has_other_number or not facts.standalone):
+        return Action.TAKE_OVER
+    if kind is Kind.EMPTY:
+        return Action.ENTER_CLUSTER if facts.peers in (Answers.NO_CLUSTER, Answers.WELCOME) else Action.ASK_PEERS
+    if kind is Kind.MEMBER and facts.peers is Answers.ORIGINAL_ANSWERS:
+        return Action.STOP_AS_COPY
+    return Action.RUN

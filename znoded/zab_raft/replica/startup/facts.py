@@ -1,0 +1,55 @@
+"""Reads the files of a data directory into the terms of `decision`."""
+
+from __future__ import annotations
+
+import os
+
+from znoded.zab_raft.errors import FileDamaged, StorageError
+from znoded.zab_raft.membership.standing import read_standing
+from znoded.zab_raft.replica.options import ReplicaOptions
+from znoded.zab_raft.replica.recovery.repair import NO_PROMISES, Repair, Stage, is_whole
+from znoded.zab_raft.replica.startup.decision import Damage, Kind, Pending
+from znoded.zab_raft.storage.directory import UNFINISHED_SEED, DataDirectory, Meta, Origin
+from znoded.zab_raft.storage.salvage import salvage
+
+
+def kind_of(path: str, meta: Meta | None, has_checkpoint: bool = False) -> Kind:
+    """What a directory is. A backup of format 1 is a standalone one with a checkpoint, whose log was never begun."""
+    if meta is None:
+        return Kind.UNFINISHED_SEED if os.path.exists(os.path.join(path, UNFINISHED_SEED)) else Kind.UNKNOWN
+    if meta.seed:
+        return Kind.DISCARDED if meta.seed is Origin.SET_ASIDE else Kind.SEED
+    if not meta.standalone:
+        return Kind.MEMBER if meta.cell else Kind.EMPTY
+    if meta.initialised:
+        return Kind.STANDALONE
+    return Kind.SEED if has_checkpoint else Kind.EMPTY_STANDALONE
+
+
+def pending_of(directory: DataDirectory, repair: Repair | None) -> Pending:
+    """What is left to do of a repair. Files that were found damaged are read again."""
+    if repair is None or repair.stage is Stage.REFILLING:
+        return Pending.NOTHING
+    if repair.stage is Stage.EXCLUDED:
+        return Pending.EXCLUSION
+    if repair.stage is Stage.DISCARDING:
+        return Pending.DISCARDING
+    if repair.stage is Stage.DAMAGED and is_whole(directory):
+        return Pending.NEEDLESS_REPAIR if repair.promises == NO_PROMISES else Pending.NOTHING
+    return Pending.REPAIR if salvage(directory.log_path) else Pending.REPAIR_WITHOUT_VOTE
+
+
+def damage_of(directory: DataDirectory, error: StorageError) -> Damage:
+    """How much is lost, given the error of a reader."""
+    if isinstance(error, FileDamaged):
+        return Damage.SMALL_FILE
+    return Damage.DATA if salvage(directory.log_path) else Damage.DATA_AND_VOTE
+
+
+def has_other_voters(options: ReplicaOptions, cluster: str | None) -> bool:
+    """Whether others vote. The configuration decides only where no membership is recorded, as after an old version."""
+    if options.standalone:
+        return False
+    if (standing := read_standing(options.storage.data_dir, cluster)) and standing.cell:
+        return bool(standing.other_voters)
+    return bool(options.membership.voters - {options.membership.raft_id(options.storage.member)})

@@ -1,0 +1,25 @@
+"""The messages of the actions that end a start: what is there, and the way out."""
+
+from __future__ import annotations
+
+from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
+from znoded.zab_raft.replica.startup.decision import Action
+
+_LIST_MEMBERS = "start it with that cluster's [cluster.members] in its configuration, or use another data directory"
+
+REFUSALS = {
+    Action.STOP_FOR_REPAIR: "{error}; " + REPAIRED_AT_NEXT_START,
+    Action.REFUSE_UNFINISHED_SEED: "a restore or import into {path} was interrupted; run it again",
+    Action.REFUSE_UNFINISHED_RECOVERY: (
+        "{path} is partly recovered: `znoded recover` was interrupted on {renewal.begun}; run it again with the same "
+        "options"
+    ),
+    Action.REFUSE_OTHER_NUMBER: (
+        "{path} belongs to member {meta.member}, not to member {member}; set member = {meta.member} or name the data "
+        "directory of member {member}"
+    ),
+    Action.REFUSE_MEMBER_ALONE: "{path} belongs to a cluster member; " + _LIST_MEMBERS,
+    Action.REFUSE_JOINER_ALONE: "{path} belongs to a removed or joining member of a cluster; " + _LIST_MEMBERS,
+    Action.REFUSE_DAMAGED_SEED: "{error}; empty the data directory, or restore a backup into it again",
+    Action.REFUSE_ONLY_COPY: "{error}; {restore}",
+}
