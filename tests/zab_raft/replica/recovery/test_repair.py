@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import shutil
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -16,8 +17,9 @@ from tests.zab_raft.replica.journal import change_command
 from znoded.feature_level import Level
 from znoded.zab_raft.core.errors import LostTail
 from znoded.zab_raft.errors import StateDiverged
-from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
+from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START, Stage, note_repair
 from znoded.zab_raft.storage import checkpointer
+from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.segment import HEADER_BYTES
 
@@ -194,3 +196,14 @@ def test_follower_that_cannot_store_a_snapshot_stalls(cell: Cell) -> None:
     cell.run_until(lambda: bool(cell[2].replica.stall), 5)
     cell.network.snapshots_work = True
     cell.run_until(lambda: not cell[2].replica.stall)
+
+
+def test_a_conflict_that_version_0_5_noted_waits_for_the_operator(quick_path: Path) -> None:
+    member = Cell(quick_path).start()[3]
+    member.kill()
+    with closing(DataDirectory.existing(str(member.directory))) as directory:
+        note_repair(directory, Stage.EXCLUDED, "a committed entry conflicts with the leader's at index 7: the cluster")
+    before = {path: path.read_bytes() for path in member.directory.rglob("*") if path.is_file()}
+    for way_out in ("znoded recover", "move its files away"):
+        assert way_out in refusal(member)
+    assert {path: path.read_bytes() for path in member.directory.rglob("*") if path.is_file()} == before

@@ -37,6 +37,7 @@ TABLE = [
     when(Action.CANCEL_REPAIR, phase=Phase.OPEN, pending=Pending.NEEDLESS_REPAIR),
     when(Action.BEGIN_REPAIR, phase=Phase.OPEN, pending=Pending.REPAIR),
     when(Action.DISCARD_DAMAGED, phase=Phase.OPEN, pending=Pending.DISCARDING),
+    when(Action.REFUSE_CONFLICT, phase=Phase.OPEN, pending=Pending.CONFLICT),
     when(Action.LOAD, phase=Phase.OPEN),
     when(Action.BOOTSTRAP_FROM_SEED, phase=Phase.SEEDED, standalone=True),
     when(Action.BOOTSTRAP_FROM_SEED, phase=Phase.SEEDED, peers=Answers.NO_CLUSTER),

@@ -52,6 +52,8 @@ class Pending(Enum):
     REPAIR_WITHOUT_VOTE = auto()
     DISCARDING = auto()
     EXCLUSION = auto()
+    #: Version 0.5 excluded the member for having committed entries that its cluster lacks.
+    CONFLICT = auto()
 
 
 class Damage(Enum):
@@ -118,6 +120,7 @@ class Action(Enum):
     REFUSE_JOINER_ALONE = auto()
     REFUSE_DAMAGED_SEED = auto()
     REFUSE_ONLY_COPY = auto()
+    REFUSE_CONFLICT = auto()
 
 
 def decide(facts: Facts) -> Action:
@@ -168,6 +171,7 @@ def _when_open(facts: Facts) -> Action:
         Pending.REPAIR_WITHOUT_VOTE: Action.REJOIN,
         Pending.DISCARDING: Action.DISCARD_DAMAGED,
         Pending.EXCLUSION: Action.REJOIN,
+        Pending.CONFLICT: Action.REFUSE_CONFLICT,
     }[facts.pending]
 
 
