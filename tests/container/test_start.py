@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from tests.migrate.zookeeper_files import unpack
 from tests.support.server_process import ROOT
 from znoded.container import ContainerError, probes, start
 from znoded.volume import KEEP_LOG_FILE
+from znoded.zab_raft.storage.directory import DataDirectory
 
 THREE = "server.1=zoo1:2888:3888{0} server.2={1}:2888:3888{0}\n server.3=zoo3:2888:3888{0}\n"
 
@@ -118,6 +120,15 @@ def test_files_that_exist_win_over_the_variables_and_the_log_says_so(root, capsy
     log = capsys.readouterr().err
     assert "in place of ZOO_TICK_TIME" in log
     assert "in place of ZOO_MY_ID" in log
+
+
+@pytest.mark.parametrize(("has_joined", "member"), [(False, 3), (True, 1)])
+def test_the_variable_corrects_the_default_number_of_an_unused_directory(root, has_joined, member):
+    assert configured(ZOO_SERVERS=THREE.format(";2181", "zoo2")).member == 1
+    with closing(DataDirectory(str(root / "data"), 1)) as directory:
+        if has_joined:
+            directory.enter_cluster(b"c" * 16, 1)
+    assert configured(ZOO_MY_ID="3").member == member
 
 
 def test_a_shell_can_add_to_zoo_cfg_before_the_start(root):

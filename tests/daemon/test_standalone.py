@@ -5,6 +5,7 @@ from __future__ import annotations
 import urllib.error
 import urllib.request
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -50,8 +51,9 @@ def test_it_shows_nothing_of_a_cluster(start_server: Callable[..., ServerProcess
 
 
 def test_a_cluster_members_directory_never_runs_standalone(tmp_path: Path) -> None:
-    """Not even before the member has entered its cluster: its configuration file may have lost the members."""
-    DataDirectory(str(tmp_path), member=1).close()
+    """Its configuration file may have lost the members."""
+    with closing(DataDirectory(str(tmp_path), member=1)) as directory:
+        directory.enter_cluster(b"c" * 16, 1)
     before = (tmp_path / "meta").read_bytes()
     with pytest.raises(DirectoryError, match="belongs to a cluster member"):
         JournalMember(tmp_path).start()

@@ -90,6 +90,10 @@ class Journal(StandaloneMachine):
     def zxid(self) -> int:
         return self._last_index
 
+    @property
+    def is_unused(self) -> bool:
+        return all(each.endswith(b" 1 begins") for each in self.commands)  # what a leader of `CellJournal` writes
+
     history = b"one long history"
 
     def bootstrap(self, membership: object) -> None:

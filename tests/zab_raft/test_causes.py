@@ -29,3 +29,4 @@ def test_the_texts_that_released_versions_match_are_unchanged():
     assert Cause.NOT_JOINED_YET == "is not in a cell yet"
     assert Cause.ADDED_AGAIN == "was removed from the cluster and added again under a new raft id"
     assert Cause.GIVEN_UP == "which was given up: `znoded recover`"
+    assert Cause.UNUSED == "runs alone and has no data yet"

@@ -68,6 +68,7 @@ def data_warnings(config: Config) -> list[str]:
     if os.path.exists(os.path.join(config.data_dir, IMPORT_RECORD)):
         return []
     return [
-        f"{path}: ZooKeeper's files are ignored, because znoded already has its own data in {config.data_dir}"
+        f"{path}: ZooKeeper's files are ignored, because znoded already has its own data in {config.data_dir}; "
+        "they are imported only if it ran alone and no client has written to it"
         for path in found.directories
     ]

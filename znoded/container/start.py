@@ -12,11 +12,14 @@ from znoded.config.values import place_of
 from znoded.config.znoded_data import is_znoded_directory
 from znoded.config.zoo_cfg.servers import WILDCARDS
 from znoded.config.zoo_cfg.sources import JAAS_FILE, SCRIPTS
+from znoded.config.zookeeper_data import find_zookeeper_data
 from znoded.container import ContainerError, probes, user, volumes, warn
 from znoded.container.environment import Line
 from znoded.container.variables import FOR_ZOO_CFG, Variables
 from znoded.input_files import read_text
+from znoded.member.offline_tree import OfflineTree
 from znoded.volume import KEEP_LOG_FILE
+from znoded.zab_raft.replica.startup.unused import is_unused_at
 from znoded.zab_raft.storage.log_location import LOCATION_FILE
 
 
@@ -161,6 +164,8 @@ def _load(path: str, variables: Variables, undo: ExitStack) -> Config:
 def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None:
     path = os.path.join(data_dir, "myid")
     try:
+        if _corrects_default_id(data_dir, variables):
+            os.unlink(path)
         _create(path, f"{variables.my_id()}\n", undo)
     except FileExistsError:
         if variables.get(variables.id_variable) and _stored_id(data_dir) != variables.my_id():
@@ -169,6 +174,13 @@ def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None
         raise ContainerError(
             f"user {os.geteuid()} cannot write to {data_dir}: {error.strerror}; give the volume to that user"
         ) from error
+
+
+def _corrects_default_id(data_dir: str, variables: Variables) -> bool:
+    """Whether an earlier start, which lacked the variable, has left the default number and nothing of value."""
+    if not variables.get(variables.id_variable) or _stored_id(data_dir) != 1 or variables.my_id() == 1:
+        return False
+    return not find_zookeeper_data(data_dir) and is_unused_at(data_dir, OfflineTree())
 
 
 def _check_volumes(config: Config, variables: Variables) -> None:

@@ -58,6 +58,10 @@ class OfflineTree:
         return self.tree.zxid
 
     @property
+    def is_unused(self) -> bool:
+        return self.tree.is_unused
+
+    @property
     def history(self) -> bytes:
         """The secret tells clusters apart, and the last jump their restores. An import has neither."""
         jumped_to = max((gap.first_new for gap in self.tree.jumps.gaps), default=0)

@@ -42,6 +42,10 @@ class TreeMachine:
     def unstored_bytes(self) -> int:
         return self._tree.unstored_bytes
 
+    @property
+    def is_unused(self) -> bool:
+        return self._tree.is_unused
+
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         self._apply_batch(first_index, commands)
 

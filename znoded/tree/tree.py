@@ -61,7 +61,7 @@ from znoded.tree.tenants.writes import check_frozen
 from znoded.tree.term import begin_term, require_known_level
 from znoded.tree.txn import txn
 from znoded.tree.undo import Undo
-from znoded.tree.znode import data_bytes_of
+from znoded.tree.znode import data_bytes_of, parsed_stat
 
 #: An event type, the path, and the ACL that a watcher needs READ by (None: the open one).
 Event: TypeAlias = tuple[int, bytes, Acls | None]
@@ -187,6 +187,21 @@ class Tree:
         self.dirty.put_acl(CONFIG, READ_ONLY_ACL)
         self.keyspace_bytes = keyspace.measure(self)
         self.overhead_bytes = memory.measure_overhead(self)
+
+    @property
+    def is_unused(self) -> bool:
+        """Whether no client has ever written, and nothing was restored, imported or migrated."""
+        if self.base or self.jumps.gaps or self.migration is not None:
+            return False
+        for path, node in self.nodes.items():  # a deleted znode has left its zxid in its parent
+            stat = parsed_stat(node)
+            if path != CONFIG:
+                is_written = stat.mzxid or stat.aversion
+            else:  # the server's own writes leave the version at -1
+                is_written = (stat.mzxid and stat.version != -1) or stat.aversion != -1
+            if is_written or stat.pzxid:
+                return False
+        return True
 
     # ---- commands
 

@@ -227,3 +227,10 @@ def test_tokens_grow_through_every_kind_of_restore(tmp_path: Path) -> None:
         start_from(copy, client)
         assert client.exists("/in-the-log")
     assert tokens == sorted(set(tokens))
+
+
+def test_an_unused_directory_takes_a_restore(archive: Path, tmp_path: Path) -> None:
+    JournalMember(tmp_path).start().stop()
+    assert restore(archive, tmp_path) == 0
+    assert restore(archive, tmp_path) == 1
+    assert b"/large-0" in read_stopped(str(tmp_path)).nodes

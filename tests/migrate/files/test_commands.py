@@ -130,3 +130,21 @@ def test_an_export_says_when_zookeeper_needs_its_extended_types_off(tmp_path, ca
     printed = capsys.readouterr().out
     assert "all sessions will survive" in printed
     assert "a session of server 255 owns ephemeral znodes" in printed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_written", [False, True])
+def test_only_a_server_that_took_a_write_hides_zookeepers_data(tmp_path, is_written):
+    data, logs, truth = files.unpack("3.8.0-gz-torn-log", tmp_path)
+    server = ServerProcess(tmp_path, f'[log]\ndir = "{logs}"\n')
+    moved = [(each / "version-2").rename(each / "moved") for each in (data, logs)]
+    with server, connected(server.address) as client:
+        if is_written:
+            client.create("/own")
+    for each in moved:
+        each.rename(each.with_name("version-2"))
+    with server, connected(server.address) as client:
+        if is_written:
+            assert client.exists("/own")
+        else:
+            assert_serves(server.address, truth)

@@ -21,7 +21,7 @@ from znoded.zab_raft.core.messages import Heartbeat, InstallSnapshot, Snapshot
 from znoded.zab_raft.peers import join
 from znoded.zab_raft.peers import join as entering
 from znoded.zab_raft.peers.acceptor import STRANGERS_PER_HOST
-from znoded.zab_raft.peers.bootstrap import Found, Join, SeedMark, Welcome
+from znoded.zab_raft.peers.bootstrap import Denied, Found, Join, SeedMark, Welcome
 from znoded.zab_raft.peers.dialler import connector
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, successor_id
 from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
@@ -396,6 +396,17 @@ def test_an_empty_member_that_has_met_a_cluster_keeps_all_from_bootstrapping(loo
         decided = member(1, "1 anew", cell=NO_CLUSTER, port=first.port).enter(table)
         loop.run_until(lambda: decided.called or len(told(events, "a cluster was known to member 2")) == 2)
     assert (decided.called, met) == (False, [True])
+
+
+def test_meeting_an_unused_cluster_of_one_prevents_no_bootstrap(loop: Loop, member: Make) -> None:
+    first, second = member(1), member(2, cell=NO_CLUSTER)
+    first.handler.membership = {2: Denied(0, f"member 1 {Cause.UNUSED}")}
+    table = table_of(first, second)
+    with capturedLogs() as events:
+        second.enter(table)
+        loop.run_until(lambda: told(events, "member 1 says"))
+    first.stop()
+    assert isinstance(loop.result_of(member(1, "1 anew", cell=NO_CLUSTER, port=first.port).enter(table)), Found)
 
 
 def test_a_member_is_identified_at_its_address_in_the_membership(loop: Loop, member: Make) -> None:

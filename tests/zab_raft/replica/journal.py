@@ -181,6 +181,10 @@ class CellJournal:
     def zxid(self) -> int:
         return self._last_index
 
+    @property
+    def is_unused(self) -> bool:
+        return all(each.startswith((b"term", b"level")) for each in self.effects)
+
     history = b"one long history"
 
     def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:

@@ -479,12 +479,6 @@ def test_full_disk_at_the_start_is_said_and_the_directory_is_free_again(
     assert commands_in(tmp_path) == []
 
 
-def test_member_number_must_be_that_of_the_directory(tmp_path: Path) -> None:
-    JournalMember(tmp_path).start().stop()
-    with pytest.raises(DirectoryError, match="belongs to member 1, not to member 2"):
-        JournalMember(tmp_path, member=2).start()
-
-
 def test_second_member_on_the_directory_is_refused(tmp_path: Path) -> None:
     member = JournalMember(tmp_path).start()
     with pytest.raises(DirectoryError, match="locked by another process"):

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.zab_raft.members import JournalMember
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import DataDirectory, Meta
@@ -24,12 +23,6 @@ def test_new_directory_gets_an_identity_that_stays(tmp_path: Path) -> None:
     second.close()
     assert second.meta == Meta(first.meta.cell, 3, initialised=True)
     assert len(bytes.fromhex(second.meta.cell)) == 16
-
-
-def test_directory_of_another_member_is_refused(tmp_path: Path) -> None:
-    DataDirectory(str(tmp_path), member=2).close()
-    with pytest.raises(DirectoryError, match=rf"{tmp_path} belongs to member 2, not to member 1; set member = 2 or"):
-        JournalMember(tmp_path).start()
 
 
 def test_file_is_no_directory(tmp_path: Path) -> None:

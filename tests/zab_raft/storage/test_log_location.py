@@ -52,7 +52,7 @@ def test_an_empty_volume_is_not_taken_for_an_empty_log(data: Path, disk: Path) -
 
 
 def test_the_log_of_another_directory_is_refused(data: Path, disk: Path) -> None:
-    log_path(data, disk)
+    (log_path(data, disk) / "segment").touch()
     shutil.rmtree(data)
     with pytest.raises(DirectoryError, match="holds the log of another data directory"):
         log_path(data, disk)

@@ -17,13 +17,14 @@ from znoded.cli.output import printable
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.feature_level import UpgradeNeeded
-from znoded.member.offline_tree import read_stopped
+from znoded.member.offline_tree import OfflineTree, read_stopped
 from znoded.tree.tree import Tree
 from znoded.units import counted
 from znoded.volume import contents_of
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
+from znoded.zab_raft.replica.startup.unused import erase_if_unused
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import Origin, read_meta
@@ -50,6 +51,7 @@ def restore(file: str, data_dir: str, member: int | None, identity: str | None, 
     """
     try:
         with interrupted_by_sigterm():
+            erase_if_unused(data_dir, OfflineTree())
             if is_data_directory(file):
                 seed_from_directory(file, data_dir, member, "restore")
                 restored = file

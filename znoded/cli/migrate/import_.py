@@ -9,11 +9,13 @@ import click
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.config import Config, ConfigError, load_toml, parse
+from znoded.member.offline_tree import OfflineTree
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.findings import findings
 from znoded.migrate.files.importer import Import, Source, is_within
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
+from znoded.zab_raft.replica.startup.unused import erase_if_unused, is_unused_at
 from znoded.zab_raft.storage.seed import check_unused
 
 
@@ -51,6 +53,7 @@ def import_(
             imported = _read(Source(zk_data_dir, log_dir, snapshot_only, ignore_digest))
             _report(imported, settings)
             if data_dir is not None and not dry_run:
+                erase_if_unused(data_dir, OfflineTree())
                 imported.write(data_dir, member)
     except (ConfigError, MigrationError, StorageError, OSError) as error:
         raise click.ClickException(f"nothing was imported: {error}") from error
@@ -61,7 +64,8 @@ def _check_target(data_dir: str, *sources: str | None) -> None:
     for source in filter(None, sources):
         if is_within(data_dir, source):
             raise MigrationError(f"{data_dir} is inside ZooKeeper's directory {source}; name another --data-dir")
-    check_unused(data_dir)
+    if not is_unused_at(data_dir, OfflineTree()):
+        check_unused(data_dir)
 
 
 def _read(source: Source) -> Import:

@@ -15,12 +15,14 @@ from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.config.zookeeper_data import IMPORT_RECORD, find_zookeeper_data
+from znoded.member.offline_tree import OfflineTree
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.data_dir import FOLDER, ZooKeeperDirectory
 from znoded.migrate.files.findings import findings
 from znoded.migrate.files.importer import Import, Source
 from znoded.net.listen import listen
 from znoded.net.reactor.interface import Reactor
+from znoded.zab_raft.replica.startup.unused import erase_if_unused
 from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
 log = Logger()
@@ -28,6 +30,9 @@ log = Logger()
 
 async def take_over_zookeeper_data(config: Config, reactor: Reactor) -> None:
     """Do what a start has to do about ZooKeeper's files, if there are any. Raises what the functions below raise."""
+    is_due = config.migrate is None and not os.path.exists(_record_path(config))
+    if is_due and find_zookeeper_data(config.data_dir, config.log.dir):
+        erase_if_unused(config.data_dir, OfflineTree(), config.log.dir)
     if needs_import(config):
         if config.migrate is not None:  # an import beside a running ensemble would be a second writable copy
             raise MigrationError(f"{config.data_dir} has ZooKeeper's data; with [migrate], data_dir must be a new one")

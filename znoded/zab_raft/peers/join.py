@@ -12,10 +12,12 @@ from twisted.python.failure import Failure
 
 from znoded.backoff import Backoff
 from znoded.jute.frames import frame
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.bootstrap import (
     ANSWER_BYTES_LIMIT,
     Answer,
     Decision,
+    Denied,
     Found,
     Table,
     Wait,
@@ -44,7 +46,8 @@ log = Logger()
 class Entering:
     """Fires `decided` with `Found` or `Join`, unless that is cancelled.
 
-    `on_met()` is called once if an empty member meets a cluster that does not welcome it yet.
+    `on_met()` is called once if an empty member meets a cluster that does not welcome it yet. An unused cluster
+    of one does not count: it becomes an empty member when its file lists the others.
     """
 
     def __init__(self, dialler: Dialler, table: Table, random: Callable[[], float], on_met: Callable[[], None]) -> None:
@@ -100,18 +103,19 @@ class Entering:
 
     def _ask(self, number: int, connection: Dialled) -> None:
         self._connections.append(connection)
-        if not connection.other.blank:
-            self._has_met_cluster = True
-            if connection.other.cell == self.table.given_up:
-                self._tell(number, "it is still in the cluster that was given up")
-                self._over(number)
-                return
+        if not connection.other.blank and connection.other.cell == self.table.given_up:
+            self._tell(number, "it is still in the cluster that was given up")
+            self._over(number)
+            return
         connection.open(ANSWER_BYTES_LIMIT, ANSWER_BYTES_LIMIT, partial(self._answered, number, connection))
         connection.on_ended = partial(self._ended, number)
         connection.send(frame(self.table.question))
 
     def _answered(self, number: int, connection: Dialled, payload: bytes) -> None:
-        self._answers[number] = decode_answer(payload)
+        answer = self._answers[number] = decode_answer(payload)
+        is_unused = isinstance(answer, Denied) and Cause.of(answer.reason) is Cause.UNUSED
+        if not connection.other.blank and not is_unused:
+            self._has_met_cluster = True
         self._incarnations[number] = connection.other.incarnation
         connection.close()
         self._over(number)

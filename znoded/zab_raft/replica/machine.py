@@ -66,6 +66,9 @@ class OfflineMachine(Protocol):
         """That of the last command applied."""
 
     @property
+    def is_unused(self) -> bool: ...
+
+    @property
     def history(self) -> bytes:
         """The same for two states if and only if their zxids tell which is newer; see `SeedMark`."""
 
@@ -94,6 +97,10 @@ class StateMachine(CheckpointedMachine, Protocol):
     @property
     def level(self) -> int:
         """The feature level as of the last applied command."""
+
+    @property
+    def is_unused(self) -> bool:
+        """Whether the state began empty, and no client has ever written to it. A session is no write."""
 
     def digest_input(self) -> tuple[Changes, bytes]:
         """The tables that all members have in common, each with a copy of its unstored changes; and all other state."""

@@ -179,10 +179,11 @@ class DataDirectory:
                     f"cannot create the data directory: {each} or one of its parents is not a directory"
                 ) from error
         self._descriptors = [take_lock(self.path)]
+        self._has_log_lock = False
         self._folders: dict[str, os.stat_result] = {}
         try:
             self._hold(self.path, self.log_path, self.state_path)
-            self.meta = _empty_member(member)
+            self.meta = empty_member(member)
             self._old_files = self._list_files()
             if not lock_only:
                 self.open(standalone)
@@ -303,7 +304,9 @@ class DataDirectory:
             self._hold(self.log_path)
 
     def _lock(self, directory: str) -> None:
-        self._descriptors.append(take_lock(directory))
+        if not self._has_log_lock:  # `open` may be repeated
+            self._descriptors.append(take_lock(directory))
+            self._has_log_lock = True
 
     def _found(self, member: int, standalone: bool) -> Meta:
         for path in (self.log_path, self.state_path):
@@ -325,7 +328,8 @@ class DataDirectory:
         return meta
 
 
-def _empty_member(member: int) -> Meta:
+def empty_member(member: int) -> Meta:
+    """The `meta` of a cluster member that has not joined yet, with a new incarnation."""
     return Meta("", member, initialised=False, incarnation=os.urandom(INCARNATION_BYTES).hex(), format=CLUSTER_FORMAT)
 
 

@@ -69,8 +69,10 @@ def separate_log(
             f"the log of {data_path} is missing: there is no {owner_path}. Mount its volume, or correct log.dir "
             "(dataLogDir). Otherwise the log is lost"
         )
+    is_predecessor = owner and owner.path == own.path  # with another id, one of the volumes was emptied or replaced
+    if is_predecessor and not initialised and not contents_of(os.path.join(root, "log")):
+        owner = None  # it never began a log
     if owner and owner.id != link.id:
-        is_predecessor = owner.path == own.path  # one of the two volumes was emptied or replaced
         raise (FileDamaged if is_predecessor else DirectoryError)(
             f"{root} holds the log of another data directory (last used as {owner.path}). Each member needs its own "
             f"log.dir (dataLogDir); if that data directory was emptied on purpose, remove {root} too"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from itertools import product
 from pathlib import Path
 from typing import Any, get_type_hints
 
@@ -12,6 +10,14 @@ from znoded.zab_raft.replica.startup.decision import Action, Answers, Damage, Fa
 DAMAGED = set(Damage) - {Damage.NONE}
 SEEDS = {Kind.SEED, Kind.DISCARDED, Kind.STANDALONE, Kind.EMPTY_STANDALONE}
 REPAIRS = {Pending.REPAIR, Pending.REPAIR_WITHOUT_VOTE}
+UNOPENED = {Phase.LOCKED, Phase.INSPECTED}
+NEW_ROLES = [
+    {"kind": {Kind.STANDALONE, Kind.SEED}, "standalone": False},
+    {"kind": Kind.MEMBER, "standalone": True},
+    {"kind": Kind.MEMBER, "has_other_number": True},
+    {"kind": Kind.MEMBER, "lists_others": True, "has_standing": False},
+    {"kind": Kind.MEMBER, "lists_others": True, "has_other_voters": False},
+]
 ANSWERED = {Answers.NO_CLUSTER, Answers.WELCOME}
 
 
@@ -27,11 +33,12 @@ TABLE = [
     when(Action.REFUSE_ONLY_COPY, damage=DAMAGED, has_other_voters=False),
     when(Action.STOP_FOR_REPAIR, damage=Damage.DATA, kind=set(Kind) - {Kind.EMPTY}),
     when(Action.REJOIN, damage=DAMAGED),
-    when(Action.REFUSE_UNFINISHED_SEED, phase=Phase.LOCKED, kind=Kind.UNFINISHED_SEED),
-    when(Action.REFUSE_OTHER_NUMBER, phase=Phase.LOCKED, has_other_number=True, kind={Kind.EMPTY, Kind.MEMBER}),
-    when(Action.REFUSE_OTHER_NUMBER, phase=Phase.LOCKED, has_other_number=True, kind=Kind.STANDALONE, standalone=True),
-    when(Action.REFUSE_MEMBER_ALONE, phase=Phase.LOCKED, standalone=True, kind={Kind.EMPTY, Kind.MEMBER}),
-    when(Action.OPEN, phase=Phase.LOCKED),
+    when(Action.REFUSE_UNFINISHED_SEED, phase=UNOPENED, kind=Kind.UNFINISHED_SEED),
+    *(when(Action.INSPECT, phase=Phase.LOCKED, **role) for role in NEW_ROLES),
+    *(when(Action.DISCARD_UNUSED, phase=Phase.INSPECTED, is_unused=True, **role) for role in NEW_ROLES),
+    when(Action.REFUSE_MEMBER_ALONE, phase=Phase.INSPECTED, kind=Kind.MEMBER, standalone=True),
+    when(Action.REFUSE_OTHER_NUMBER, phase=Phase.INSPECTED, kind=Kind.MEMBER, has_other_number=True),
+    when(Action.OPEN, phase=UNOPENED),
     when(Action.REFUSE_ONLY_COPY, phase=Phase.OPEN, pending=REPAIRS, has_other_voters=False),
     when(Action.REJOIN, phase=Phase.OPEN, pending={Pending.REPAIR_WITHOUT_VOTE, Pending.EXCLUSION}),
     when(Action.CANCEL_REPAIR, phase=Phase.OPEN, pending=Pending.NEEDLESS_REPAIR),
@@ -49,7 +56,9 @@ TABLE = [
     when(Action.READ_SEED, kind=Kind.SEED),
     when(Action.READ_SEED, kind=Kind.STANDALONE, standalone=False),
     when(Action.TAKE_OVER, kind=Kind.EMPTY_STANDALONE, standalone=False),
-    when(Action.TAKE_OVER, kind=Kind.EMPTY_STANDALONE, has_other_number=True),
+    when(Action.TAKE_OVER, kind=Kind.EMPTY, standalone=True),
+    when(Action.TAKE_OVER, kind={Kind.EMPTY, Kind.EMPTY_STANDALONE}, has_other_number=True),
+    when(Action.RENUMBER, kind=Kind.STANDALONE, has_other_number=True),
     when(Action.ENTER_CLUSTER, kind=Kind.EMPTY, peers=ANSWERED),
     when(Action.ASK_PEERS, kind=Kind.EMPTY),
     when(Action.STOP_AS_COPY, kind=Kind.MEMBER, peers=Answers.ORIGINAL_ANSWERS),
@@ -57,19 +66,19 @@ TABLE = [
 ]
 
 
-def combinations(row: dict[str, set[Any]]) -> Iterator[tuple[Any, ...]]:
-    types = get_type_hints(Facts)
-    return product(*(row.get(name, (False, True) if each is bool else each) for name, each in types.items()))
-
-
 def test_every_combination_leads_to_the_action_of_its_row() -> None:
-    seen: set[tuple[Any, ...]] = set()
-    for action, row in TABLE:
-        fitting = set(combinations(row)) - seen
-        assert fitting, f"{row} is never reached"
-        for facts in map(Facts._make, fitting):
-            assert decide(facts) is action, facts
-        seen |= fitting
+    fields = [(name, (False, True) if each is bool else list(each)) for name, each in get_type_hints(Facts).items()]
+
+    def check(values: tuple[Any, ...], rows: list[Any]) -> None:
+        if len(values) == len(fields):
+            assert decide(Facts(*values)) is rows[0][0], Facts(*values)
+            return
+        name, choices = fields[len(values)]
+        for value in choices:
+            check((*values, value), [row for row in rows if name not in row[1] or value in row[1][name]])
+
+    assert {name for _, row in TABLE for name in row} == set(Facts._fields)
+    check((), TABLE)
 
 
 def test_every_action_is_in_the_table_and_in_the_manual() -> None:

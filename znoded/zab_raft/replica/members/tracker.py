@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from zlib import crc32
 
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.errors import Refused
 from znoded.zab_raft.core.messages import Entry
@@ -13,13 +14,14 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import StandingRecorder
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import NO_RAFT_ID, Identity
-from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.peers.peers import HOW_TO_ADD, Peers
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.bindings import Binder
 from znoded.zab_raft.replica.members.cluster_state import Addresses, ClusterState
 from znoded.zab_raft.replica.members.lineage import MAX_TERMS, TermStart
 from znoded.zab_raft.replica.members.replacement import Replacer
 from znoded.zab_raft.replica.options import ReplicaOptions
+from znoded.zab_raft.replica.startup.unused import was_always_alone
 from znoded.zab_raft.storage.directory import DataDirectory
 
 
@@ -39,6 +41,7 @@ class MembershipTracker:
         self._peers = peers
         self._directory = directory
         self._options = options
+        self._machine = application.machine
         self._planner = application.planner
         self._leads_in_term = -1
         #: Since this process started.
@@ -174,6 +177,11 @@ class MembershipTracker:
             return Denied(NO_RAFT_ID, f"member {number} is new or being repaired, and does not know the members yet")
         raft_id = self.membership.raft_id(other.number)
         if raft_id is None:
+            if was_always_alone(self.cluster, self.cluster.configuration.highest_id) and self._machine.is_unused:
+                return Denied(
+                    NO_RAFT_ID,
+                    f"member {other.number} is not in the cluster, whose member {Cause.UNUSED}; {HOW_TO_ADD}",
+                )
             return None
         if why := self._binder.why_not(self._node, self.cluster, other, raft_id, seed):
             return Denied(raft_id, why)

@@ -32,6 +32,8 @@ class Phase(Enum):
 
     #: `meta` and `standing`. Nothing is changed yet.
     LOCKED = auto()
+    #: Also whether the directory is unused, where that matters.
+    INSPECTED = auto()
     #: Also the log's location and `repair`.
     OPEN = auto()
     #: Also the checkpoint and `renewals`.
@@ -81,12 +83,15 @@ class Facts(NamedTuple):
 
     #: The configuration lists no members.
     standalone: bool
+    lists_others: bool = False
     kind: Kind = Kind.UNKNOWN
     #: The member numbers in `meta` and in the configuration differ.
     has_other_number: bool = False
     #: The directory is or was in a cluster, or has met one.
     has_standing: bool = False
     has_other_voters: bool = False
+    #: It never voted in a cluster of several, and never took a client's write.
+    is_unused: bool = False
     phase: Phase = Phase.LOCKED
     pending: Pending = Pending.NOTHING
     damage: Damage = Damage.NONE
@@ -96,6 +101,8 @@ class Facts(NamedTuple):
 class Action(Enum):
     """`Startup` performs these. The messages of those that end the start are in `refusals`."""
 
+    INSPECT = auto()
+    DISCARD_UNUSED = auto()
     OPEN = auto()
     CANCEL_REPAIR = auto()
     BEGIN_REPAIR = auto()
@@ -103,6 +110,7 @@ class Action(Enum):
     LOAD = auto()
     CLEAR = auto()
     TAKE_OVER = auto()
+    RENUMBER = auto()
     READ_SEED = auto()
     REJOIN = auto()
     ASK_PEERS = auto()
@@ -129,7 +137,7 @@ def decide(facts: Facts) -> Action:
         return Action.SET_FILES_ASIDE if facts.peers is Answers.WELCOME else Action.ASK_PEERS
     if facts.damage is not Damage.NONE:
         return _after_damage(facts)
-    if facts.phase is Phase.LOCKED:
+    if facts.phase in (Phase.LOCKED, Phase.INSPECTED):
         return _when_locked(facts)
     if facts.phase is Phase.OPEN:
         return _when_open(facts)
@@ -153,12 +161,23 @@ def _after_damage(facts: Facts) -> Action:
 def _when_locked(facts: Facts) -> Action:
     if facts.kind is Kind.UNFINISHED_SEED:
         return Action.REFUSE_UNFINISHED_SEED
-    is_of_cluster = facts.kind in (Kind.EMPTY, Kind.MEMBER)
-    if facts.has_other_number and (is_of_cluster or (facts.kind is Kind.STANDALONE and facts.standalone)):
-        return Action.REFUSE_OTHER_NUMBER
-    if facts.standalone and is_of_cluster:
+    if facts.phase is Phase.LOCKED and _changes_role(facts):
+        return Action.INSPECT
+    if facts.is_unused and _changes_role(facts):
+        return Action.DISCARD_UNUSED
+    if facts.kind is Kind.MEMBER and facts.standalone:
         return Action.REFUSE_MEMBER_ALONE
+    if facts.kind is Kind.MEMBER and facts.has_other_number:
+        return Action.REFUSE_OTHER_NUMBER
     return Action.OPEN
+
+
+def _changes_role(facts: Facts) -> bool:
+    """Whether the configuration asks for something else than the directory has been."""
+    if facts.kind is not Kind.MEMBER:
+        return facts.kind in (Kind.STANDALONE, Kind.SEED) and not facts.standalone
+    is_one_of_several = facts.has_standing and facts.has_other_voters
+    return facts.standalone or facts.has_other_number or (facts.lists_others and not is_one_of_several)
 
 
 def _when_open(facts: Facts) -> Action:
@@ -187,6 +206,10 @@ def _when_loaded(facts: Facts) -> Action:
         return Action.READ_SEED
     if kind is Kind.EMPTY_STANDALONE and (facts.has_other_number or not facts.standalone):
         return Action.TAKE_OVER
+    if kind is Kind.EMPTY and (facts.has_other_number or facts.standalone):
+        return Action.TAKE_OVER
+    if kind is Kind.STANDALONE and facts.has_other_number:
+        return Action.RENUMBER
     if kind is Kind.EMPTY:
         return Action.ENTER_CLUSTER if facts.peers in (Answers.NO_CLUSTER, Answers.WELCOME) else Action.ASK_PEERS
     if kind is Kind.MEMBER and facts.peers is Answers.ORIGINAL_ANSWERS:

@@ -173,7 +173,7 @@ def take_seed(directory: DataDirectory, store: Checkpoint, machine: OfflineMachi
 
 
 def clear(directory: DataDirectory, store: Checkpoint) -> None:
-    """Remove the log and the checkpoint of a seed that was set aside."""
+    """Remove the log and the checkpoint of a seed that was set aside, or of an unused directory."""
     files = directory.files
     for name in os.listdir(directory.log_path):
         if sequence_of(name) is not None:

@@ -5,7 +5,10 @@ from __future__ import annotations
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.startup.decision import Action
 
-_LIST_MEMBERS = "start it with that cluster's [cluster.members] in its configuration, or use another data directory"
+_LIST_MEMBERS = (
+    "start it with that cluster's [cluster.members] (in a zoo.cfg: its server.N lines) in its configuration, or use "
+    "another data directory"
+)
 
 REFUSALS = {
     Action.STOP_FOR_REPAIR: "{error}; " + REPAIRED_AT_NEXT_START,
@@ -15,8 +18,8 @@ REFUSALS = {
         "options"
     ),
     Action.REFUSE_OTHER_NUMBER: (
-        "{path} belongs to member {meta.member}, not to member {member}; set member = {meta.member} or name the data "
-        "directory of member {member}"
+        "{path} belongs to member {meta.member}, not to member {member}; set member = {meta.member} or, with a "
+        "zoo.cfg, write {meta.member} to myid; or name the data directory of member {member}"
     ),
     Action.REFUSE_MEMBER_ALONE: "{path} belongs to a cluster member; " + _LIST_MEMBERS,
     Action.REFUSE_JOINER_ALONE: "{path} belongs to a removed or joining member of a cluster; " + _LIST_MEMBERS,

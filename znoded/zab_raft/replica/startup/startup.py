@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -42,6 +43,7 @@ from znoded.zab_raft.replica.startup.decision import Action, Answers, Damage, Fa
 from znoded.zab_raft.replica.startup.facts import damage_of, has_other_voters, kind_of, pending_of
 from znoded.zab_raft.replica.startup.from_seed import Seed, clear, take_seed
 from znoded.zab_raft.replica.startup.refusals import REFUSALS
+from znoded.zab_raft.replica.startup.unused import discard, is_unused
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, find_meta
@@ -100,7 +102,7 @@ class Startup:
         self.options = options
         #: Where the log ended before a repair that is under way at the start.
         self.floor: LogEnd | None = None
-        self.facts = Facts(options.standalone)
+        self.facts = Facts(options.standalone, lists_others=len(options.membership.members) > 1)
         self._given_up = NO_CLUSTER
         self._opened = ExitStack()
         self._meta: Meta | None = None  # as the start found it
@@ -151,6 +153,8 @@ class Startup:
         self._decision = yield self.peers.enter_cluster(table, self._met_cluster)
         answers = Answers.NO_CLUSTER if isinstance(self._decision, Found) else Answers.WELCOME
         self.facts = self.facts._replace(peers=answers)
+        if answers is Answers.NO_CLUSTER and self.options.lacks_own_host:  # an unused cluster answered at first
+            self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
         self._raise_refusal(self._advance())
         self.peers.levels.require(self.directory.meta.level)  # the bootstrap from a seed raises it
         recovered = self._recover()
@@ -170,6 +174,8 @@ class Startup:
     def _advance(self) -> Action:
         """Perform actions until one is due that runs the member, asks the peers or ends the start."""
         steps = {
+            Action.INSPECT: self._inspect,
+            Action.DISCARD_UNUSED: self._discard_unused,
             Action.OPEN: self._open_directory,
             Action.CANCEL_REPAIR: self._cancel_repair,
             Action.BEGIN_REPAIR: self._begin_repair,
@@ -177,6 +183,7 @@ class Startup:
             Action.LOAD: self._load,
             Action.CLEAR: self._clear,
             Action.TAKE_OVER: self._take_over,
+            Action.RENUMBER: self._renumber,
             Action.READ_SEED: self._read_seed,
             Action.REJOIN: self._rejoin,
             Action.SET_SEED_ASIDE: self._set_seed_aside,
@@ -224,6 +231,14 @@ class Startup:
         self.facts = self.facts._replace(damage=damage, has_other_voters=has_other_voters(self.options, cluster))
 
     # ---- actions, each of which returns the facts after it
+
+    def _inspect(self) -> Facts:
+        unused = is_unused(self.directory, self._application.machine.offline())
+        return self.facts._replace(phase=Phase.INSPECTED, is_unused=unused)
+
+    def _discard_unused(self) -> Facts:
+        discard(self.directory)
+        return self.facts._replace(kind=Kind.DISCARDED, has_standing=False)
 
     def _open_directory(self) -> Facts:
         directory = self.directory
@@ -273,6 +288,11 @@ class Startup:
         self.directory.renew(self.options.storage.member, self.options.standalone, None)
         return self._with_meta(self.directory.meta)
 
+    def _renumber(self) -> Facts:
+        return self._with_meta(
+            self.directory.set_meta(replace(self.directory.meta, member=self.options.storage.member))
+        )
+
     def _read_seed(self) -> Facts:
         with watching_for_a_crash(self.directory.state_path):
             self._seed = take_seed(self.directory, self.store, self._application.machine.offline(), self.options)
@@ -287,7 +307,7 @@ class Startup:
         self.close()
         self._lock_directory()
         self.floor = None
-        return Facts(self.options.standalone, has_standing=True, phase=Phase.REJOINING)
+        return Facts(self.facts.standalone, self.facts.lists_others, has_standing=True, phase=Phase.REJOINING)
 
     def _set_seed_aside(self) -> Facts:
         self._seed.set_aside()

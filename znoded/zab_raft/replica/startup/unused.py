@@ -1,0 +1,111 @@
+"""Unused data directories: one that never voted in a cluster of several and never took a client's write is empty.
+
+Whatever cannot be read counts as used.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing, suppress
+from dataclasses import replace
+
+from twisted.logger import Logger
+
+from znoded.volume import contents_of
+from znoded.zab_raft.errors import StorageError
+from znoded.zab_raft.membership import file_record, standing
+from znoded.zab_raft.peers import incarnations
+from znoded.zab_raft.replica.machine import OfflineMachine
+from znoded.zab_raft.replica.members.cluster_state import ClusterState, read_cluster_state
+from znoded.zab_raft.replica.startup.from_seed import StoredState, clear
+from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
+from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
+from znoded.zab_raft.storage.directory import SEED_STAMP, DataDirectory, Origin, empty_member, read_meta
+from znoded.zab_raft.storage.log_location import LOCATION_FILE
+
+#: Sessions alone make no checkpoint this large, so a large tree is not loaded just to see that it has znodes.
+MAX_CHECKPOINT_BYTES = 16 << 20
+
+_log = Logger()
+
+
+def was_always_alone(cluster: ClusterState, highest_id: int) -> bool:
+    """Whether a cluster began empty with one member, and has given no raft id to another."""
+    return cluster.founding_membership.members.keys() == {highest_id}
+
+
+def is_unused(directory: DataDirectory, machine: OfflineMachine) -> bool:
+    """Whether a directory that is only locked is unused. It is open if so, and may be otherwise. Raises OSError."""
+    with suppress(StorageError):
+        if _may_be_unused(directory.path):
+            directory.open(standalone=False)
+            with (
+                watching_for_a_crash(directory.state_path),
+                closing(Checkpoint(directory.state_path, directory.files, machine.loose_tables)) as store,
+            ):
+                return _has_unused_state(directory, store, machine)
+    return False
+
+
+def is_unused_at(path: str, machine: OfflineMachine) -> bool:
+    """Whether there is an unused data directory at a path, on which no member runs."""
+    with suppress(StorageError, OSError):
+        if _may_be_unused(path):
+            with closing(DataDirectory(path, 0, lock_only=True)) as directory:
+                return is_unused(directory, machine)
+    return False
+
+
+def discard(directory: DataDirectory) -> None:
+    """Mark an unused directory for `clear`, under a new incarnation. A crash leaves it unused."""
+    _log.info("{path} holds no vote and no client's write, and counts as empty", path=directory.path)
+    _remove(directory, directory.path, {standing.FILE_NAME, incarnations.FILE_NAME, file_record.FILE_NAME, SEED_STAMP})
+    directory.set_meta(replace(empty_member(directory.meta.member), seed=Origin.SET_ASIDE))
+
+
+def erase_if_unused(path: str, machine: OfflineMachine, log_dir: str | None = None) -> None:
+    """Remove the files of an unused data directory, so that a seed can be made there. Raises OSError."""
+    with suppress(StorageError, NotADirectoryError):
+        if not _may_be_unused(path):
+            return
+        with closing(DataDirectory(path, 0, log_dir=log_dir, lock_only=True)) as directory:
+            if not is_unused(directory, machine):
+                return
+            discard(directory)
+            with closing(Checkpoint(directory.state_path)) as store:
+                clear(directory, store)
+            for folder in (directory.log_path, directory.state_path):
+                _remove(directory, folder, contents_of(folder))
+            _remove(directory, path, {LOCATION_FILE})
+            _remove(directory, path, {"meta"})  # last: any of the others without it is damage
+
+
+def _may_be_unused(path: str) -> bool:
+    """What can be told without the lock. Raises DirectoryError or OSError."""
+    meta, checkpoint = read_meta(path), os.path.join(path, "state", DATA_FILE)
+    if meta.seed in (Origin.RESTORE, Origin.IMPORT):
+        return False
+    if os.path.exists(checkpoint) and os.path.getsize(checkpoint) > MAX_CHECKPOINT_BYTES:
+        return False
+    record = standing.read_standing(path, meta.cell)
+    return bool(record.cell and not record.other_voters) if record else not standing.has_been_member(path)
+
+
+def _has_unused_state(directory: DataDirectory, store: Checkpoint, machine: OfflineMachine) -> bool:
+    meta = directory.meta
+    if meta.seed is Origin.SET_ASIDE:
+        return True
+    if store.index and not meta.initialised:
+        return False  # a backup of format 1, or a bootstrap from a seed
+    if meta.raft_id:
+        with store.reading() as read_table:
+            if not was_always_alone(read_cluster_state(read_table), meta.raft_id):
+                return False
+    state = StoredState(directory, store, machine)
+    return machine.is_unused and meta.raft_id in (0, state.highest_id)
+
+
+def _remove(directory: DataDirectory, folder: str, names: set[str]) -> None:
+    for name in sorted(names & contents_of(folder)):
+        directory.files.remove(os.path.join(folder, name))
+    directory.files.sync_directory(folder)
