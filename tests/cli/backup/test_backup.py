@@ -234,3 +234,10 @@ def test_an_unused_directory_takes_a_restore(archive: Path, tmp_path: Path) -> N
     assert restore(archive, tmp_path) == 0
     assert restore(archive, tmp_path) == 1
     assert b"/large-0" in read_stopped(str(tmp_path)).nodes
+
+
+def test_no_restore_goes_directly_below_a_data_directory(archive: Path, tmp_path: Path, capsys: Captured) -> None:
+    assert restore(archive, tmp_path / "first") == 0
+    assert restore(archive, tmp_path / "first/data") == 1
+    assert f"{tmp_path / 'first'} is a data directory" in capsys.readouterr().err
+    assert restore(archive, tmp_path / "sibling") == 0

@@ -24,6 +24,7 @@ from znoded.volume import contents_of
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
+from znoded.zab_raft.replica.startup.neighbours import check_place
 from znoded.zab_raft.replica.startup.unused import erase_if_unused
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.crash_probe import probe
@@ -51,6 +52,7 @@ def restore(file: str, data_dir: str, member: int | None, identity: str | None, 
     """
     try:
         with interrupted_by_sigterm():
+            check_place(data_dir, OfflineTree)
             erase_if_unused(data_dir, OfflineTree())
             if is_data_directory(file):
                 seed_from_directory(file, data_dir, member, "restore")

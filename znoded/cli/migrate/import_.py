@@ -15,6 +15,7 @@ from znoded.migrate.files.findings import findings
 from znoded.migrate.files.importer import Import, Source, is_within
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
+from znoded.zab_raft.replica.startup.neighbours import check_place
 from znoded.zab_raft.replica.startup.unused import erase_if_unused, is_unused_at
 from znoded.zab_raft.storage.seed import check_unused
 
@@ -64,6 +65,7 @@ def _check_target(data_dir: str, *sources: str | None) -> None:
     for source in filter(None, sources):
         if is_within(data_dir, source):
             raise MigrationError(f"{data_dir} is inside ZooKeeper's directory {source}; name another --data-dir")
+    check_place(data_dir, OfflineTree)
     if not is_unused_at(data_dir, OfflineTree()):
         check_unused(data_dir)
 

@@ -54,7 +54,8 @@ class Table(NamedTuple):
     standalone server ran on. `was_member`: the directory has been in a cluster, or has met one. `migrates`: the member
     has `[migrate]`. The first leader decides whether the cluster follows ZooKeeper, so all founders must agree on that.
     `given_up` is a cluster that the member must not join: a recovery has taken its place. `reached` is member
-    number -> incarnation, of this member and of those that answered in its last round.
+    number -> incarnation, of this member and of those that answered in its last round. `obstacle` says that there is
+    data one level away from its directory: it may join a cluster, but keeps all from bootstrapping one.
     """
 
     digest: bytes
@@ -66,12 +67,15 @@ class Table(NamedTuple):
     migrates: bool = False
     given_up: bytes = NO_CLUSTER
     reached: Mapping[int, bytes] = NO_INCARNATIONS
+    obstacle: str = ""
 
     @property
     def answer(self) -> Blank | Seeded:
         """What this member tells the others while it is in no cluster."""
         if self.was_member:
             return _WAS_MEMBER
+        if self.obstacle:
+            return _HAS_NEIGHBOUR
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
         if self.seed is None:
             return Blank(digest, self._voters_digest)
@@ -147,6 +151,7 @@ class Denied(NamedTuple):
 Answer = Blank | Seeded | Welcome | Denied
 #: No table has this digest, so older versions do not found a cluster with such a member either.
 _WAS_MEMBER = Blank(b"was in a cluster")
+_HAS_NEIGHBOUR = Blank(b"is beside a data directory")
 
 ANSWER_BYTES_LIMIT = 1 << 20
 DIGEST_BYTES_LIMIT = 64
@@ -312,6 +317,11 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             f"a cluster was known to {_members(former)}, so no new one is bootstrapped: start a member that has its "
             "data. If all data is lost, stop all members, empty their data directories and restore a backup"
         )
+    missing = table.voters - answers.keys() - {own_number}
+    if table.obstacle:  # `Found` makes the start refuse. A learner stays, or the voters would go on without it.
+        return Wait(table.obstacle) if missing or own_number not in table.voters else Found()
+    if others := [number for number, answer in answers.items() if answer == _HAS_NEIGHBOUR]:
+        return Wait(f"there is data directly above or below the data directory of {_members(others)}: see its log")
     opposite = table._replace(migrates=not table.migrates)
     if others := [number for number, answer in answers.items() if opposite.agrees_with(answer)]:
         if table.migrates:
@@ -324,7 +334,6 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             f"[migrate] is in the configuration of {_members(others)} and not in that of member {own_number}, which "
             "would start an empty cluster beside ZooKeeper: give it to all members, and restart those that lacked it"
         )
-    missing = table.voters - answers.keys() - {own_number}
     silent = Wait(f"{_members(missing)} did not answer: bootstrap needs every voter to be reachable")
     if others := [number for number, answer in answers.items() if not table.agrees_with(answer)]:
         why = silent.why if missing else "all must list the same voters, and reach them"

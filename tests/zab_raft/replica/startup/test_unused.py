@@ -41,7 +41,7 @@ each_unused = pytest.mark.parametrize("first_start", [waited, ran_standalone, ra
 
 @each_unused
 def test_unused_directories_of_member_1_form_a_cluster(quick_path, first_start):
-    cell = seeded(quick_path / "new", dict.fromkeys((1, 2, 3), first_start(quick_path / "first"))).start()
+    cell = seeded(quick_path / "cluster", dict.fromkeys((1, 2, 3), first_start(quick_path / "first"))).start()
     assert cell[1].replica.founding_membership == cell.membership
     cell.write(3)
     assert len({each.replica.directory.meta.incarnation for each in cell.running}) == 3
@@ -60,9 +60,10 @@ def test_an_unused_server_does_not_outrank_a_seed(quick_path):
     backups = Backups(quick_path)
     for _ in range(12):
         unused = ran_standalone(quick_path / "unused")
-    cell = seeded(quick_path / "new", {1: unused, 2: backups.old}).start(leader=2)
-    cell.check()
-    assert set(backups.in_old) <= set(cell[1].journal.effects)
+    cell = seeded(quick_path / "cluster", {1: unused, 2: backups.old})
+    for member in cell.members.values():
+        member.start()
+    cell.run_until(lambda: set(backups.in_old) <= set(cell[1].journal.effects))
 
 
 @pytest.mark.parametrize(("members", "writes"), [(3, 0), (1, 1)])
@@ -72,7 +73,7 @@ def test_a_vote_or_a_write_keeps_the_refusals(quick_path, members, writes, has_s
     if not has_standing:
         (path / "standing").unlink()
     before = read_meta(str(path))
-    message = refusal(seeded(quick_path / "new", {2: path})[2])
+    message = refusal(seeded(quick_path / "cluster", {2: path})[2])
     assert "belongs to member 1, not to member 2; set member = 1 or, with a zoo.cfg, write 1 to myid" in message
     with pytest.raises(DirectoryError, match="belongs to a cluster member"):
         JournalMember(path).start()
@@ -83,7 +84,7 @@ def test_a_member_that_met_a_cluster_remembers_that_under_another_number(quick_p
     member = Cell(quick_path / "first")[1].start()
     member.replica._startup._met_cluster()
     stop_waiting(member)
-    renumbered = seeded(quick_path / "new", {2: member.directory})[2].start()
+    renumbered = seeded(quick_path / "cluster", {2: member.directory})[2].start()
     assert renumbered.replica.directory.meta.member == 2
     assert renumbered.replica._startup.knows_cluster
     stop_waiting(renumbered)

@@ -92,6 +92,8 @@ class Facts(NamedTuple):
     has_other_voters: bool = False
     #: It never voted in a cluster of several, and never took a client's write.
     is_unused: bool = False
+    #: There is a data directory directly above or below. After the inspection: it is used, and this one is not.
+    has_neighbour: bool = False
     phase: Phase = Phase.LOCKED
     pending: Pending = Pending.NOTHING
     damage: Damage = Damage.NONE
@@ -129,6 +131,7 @@ class Action(Enum):
     REFUSE_DAMAGED_SEED = auto()
     REFUSE_ONLY_COPY = auto()
     REFUSE_CONFLICT = auto()
+    REFUSE_NEIGHBOUR = auto()
 
 
 def decide(facts: Facts) -> Action:
@@ -161,8 +164,10 @@ def _after_damage(facts: Facts) -> Action:
 def _when_locked(facts: Facts) -> Action:
     if facts.kind is Kind.UNFINISHED_SEED:
         return Action.REFUSE_UNFINISHED_SEED
-    if facts.phase is Phase.LOCKED and _changes_role(facts):
+    if facts.phase is Phase.LOCKED and (facts.has_neighbour or _changes_role(facts)):
         return Action.INSPECT
+    if facts.has_neighbour and (facts.standalone or (facts.kind is Kind.MEMBER and not facts.lists_others)):
+        return Action.REFUSE_NEIGHBOUR  # any other member may have a cluster to join
     if facts.is_unused and _changes_role(facts):
         return Action.DISCARD_UNUSED
     if facts.kind is Kind.MEMBER and facts.standalone:
@@ -210,6 +215,8 @@ def _when_loaded(facts: Facts) -> Action:
         return Action.TAKE_OVER
     if kind is Kind.STANDALONE and facts.has_other_number:
         return Action.RENUMBER
+    if kind is Kind.EMPTY and facts.has_neighbour and facts.peers is Answers.NO_CLUSTER:
+        return Action.REFUSE_NEIGHBOUR
     if kind is Kind.EMPTY:
         return Action.ENTER_CLUSTER if facts.peers in (Answers.NO_CLUSTER, Answers.WELCOME) else Action.ASK_PEERS
     if kind is Kind.MEMBER and facts.peers is Answers.ORIGINAL_ANSWERS:

@@ -25,6 +25,7 @@ REFUSALS = {
     Action.REFUSE_JOINER_ALONE: "{path} belongs to a removed or joining member of a cluster; " + _LIST_MEMBERS,
     Action.REFUSE_DAMAGED_SEED: "{error}; empty the data directory, or restore a backup into it again",
     Action.REFUSE_ONLY_COPY: "{error}; {restore}",
+    Action.REFUSE_NEIGHBOUR: "{obstacle}",
     Action.REFUSE_CONFLICT: (
         "{error}. To keep this member's writes, stop all members and run `znoded recover` on {path}. To drop them, "
         "move its files away, except myid, and start it again"

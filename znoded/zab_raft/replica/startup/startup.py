@@ -42,6 +42,7 @@ from znoded.zab_raft.replica.recovery.rejoin import set_aside
 from znoded.zab_raft.replica.startup.decision import Action, Answers, Damage, Facts, Kind, Pending, Phase, decide
 from znoded.zab_raft.replica.startup.facts import damage_of, has_other_voters, kind_of, pending_of
 from znoded.zab_raft.replica.startup.from_seed import Seed, clear, take_seed
+from znoded.zab_raft.replica.startup.neighbours import neighbours, why_not_here
 from znoded.zab_raft.replica.startup.refusals import REFUSALS
 from znoded.zab_raft.replica.startup.unused import discard, is_unused
 from znoded.zab_raft.storage.checkpoint import Checkpoint
@@ -104,6 +105,7 @@ class Startup:
         self.floor: LogEnd | None = None
         self.facts = Facts(options.standalone, lists_others=len(options.membership.members) > 1)
         self._given_up = NO_CLUSTER
+        self._obstacle = ""
         self._opened = ExitStack()
         self._meta: Meta | None = None  # as the start found it
         self._renewal: Renewal | None = None
@@ -147,7 +149,9 @@ class Startup:
             return recovered
         if self.options.lacks_own_host:
             self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
-        table = self.options.table._replace(was_member=self.knows_cluster, given_up=self._given_up)
+        table = self.options.table._replace(
+            was_member=self.knows_cluster, given_up=self._given_up, obstacle=self._obstacle
+        )
         if self.facts.phase is Phase.SEEDED:
             table = self._seed.listed_in(table)
         self._decision = yield self.peers.enter_cluster(table, self._met_cluster)
@@ -204,6 +208,7 @@ class Startup:
             path=self.directory.path,
             member=self.options.storage.member,
             meta=self._meta,
+            obstacle=self._obstacle,
             renewal=self._renewal,
             error=self._error,
             restore=RESTORE_BACKUP if self.options.standalone else RESTORE_CLUSTER,
@@ -215,6 +220,7 @@ class Startup:
     def _read_meta(self) -> None:
         self._meta = meta = find_meta(self.directory.path)
         self.facts = self._with_meta(meta)._replace(
+            has_neighbour=bool(neighbours(self.directory.path)),
             has_standing=has_been_member(self.directory.path),
             has_other_voters=has_other_voters(self.options, meta.cell if meta else ""),
         )
@@ -233,8 +239,11 @@ class Startup:
     # ---- actions, each of which returns the facts after it
 
     def _inspect(self) -> Facts:
-        unused = is_unused(self.directory, self._application.machine.offline())
-        return self.facts._replace(phase=Phase.INSPECTED, is_unused=unused)
+        new_machine = self._application.machine.offline
+        unused = is_unused(self.directory, new_machine())
+        if unused or self._meta is None:
+            self._obstacle = why_not_here(self.directory.path, new_machine)
+        return self.facts._replace(phase=Phase.INSPECTED, is_unused=unused, has_neighbour=bool(self._obstacle))
 
     def _discard_unused(self) -> Facts:
         discard(self.directory)
