@@ -103,7 +103,7 @@ class PeerEvents:
 
     def original_answers(self, address: str) -> None:
         if to := self._running:
-            to.stop_as_copy(f"its original answers at {address}")
+            to.copy_check.original_answers(address)
 
     def abandoned(self, reason: str) -> None:
         """What this member acknowledges from now on would be known to no one."""

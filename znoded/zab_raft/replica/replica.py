@@ -299,6 +299,7 @@ class Replica:
             sync_counts=self.sync_counts,
             digest_status=self.digests,
             on_writable=self._set_writable,
+            on_copy=self._startup.original_found,
         )
         self._peer_events.start(self._running)
         self._running.start()

@@ -12,7 +12,6 @@ from twisted.internet.interfaces import IDelayedCall
 from znoded.zab_raft.core.messages import NOBODY, Heartbeat, HeartbeatResponse
 from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.errors import IsCopy
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.checkpoints import Checkpoints
@@ -31,7 +30,7 @@ from znoded.zab_raft.replica.loop.proposals import Proposals
 from znoded.zab_raft.replica.loop.read_barrier import ReadBarrier
 from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
 from znoded.zab_raft.replica.machine import Application
-from znoded.zab_raft.replica.members.copy_check import CopyCheck, advice_for_copy
+from znoded.zab_raft.replica.members.copy_check import CopyCheck
 from znoded.zab_raft.replica.members.rollbacks import RollbackGuard
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.options import Environment
@@ -52,7 +51,7 @@ STOP_TIMEOUT_S = 2.0
 class RunningReplica:
     """Each part is built after those that it calls. It is the `LogListener`, since the log comes first.
 
-    `on_writable(flag)` is called when the disk is full, and when it has room again.
+    `on_writable(flag)` is called when the disk is full, and when it has room again. For `on_copy` see `CopyCheck`.
     """
 
     def __init__(
@@ -68,6 +67,7 @@ class RunningReplica:
         sync_counts: SyncCounts,
         digest_status: DigestStatus,
         on_writable: Callable[[bool], None],
+        on_copy: Callable[[str], None],
     ) -> None:
         """Raises OSError."""
         node, options, directory, peers = recovered.node, recovered.options, recovered.directory, recovered.peers
@@ -110,7 +110,7 @@ class RunningReplica:
         )
         stand = partial(elections.replace_leader, node)
         self.rollbacks = RollbackGuard(node, members, peers, options, stand, application.on_diverged)
-        self.copy_check = CopyCheck(peers, options, self.stop_as_copy)
+        self.copy_check = CopyCheck(peers, options, on_copy)
         self.handover = Handover(node, driver, members, fitness, events, environment.random_below)
         self.log = log = LogWriter(recovered, driver, environment.make_log_thread, self)
         self.checkpointer = checkpointer = Checkpointer(
@@ -213,11 +213,6 @@ class RunningReplica:
         yield self.checkpointer.begin()
         self.checkpointer.stop()
         self._log_reads.pool.stop()
-
-    def stop_as_copy(self, evidence: str) -> None:
-        storage = self._options.storage
-        text = f"{storage.data_dir} is a copy of the data directory of member {storage.member}: {evidence}"
-        self._driver.fail(IsCopy(f"{text}. {advice_for_copy(self._options)}. To move the member, stop the original"))
 
     # ---- ticks
 

@@ -122,6 +122,7 @@ def test_member_that_may_have_lost_a_vote_waits_to_be_replaced(cell: Cell, lost:
 
 
 def test_member_that_lost_its_tail_stays_out_after_the_next_election(cell: Cell) -> None:
+    cell.run(1.1)  # the leader does not count on a new link for the quorum that replaces it
     member = cell[2]
     member.kill()
     old = shutil.copytree(member.directory, member.directory.with_name("old"))

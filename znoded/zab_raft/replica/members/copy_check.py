@@ -53,6 +53,9 @@ class CopyCheck:
                 advice=advice_for_copy(self._options),
             )
 
+    def original_answers(self, address: str) -> None:
+        self._on_copy(f"its original answers at {address}")
+
     def refused(self, cause: Cause) -> None:
         """A member does not accept this one. The process at the membership's address waits for its rival to end."""
         if cause is Cause.HELD_ELSEWHERE or (cause is Cause.HELD and not self._peers.placement.is_confirmed):

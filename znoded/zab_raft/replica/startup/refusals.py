@@ -12,6 +12,10 @@ _LIST_MEMBERS = (
 
 REFUSALS = {
     Action.STOP_FOR_REPAIR: "{error}; " + REPAIRED_AT_NEXT_START,
+    Action.STOP_AS_COPY: (
+        "{path} is a copy of the data directory of member {member}: {error}. {for_copy}. To move the member instead, "
+        "stop the original first"
+    ),
     Action.REFUSE_UNFINISHED_SEED: "a restore or import into {path} was interrupted; run it again",
     Action.REFUSE_UNFINISHED_RECOVERY: (
         "{path} is partly recovered: `znoded recover` was interrupted on {renewal.begun}; run it again with the same "

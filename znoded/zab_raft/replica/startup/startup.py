@@ -23,6 +23,7 @@ from znoded.zab_raft.errors import (
     DirectoryError,
     Excluded,
     FileDamaged,
+    IsCopy,
     LogDamaged,
     StorageError,
 )
@@ -35,6 +36,7 @@ from znoded.zab_raft.peers.proxies import Proxies
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.cluster_state import ClusterState, founding_bindings, read_cluster_state
+from znoded.zab_raft.replica.members.copy_check import advice_for_copy
 from znoded.zab_raft.replica.options import Environment, ReplicaOptions
 from znoded.zab_raft.replica.recovery import repair
 from znoded.zab_raft.replica.recovery.records import Renewal, Renewals, log_renewal
@@ -165,6 +167,11 @@ class Startup:
         self.peers.adopt(self.directory.identity)
         return recovered
 
+    def original_found(self, evidence: str) -> None:
+        """Decide again: this answer comes when the member runs, so that an ordinary start does not wait for it."""
+        self.facts, self._error = self.facts._replace(peers=Answers.ORIGINAL_ANSWERS), IsCopy(evidence)
+        self._driver.guarded(self._raise_refusal, decide(self.facts))
+
     def _prepare(self) -> Action:
         """Do all that needs no answer from a peer. Returns the last action."""
         action = self._advance()
@@ -211,6 +218,7 @@ class Startup:
             obstacle=self._obstacle,
             renewal=self._renewal,
             error=self._error,
+            for_copy=advice_for_copy(self.options),
             restore=RESTORE_BACKUP if self.options.standalone else RESTORE_CLUSTER,
         )
         raise type(self._error)(message)
