@@ -16,7 +16,6 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.error import ConnectionRefusedError, TimeoutError
 from twisted.python.failure import Failure
 
-from tests.simulation.config import number_at
 from tests.simulation.world import Process
 from znoded.zab_raft.peers.acceptor import Incoming
 from znoded.zab_raft.peers.dialler import CONNECT_TIMEOUT_S
@@ -77,21 +76,22 @@ class End:
 class Admission(Peers):
     """The `Peers` of one process, without links."""
 
-    def __init__(self, network: Network, process: Process, *arguments: Any, **named: Any) -> None:
+    def __init__(self, network: Network, process: Process, host: int, *arguments: Any, **named: Any) -> None:
         chance = network.world.chance
         super().__init__(*arguments, **named, random_bytes=chance.randbytes, connect=self._connect)
         self._random = chance.random
+        self.host = host
         self._network = network
         self._process = process
         #: The steps that are left of a handshake that takes no time.
         self._at_once: deque[tuple[Process, Callable[[], None]]] | None = None
 
-    def shakes_hands(self, raft_id: int, number: int, purpose: Purpose = Purpose.FRAMES) -> bool:
+    def shakes_hands(self, raft_id: int, number: int, address: str) -> bool:
         """Dial a member that is in reach: whether each accepts the other. It takes no time; neither may be paused."""
         opened = []
 
         def dial() -> None:
-            dialled = self._dialler.dial(purpose, raft_id, number, f"127.0.0.1:{2000 + number}")
+            dialled = self._dialler.dial(Purpose.FRAMES, raft_id, number, address)
             dialled.addCallbacks(lambda connection: opened.append(connection.close()), self._refused)
 
         self._at_once = steps = deque([(self._process, dial)])
@@ -105,10 +105,10 @@ class Admission(Peers):
         if hello.purpose is Purpose.ENTER:
             super().accepted(connection, hello)
         elif hello.purpose is Purpose.FRAMES and not self._gate.members:  # even if the caller closes at once
-            self._network.ends[self.identity.number]._add_link(hello.identity.raft_id, hello.identity.number)
+            self._network.ends[self.host]._add_link(hello.identity.raft_id, hello.identity.number, hello.address)
 
     def is_in_contact(self, raft_id: int) -> bool:
-        end = self._network.ends[self.identity.number]
+        end = self._network.ends[self.host]
         dialled_by = {link.owner.identity.raft_id for link in self._network.links() if link.other is end}
         return end.connected(raft_id) or raft_id in dialled_by
 
@@ -117,18 +117,18 @@ class Admission(Peers):
 
     def _refused(self, failure: Failure) -> None:
         failure.trap(Refused)
-        self._network.world.note(f"{self.identity.number} is refused: {failure.getErrorMessage()[:100]}")
+        self._network.world.note(f"{self.host} is refused: {failure.getErrorMessage()[:100]}")
 
     def _connect(self, address: str, factory: Any) -> Deferred[Any]:
-        network, number = self._network, number_at(address)
-        if not network.can_dial(self.identity.number, number):
+        network, host = self._network, self._network.host_at(address)
+        if not network.can_dial(self.host, host):
             never: Deferred[Any] = Deferred()
             self._process.at(CONNECT_TIMEOUT_S, lambda: never.called or never.errback(TimeoutError()), "times out")
             return never
-        if number not in network.ends:
+        if host not in network.ends:
             return fail(ConnectionRefusedError())
-        other, steps = network.ends[number].admission, self._at_once
-        post: Post = partial(self._post_later, number, network.delay_s())
+        other, steps = network.ends[host].admission, self._at_once
+        post: Post = partial(self._post_later, host, network.delay_s())
         if steps is not None:
             post = lambda process, call: steps.append((process, call))  # noqa: E731
         dialled, incoming = factory.buildProtocol(None), other.acceptor.buildProtocol(None)
@@ -138,11 +138,11 @@ class Admission(Peers):
         near.open()
         return succeed(dialled)
 
-    def _post_later(self, number: int, delay_s: float, process: Process, call: Callable[[], None]) -> None:
-        self._network.world.at(delay_s, "asks", partial(self._arrive, number, process, call))
+    def _post_later(self, host: int, delay_s: float, process: Process, call: Callable[[], None]) -> None:
+        self._network.world.at(delay_s, "asks", partial(self._arrive, host, process, call))
 
-    def _arrive(self, number: int, process: Process, call: Callable[[], None]) -> None:
-        if self._network.is_cut(self.identity.number, number):
-            self._post_later(number, CONNECT_TIMEOUT_S, process, call)
+    def _arrive(self, host: int, process: Process, call: Callable[[], None]) -> None:
+        if self._network.is_cut(self.host, host):
+            self._post_later(host, CONNECT_TIMEOUT_S, process, call)
         else:
             process.run(call)

@@ -11,6 +11,7 @@ from znoded.config import Config, parse
 
 SEGMENT_BYTES = 16_384
 DRAIN_MS = 500
+FIRST_SITE = 1
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 
 
@@ -19,7 +20,7 @@ def member_config(
 ) -> Config:
     """The configuration of one member; `roles` has all that it names, by their numbers; none if standalone."""
     members = {
-        str(each): {"peer": f"127.0.0.1:{2000 + each}", "client": f"127.0.0.1:{3000 + each}", "role": role}
+        str(each): {"peer": peer_address(each), "client": f"127.0.0.1:{3000 + each}", "role": role}
         for each, role in sorted(roles.items())
     }
     config = parse(
@@ -56,6 +57,11 @@ def proxy_config(number: int, upstreams: list[int], backlog_bytes: int, of_membe
         history=of_member.history,
         proxy=replace(config.proxy, backlog_bytes=backlog_bytes),
     )
+
+
+def peer_address(number: int, site: int = FIRST_SITE) -> str:
+    """Where the member with this number listens. The `site` is the last part of its IP address."""
+    return f"127.0.0.{site}:{2000 + number}"
 
 
 def number_at(address: str) -> int:

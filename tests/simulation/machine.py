@@ -91,6 +91,8 @@ class Machine:
         self.simulation = simulation
         self.world = simulation.world
         self.number = number
+        #: Its name in the network.
+        self.host = number
         self.path = simulation.directory / f"member-{number}"
         self.disk = Disk()
         self.rate = 1.0
@@ -277,7 +279,7 @@ class Machine:
 
     def _make_peers(self, process: Process, *arguments: Any) -> Any:
         network = self.simulation.network
-        with patch.object(replication, "Peers", partial(Admission, network, process)):
+        with patch.object(replication, "Peers", partial(Admission, network, process, self.host)):
             admission = cast(Admission, replication.make_peers(*arguments))
         self.peers = WorldPeers(network, process, admission, self.replica._peer_events)
         self.peers.streams = SnapshotStreams(self.peers, self.disk, self.simulation.features.catch_up.pace)

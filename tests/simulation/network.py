@@ -42,7 +42,7 @@ class Weather:
 
 
 class Network:
-    """Who can reach whom. `cuts` are ordered pairs of member numbers.
+    """Who can reach whom. `cuts` are ordered pairs of hosts. A member's host is its number; a copy has another.
 
     `sent` and `received` are called with each frame as it leaves and when it arrives; the latter has to deliver it.
     """
@@ -55,18 +55,29 @@ class Network:
         self.blocks: dict[tuple[int, int], int] = {}
         #: By member number: what it adds to the time of each frame that it sends or gets.
         self.distances_s: dict[int, float] = {}
+        #: The process that runs on each host.
         self.ends: dict[int, WorldPeers] = {}
+        #: The host that has each peer address.
+        self.hosts: dict[str, int] = {}
         self.sent = sent
         self.received = received
         #: When a way was last cut or opened, or a connection lost.
         self.trouble_s = 0.0
+
+    def host_at(self, address: str) -> int:
+        """0 if no host has this address."""
+        return self.hosts.get(address, 0)
+
+    def assign(self, address: str, host: int) -> None:
+        """Give the host this address in place of its last one."""
+        self.hosts = {each: owner for each, owner in self.hosts.items() if owner != host} | {address: host}
 
     def is_cut(self, one: int, other: int) -> bool:
         """Whether no connection can be made between these members."""
         return (one, other) in self.cuts or (other, one) in self.cuts
 
     def can_dial(self, one: int, other: int) -> bool:
-        return not self.is_cut(one, other) and self.blocks.get((one, other)) != 0
+        return bool(other) and not self.is_cut(one, other) and self.blocks.get((one, other)) != 0
 
     def is_impaired(self, one: int, other: int) -> bool:
         """Whether something is in the way of frames between these members, in either direction."""
@@ -113,8 +124,8 @@ class Network:
         """A process ended. `is_heard`: its machine is there, and closes its connections."""
         end.is_open = False
         end.streams.close(is_heard)
-        if self.ends.get(end.identity.number) is end:
-            del self.ends[end.identity.number]
+        if self.ends.get(end.host) is end:
+            del self.ends[end.host]
         for link in end.links.values():
             if link.is_open and is_heard:
                 link.close_here()
@@ -133,11 +144,14 @@ class Network:
 class Link:
     """The connections from one member to another. The product's `Lanes` decides which of them a frame takes."""
 
-    def __init__(self, owner: WorldPeers, raft_id: int, number: int) -> None:
+    def __init__(self, owner: WorldPeers, raft_id: int, number: int, address: str) -> None:
         self.owner = owner
         self.raft_id = raft_id
         self.number = number
-        self.name = f"{owner.number}->r{raft_id}"
+        #: The membership's address for the member, the one that it has announced, and the one that was tried last.
+        self.address, self.announced, self.dialled = address, "", ""
+        self._is_hurried = self._has_failed = False
+        self.name = f"{owner.host}->r{raft_id}"
         self.is_open = False
         self.is_dropped = False
         self.other: WorldPeers
@@ -150,7 +164,7 @@ class Link:
 
     @property
     def way(self) -> tuple[int, int]:
-        return self.owner.number, self.other.number
+        return self.owner.host, self.other.host
 
     @property
     def holds_frames(self) -> bool:
@@ -171,11 +185,29 @@ class Link:
             self._is_dialling = True
             self._network.world.at(delay_s, f"{self.name} dials", self._try)
 
+    def hurry(self, announced: str) -> None:
+        """The member has called from this address, so that is tried next."""
+        self.announced, self._is_hurried = announced, not self.is_open
+        self.dial(0.0005)
+
+    def _next_address(self) -> str:
+        """Empty if none may be dialled now."""
+        listing = self.owner.admission._configured.get(self.number)
+        known = [each for each in dict.fromkeys((self.address, listing and listing.address, self.announced)) if each]
+        is_hurried, self._is_hurried = self._is_hurried, False
+        if is_hurried and self.announced in known:
+            return self.announced
+        if self.dialled in known:
+            return known[(known.index(self.dialled) + self._has_failed) % len(known)]
+        return known[0] if known else ""
+
     def _try(self) -> None:
         self._is_dialling = False
         if self.is_dropped or self.is_open or not self.owner.is_open:
             return
-        other = self.owner.reaches(self.raft_id, self.number)
+        self.dialled = self._next_address()
+        other = self.owner.reaches(self.raft_id, self.number, self.dialled)
+        self._has_failed = other is None
         if other is None:
             self.dial(self._network.world.chance.uniform(0.05, 0.5))
             return
@@ -225,7 +257,7 @@ class Link:
         self._network.trouble_s = self._network.world.now_s
         other, owner = self.other, self.owner
         is_blocked = self.is_stalled or (self.way in self._network.blocks and self.holds_frames)
-        if other.is_open and not is_blocked and not self._network.is_cut(owner.number, other.number):
+        if other.is_open and not is_blocked and not self._network.is_cut(owner.host, other.host):
             raft_id = owner.identity.raft_id
             self._network.world.at(
                 self._network.delay_s(),
@@ -246,6 +278,7 @@ class WorldPeers:
         self.process = process
         self.admission = admission
         self.number = admission.identity.number
+        self.host = admission.host
         self.handler = handler
         self.members: Mapping[int, tuple[int, str]] = {}
         self.links: dict[int, Link] = {}
@@ -264,7 +297,7 @@ class WorldPeers:
 
     def start(self) -> Deferred[None]:
         self.is_open = True
-        self.network.ends[self.number] = self
+        self.network.ends[self.host] = self
         return succeed(None)
 
     def stop(self) -> Deferred[None]:
@@ -274,8 +307,12 @@ class WorldPeers:
     def set_members(self, members: Mapping[int, tuple[int, str]], highest_id: int, *more: Any) -> None:
         self.admission.set_members(members, highest_id, *more)
         self.members, self._highest_id = dict(members), highest_id
-        for raft_id, (number, _) in members.items():
-            self._add_link(raft_id, number)
+        for raft_id, (number, address) in members.items():
+            self._add_link(raft_id, number, address)
+            if (link := self.links.get(raft_id)) and link.address != address:
+                link.address = address
+                if link.is_open and link.dialled != address:
+                    self.network.world.at(0, f"{link.name} has another address", link.break_off)
         for raft_id, link in list(self.links.items()):
             if raft_id not in members and raft_id <= highest_id:
                 del self.links[raft_id]
@@ -328,15 +365,15 @@ class WorldPeers:
 
     # ---- what the network does
 
-    def reaches(self, raft_id: int, number: int) -> WorldPeers | None:
-        """The member with this number, if a connection to it can be made now and both ends accept it."""
-        other = self.network.ends.get(number)
-        if other is None or not self.network.can_dial(self.number, number) or other.process.is_paused:
+    def reaches(self, raft_id: int, number: int, address: str) -> WorldPeers | None:
+        """The process at this address, if a connection to it can be made now and both ends accept it."""
+        other = self.network.ends.get(self.network.host_at(address))
+        if other is None or not self.network.can_dial(self.host, other.host) or other.process.is_paused:
             return None
         # An old member checks no versions, so the refusal must come before it looks.
         if self.process.is_paused or other.is_too_new_for(self) or self.is_too_new_for(other):
             return None
-        return other if self.admission.shakes_hands(raft_id, number) else None
+        return other if self.admission.shakes_hands(raft_id, number, address) else None
 
     def is_too_new_for(self, other: WorldPeers) -> bool:
         return self.levels.required > other.levels.supported
@@ -357,8 +394,8 @@ class WorldPeers:
         raft_id = other.identity.raft_id
         self.incoming.add(raft_id)
         self._absent.discard(raft_id)
-        self._add_link(raft_id, other.number)
-        self.links[raft_id].dial(0.0005)
+        self._add_link(raft_id, other.number, other._gate.address)
+        self.links[raft_id].hurry(other._gate.address)
 
     def link_opened(self, raft_id: int) -> None:
         self._absent.discard(raft_id)
@@ -390,7 +427,7 @@ class WorldPeers:
             self._absent.add(raft_id)
             self.handler.closed(raft_id)
 
-    def _add_link(self, raft_id: int, number: int) -> None:
+    def _add_link(self, raft_id: int, number: int, address: str) -> None:
         if raft_id != self.identity.raft_id and raft_id not in self.links:
-            self.links[raft_id] = link = Link(self, raft_id, number)
+            self.links[raft_id] = link = Link(self, raft_id, number, address)
             link.dial(0.0005)

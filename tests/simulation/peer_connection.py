@@ -90,7 +90,7 @@ class Connection:
             network.world.at(self._unacknowledged_s, f"{link.name} times out", partial(self._time_out, frame))
         elif other.is_open:
             other.process.run(partial(self._deliver, frame))
-        elif other.number in network.ends:
+        elif network.host_at(link.dialled) in network.ends:
             link.lose()  # another process answers that it knows no such connection
 
     def _deliver(self, frame: bytes) -> None:

@@ -21,7 +21,7 @@ from tests.simulation.calls import Call, check_read
 from tests.simulation.client import REGISTERS, Client
 from tests.simulation.clocks import Clocks
 from tests.simulation.clusters import Clusters
-from tests.simulation.config import member_config
+from tests.simulation.config import member_config, peer_address
 from tests.simulation.disk_faults import DiskFaults
 from tests.simulation.features import Features
 from tests.simulation.laws import simulated
@@ -224,6 +224,7 @@ class Simulation:
 
     def _machine(self, number: int) -> Machine:
         machine = Machine(self, number)
+        self.network.assign(peer_address(number), number)
         machine.rate = self.chance.uniform(1 / self.trouble.skew, 1.0)
         machine.disk.write_s = self.trouble.write_s
         return machine

@@ -109,7 +109,7 @@ class Way:
     def __init__(self, sender: WorldPeers, receiver: WorldPeers, pace: Pace) -> None:
         self.ends: tuple[StreamEnd, StreamEnd]
         self._network = sender.network
-        self._numbers = sender.number, receiver.number
+        self._hosts = sender.host, receiver.host
         self._receiver = receiver
         self._pace = pace
         self._queue: deque[bytes | None] = deque()  # None closes it
@@ -129,8 +129,8 @@ class Way:
     def _pass(self) -> None:
         network, (near, far), piece = self._network, self.ends, self._queue[0]
         size_bytes = len(piece or b"-")
-        is_held = self._numbers in network.cuts or size_bytes > network.blocks.get(self._numbers, size_bytes)
-        if is_held or (not far._process.is_alive and self._receiver.number not in network.ends):
+        is_held = self._hosts in network.cuts or size_bytes > network.blocks.get(self._hosts, size_bytes)
+        if is_held or (not far._process.is_alive and self._receiver.host not in network.ends):
             self._held_s += PIECE_S
             if self._held_s < UNACKNOWLEDGED_MS / 1000:
                 self._go_on(PIECE_S)
@@ -182,12 +182,12 @@ class SnapshotStreams:
     def send(self, message: InstallSnapshot, source: SnapshotSource) -> None:
         """As `Peers.send_snapshot`."""
         assert (message.snapshot.index, message.snapshot.term) == (source.index, source.term)
-        admission, number = self._admission, self._peers.links[message.to].number
+        admission, link = self._admission, self._peers.links[message.to]
         if earlier := admission._streams.pop(message.to, None):
             earlier.stop()
         dialler = copy(admission._dialler)
-        dialler._connect = lambda _address, factory: self._connect(number, factory)
-        dial = partial(dialler.dial, Purpose.SNAPSHOT, message.to, number, f"127.0.0.1:{2000 + number}")
+        dialler._connect = self._connect
+        dial = partial(dialler.dial, Purpose.SNAPSHOT, message.to, link.number, link.dialled)
         stream = SnapshotStream(
             admission._reactor,
             self._pool,
@@ -221,10 +221,10 @@ class SnapshotStreams:
     def gone(self, connection: Incoming, by_other: bool) -> None:
         self._admission.gone(connection, by_other)
 
-    def _connect(self, number: int, factory: Any) -> Deferred[Any]:
+    def _connect(self, address: str, factory: Any) -> Deferred[Any]:
         peers = self._peers
-        other = peers.network.ends.get(number)
-        if other is None or not peers.network.can_dial(peers.number, number):
+        other = peers.network.ends.get(peers.network.host_at(address))
+        if other is None or not peers.network.can_dial(peers.host, other.host):
             return fail(ConnectionRefusedError())
         if other.is_too_new_for(peers) or peers.is_too_new_for(other):
             return fail(ConnectionRefusedError())
