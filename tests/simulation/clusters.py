@@ -27,6 +27,11 @@ if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
 
 
+def end_of(disk: Durable) -> tuple[int, int]:
+    """The term and the index of the last entry."""
+    return disk.term(disk.last_index) or disk.snapshot.term, disk.last_index
+
+
 class Voter:
     """One raft id: what is durable of it, and the core that runs with it; what `History` takes for a member."""
 
@@ -37,6 +42,18 @@ class Voter:
         self.node: Node | None = None
         #: The highest index that any of its processes applied.
         self.applied_index = 0
+        self.was_rolled_back = False
+        self._before_rollback = self.disk
+
+    def roll_back(self, disk: Durable) -> None:
+        self._before_rollback, self.disk, self.was_rolled_back = self.promised, disk, True
+
+    @property
+    def promised(self) -> Durable:
+        """What the others may count on: its disk, or that from before a rollback until it has caught up."""
+        before, disk = self._before_rollback, self.disk
+        is_behind = end_of(disk) < end_of(before) or disk.hard_state.term < before.hard_state.term
+        return before if self.was_rolled_back and is_behind else disk
 
     @property
     def alive(self) -> Node:
@@ -52,13 +69,27 @@ class Voters(dict[int, Voter]):
         return voter
 
 
+class Promises:
+    """The voters as `History` holds a leader to them: a rollback does not make an earlier acknowledgement wrong."""
+
+    def __init__(self, voters: Voters) -> None:
+        self._voters = voters
+
+    def __getitem__(self, raft_id: int) -> Voter | SimpleNamespace:
+        voter = self._voters[raft_id]
+        return SimpleNamespace(id=raft_id, disk=voter.promised) if voter.was_rolled_back else voter
+
+    def values(self) -> list[Voter | SimpleNamespace]:
+        return [self[raft_id] for raft_id in self._voters]
+
+
 class Cluster:
     """One cluster id, with the history of its Raft group."""
 
     def __init__(self, id: str) -> None:
         self.id = id
         self.voters = Voters()
-        self.history = History(cast(Any, SimpleNamespace(members=self.voters)))
+        self.history = History(cast(Any, SimpleNamespace(members=Promises(self.voters))))
         self.is_given_up = False
         #: The disk of a member was wiped.
         self.has_lost_disk = False

@@ -64,12 +64,19 @@ def peer_address(number: int, site: int = FIRST_SITE) -> str:
     return f"127.0.0.{site}:{2000 + number}"
 
 
+def at_sites(config: Config, sites: Mapping[int, int]) -> Config:
+    """The configuration with each member's peer address at its site."""
+    listed = config.cell.members.items()
+    members = {number: replace(each, peer=peer_address(number, sites[number])) for number, each in listed}
+    return replace(config, cell=replace(config.cell, members=members))
+
+
 def number_at(address: str) -> int:
     """The member or proxy that proxies reach at this address."""
     return int(address.rpartition(":")[2]) - 2000
 
 
-def server_line(number: int, role: str) -> str:
+def server_line(number: int, role: str, site: int = FIRST_SITE) -> str:
     """What a reconfig names a joining member by; `role` is "voter" or "learner"."""
     word = "participant" if role == "voter" else "observer"
-    return f"server.{number}=127.0.0.1:{2000 + number}:{2000 + number}:{word};127.0.0.1:{3000 + number}"
+    return f"server.{number}={peer_address(number, site)}:{2000 + number}:{word};127.0.0.1:{3000 + number}"

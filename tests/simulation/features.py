@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from tests.simulation.addresses import Addresses
 from tests.simulation.api_holders import ApiHolders
 from tests.simulation.backpressure import Backpressure
 from tests.simulation.blocked_streams import BlockedStreams
 from tests.simulation.catch_up import CatchUp
+from tests.simulation.config import at_sites
 from tests.simulation.connected import ConnectedWitness, IdleHolder
+from tests.simulation.copies import Copies
 from tests.simulation.lost_data import LostData
 from tests.simulation.memory import Memory
 from tests.simulation.moves import Moves
 from tests.simulation.outages import Outages
+from tests.simulation.rollbacks import Rollbacks
 from tests.simulation.rules import Rules
 from tests.simulation.settings import Settings
 from tests.simulation.sick_members import SickMembers
@@ -35,6 +39,9 @@ class Features:
         self.connected = ConnectedWitness(simulation)
         self.blocked_streams = BlockedStreams(simulation)
         self.lost_data = LostData(simulation)
+        self.addresses = Addresses(simulation)
+        self.copies = Copies(simulation)
+        self.rollbacks = Rollbacks(simulation)
         self.catch_up = CatchUp(simulation)
         self.backpressure = Backpressure(simulation)
         self.api = ApiHolders(simulation)
@@ -50,12 +57,13 @@ class Features:
 
     def configured(self, number: int, config: Config) -> Config:
         """The configuration with which this member would start now."""
-        return self.settings.of(number, config)
+        return self.settings.of(number, at_sites(config, self.addresses.sites))
 
     def start(self) -> None:
         """The clients have started."""
         self.idle_holders = [IdleHolder(self._simulation, number) for number in IDLE_HOLDERS]
         faults = self.blocked_streams, self.catch_up, self.lost_data, self.backpressure
+        faults += self.addresses, self.copies, self.rollbacks
         for part in (*self.idle_holders, self.api, self.settings, self.memory, self.moves, *faults):
             part.start()
 
@@ -75,6 +83,8 @@ class Features:
     def finish(self) -> None:
         """In a calm cluster, end what is under way."""
         self.lost_data.check()
+        self.copies.finish()
+        self.rollbacks.finish()
         self.memory.finish()
         self.moves.finish()
         self.sick.await_preferred_leader()

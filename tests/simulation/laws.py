@@ -82,5 +82,5 @@ def simulated(simulation: Simulation) -> Iterator[None]:
             gc.collect()
             require(not world.fault, "fault", world.fault)
         finally:
-            for server in simulation.servers:
+            for server in (*simulation.servers, *simulation.features.copies.machines):
                 server.end(is_heard=False)

@@ -102,10 +102,14 @@ class LostData:
                 is_kept, "excluded files are kept", f"the old checkpoint of member {machine.number} is not in {places}"
             )
 
+    def forget(self, machine: Machine) -> None:
+        """Stop checking the old files of a machine whose directory is about to be replaced."""
+        self._kept.pop(machine, None)
+
     def _end(self, machine: Machine, what: str) -> None:
         self._simulation.world.note(f"{machine.number}: {what}")
         self._simulation.reached[what] += 1
-        self._kept.pop(machine, None)
+        self.forget(machine)
         machine.end(is_heard=self._chance.random() < 0.7)
 
     def _start_excluded(self, machine: Machine) -> None:

@@ -14,7 +14,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from tests.simulation.admission import Admission
-from tests.simulation.clusters import Cluster, ObservedOfflineTree, Voter
+from tests.simulation.clusters import Cluster, ObservedOfflineTree, Voter, end_of
 from tests.simulation.disk import Disk, WorldLogThread, WorldPool
 from tests.simulation.network import WorldPeers
 from tests.simulation.reference import ObservedTree
@@ -182,7 +182,14 @@ class Machine:
 
     @property
     def is_whole(self) -> bool:
-        return not (self.is_broken or self.has_lost_log or self.is_under_repair)
+        return not (self.is_broken or self.has_lost_log or self.is_under_repair or self.is_rolled_back)
+
+    @property
+    def is_rolled_back(self) -> bool:
+        """Its directory went back, and still lacks something that its raft id in the newest cluster had stored."""
+        voter = self.last_voter
+        is_behind = voter.was_rolled_back and voter.promised is not voter.disk
+        return is_behind and self.cluster is not None and not self.cluster.is_given_up
 
     @property
     def is_applying_files(self) -> bool:
@@ -201,6 +208,8 @@ class Machine:
         """Unless it runs, or the operator keeps it off."""
         if self.runs or self.is_broken or not self.simulation.operator.disasters.lets_start(self):
             return
+        if not self.simulation.features.rollbacks.lets_start(self):
+            return
         self.world.note(f"{self.number} starts")
         self.trouble_s = self.world.now_s
         self.level = self.simulation.versions.level_at_start(self)
@@ -210,15 +219,19 @@ class Machine:
         self.resumed_s = self.world.now_s
         self.leader, self.leader_since_s = (0, 0), self.world.now_s
         process.run(partial(self._run, process))
+        self.simulation.features.rollbacks.started(self)
 
     def run(self, call: Callable[[], object]) -> None:
         """Have its process do this."""
         assert self.process is not None
         self.process.run(call)
 
+    def _config(self) -> Config:
+        return self.simulation.config_of(self.number)
+
     def _run(self, process: Process) -> None:
         """As `member_features` does."""
-        config = self.simulation.config_of(self.number)
+        config = self._config()
         reactor = ProcessReactor(process, partial(self._wants_to_end, process), WorldPool(process, self.disk))
         assembled = assemble_member(config, reactor, self.make_replica, self._rejoin)
         self.parts, self.member = assembled.server, assembled.server.front_end
@@ -242,10 +255,13 @@ class Machine:
     def _rejoin(self, why: str) -> None:
         self.simulation.reached["rejoin"] += 1
         require(
-            self.is_former_member,
+            self.is_former_member or self.is_rolled_back,
             "one writable cluster",
             f"member {self.number} gives up a raft id that was not removed: {why}",
         )
+        if self.is_rolled_back:
+            self.simulation.reached["rolled-back member rejoins"] += 1
+            self.lose_data()
         self.stop(then=self.start)
 
     def make_replica(self, config: Config, reactor: Any) -> ObservedReplica:
@@ -265,7 +281,7 @@ class Machine:
                 lambda: self.cpu_share * reactor.seconds(),
             ),
         )
-        self.replica.decided = partial(self.simulation.sessions.decided, self)
+        self.replica.decided = self._decided
         self.replica.starting = self._adapt
         self.replica.began = self._began
         self.replica.looked_at = self._look
@@ -283,6 +299,7 @@ class Machine:
             admission = cast(Admission, replication.make_peers(*arguments))
         self.peers = WorldPeers(network, process, admission, self.replica._peer_events)
         self.peers.streams = SnapshotStreams(self.peers, self.disk, self.simulation.features.catch_up.pace)
+        self.peers.on_opened = self._link_opened
         self.peers.levels.supported = self.level
         return self.peers
 
@@ -332,7 +349,7 @@ class Machine:
         process = self.process
         if process is None:
             return
-        self.world.note(f"{self.number} ends{'' if is_heard else ' unheard'}")
+        self.world.note(f"{self.host} ends{'' if is_heard else ' unheard'}")
         self.trouble_s = self.world.now_s
         self.process = None
         process.is_alive = False
@@ -351,7 +368,7 @@ class Machine:
         """Have the member stop in good order; it ends when it is done."""
         process = self.process
         assert process is not None
-        self.world.note(f"{self.number} stops")
+        self.world.note(f"{self.host} stops")
         self.trouble_s, self.is_stopping = self.world.now_s, True
 
         def stop() -> None:
@@ -423,6 +440,14 @@ class Machine:
         self.simulation.clocks.applied(tree, command)
         self.simulation.versions.applied(self, tree)
 
+    def _link_opened(self, raft_id: int) -> None:
+        """A leader may forget what a member stores when it connects to it anew, and at no other time."""
+        if self.voter is not None:
+            self.history.seen[self.voter.id].match.pop(raft_id, None)
+
+    def _decided(self, command: bytes) -> None:
+        self.simulation.sessions.decided(self, command)
+
     def _loaded(self, tree: ObservedTree) -> None:
         self.simulation.reference.loaded(tree)
 
@@ -481,7 +506,7 @@ class Machine:
         if node.term == state.term and state.vote:
             require(node.raft.vote == state.vote, "vote is durable", f"the vote for {state.vote} is forgotten")
         snapshot = log.stored.snapshot
-        end = (before.term(before.last_index) or before.snapshot.term, before.last_index)
+        end = end_of(before)
         if node.raft.floor != NO_FLOOR and snapshot.index < before.last_index:
             promised = max(node.raft.floor, (log.last_term, log.last_index))
             require(

@@ -21,6 +21,7 @@ from tests.simulation.admission import Admission
 from tests.simulation.peer_connection import Connection
 from tests.simulation.snapshot_streams import SnapshotStreams
 from tests.simulation.world import Process, World
+from tests.zab_raft.core.history import require
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.lanes import Lanes, Overtaking, has_two_lanes
@@ -28,6 +29,9 @@ from znoded.zab_raft.peers.liveness import RESPONSES, Requests
 from znoded.zab_raft.peers.peers import PeerHandler
 from znoded.zab_raft.peers.snapshot_send import SnapshotSource
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind, FrameRecord, Required, decode_frame, encode_frame
+
+#: The hosts of members and proxies have lower numbers.
+FIRST_COPY_HOST = 101
 
 OnFrame = Callable[["WorldPeers", int, FrameKind, FrameRecord], None]
 
@@ -59,6 +63,8 @@ class Network:
         self.ends: dict[int, WorldPeers] = {}
         #: The host that has each peer address.
         self.hosts: dict[str, int] = {}
+        #: By the host of a copy: whether a connection to or from another host can be made now.
+        self.firewalls: dict[int, Callable[[int], bool]] = {}
         self.sent = sent
         self.received = received
         #: When a way was last cut or opened, or a connection lost.
@@ -77,6 +83,8 @@ class Network:
         return (one, other) in self.cuts or (other, one) in self.cuts
 
     def can_dial(self, one: int, other: int) -> bool:
+        if any(near in self.firewalls and not self.firewalls[near](far) for near, far in ((one, other), (other, one))):
+            return False
         return bool(other) and not self.is_cut(one, other) and self.blocks.get((one, other)) != 0
 
     def is_impaired(self, one: int, other: int) -> bool:
@@ -192,8 +200,7 @@ class Link:
 
     def _next_address(self) -> str:
         """Empty if none may be dialled now."""
-        listing = self.owner.admission._configured.get(self.number)
-        known = [each for each in dict.fromkeys((self.address, listing and listing.address, self.announced)) if each]
+        known = self.owner.placement.addresses(self.number, self.address, self.announced)
         is_hurried, self._is_hurried = self._is_hurried, False
         if is_hurried and self.announced in known:
             return self.announced
@@ -211,6 +218,7 @@ class Link:
         if other is None:
             self.dial(self._network.world.chance.uniform(0.05, 0.5))
             return
+        require(other.is_copy == self.owner.is_copy, "copies stay apart", f"{self.name} opens to host {other.host}")
         self.other, self.is_open = other, True
         has_lanes = has_two_lanes(self.owner.levels.supported, cast(Any, other.levels))
         entries = Connection(self, has_lanes=has_lanes, is_control=False)
@@ -219,6 +227,9 @@ class Link:
         reactor = self.owner.admission._reactor
         lanes = Lanes(reactor, cast(Any, entries), self._overtaking, self._requests, lambda _percent: None)
         self.lanes = lanes.start(cast(Any, control))
+        for each in self.connections:
+            self.owner._gate.holders.add(self.raft_id, other.levels.own_process, each)
+            other._gate.holders.add(self.owner.identity.raft_id, self.owner.levels.own_process, each.far)
         other.process.run(partial(other.link_accepted, self.owner))
         self.owner.process.run(partial(self.owner.link_opened, self.raft_id))
 
@@ -248,22 +259,20 @@ class Link:
             )
         for connection in connections:
             connection.stall()
+            connection.far.closing = True
         self.other.incoming.discard(self.owner.identity.raft_id)
 
     def close_here(self) -> None:
         """The owner closes it, or is gone: the other one sees that, if it can."""
         self.is_open = False
         self.lanes.close()
-        self._network.trouble_s = self._network.world.now_s
         other, owner = self.other, self.owner
+        if not owner.is_copy:
+            self._network.trouble_s = self._network.world.now_s
         is_blocked = self.is_stalled or (self.way in self._network.blocks and self.holds_frames)
         if other.is_open and not is_blocked and not self._network.is_cut(owner.host, other.host):
-            raft_id = owner.identity.raft_id
-            self._network.world.at(
-                self._network.delay_s(),
-                f"{self.name} closed",
-                lambda: other.process.run(partial(other.link_gone, raft_id)),
-            )
+            gone = partial(other.link_gone, owner.identity.raft_id, self.connections)
+            self._network.world.at(self._network.delay_s(), f"{self.name} closed", partial(other.process.run, gone))
         elif other.is_open:
             other.incoming.discard(owner.identity.raft_id)
 
@@ -272,6 +281,8 @@ class WorldPeers:
     """The `Peers` of one process."""
 
     streams: SnapshotStreams
+    #: Called with the raft id when a link has opened.
+    on_opened: Callable[[int], None]
 
     def __init__(self, network: Network, process: Process, admission: Admission, handler: PeerHandler) -> None:
         self.network = network
@@ -279,6 +290,7 @@ class WorldPeers:
         self.admission = admission
         self.number = admission.identity.number
         self.host = admission.host
+        self.is_copy = self.host >= FIRST_COPY_HOST
         self.handler = handler
         self.members: Mapping[int, tuple[int, str]] = {}
         self.links: dict[int, Link] = {}
@@ -326,6 +338,9 @@ class WorldPeers:
     def connected(self, raft_id: int) -> bool:
         link = self.links.get(raft_id)
         return link is not None and link.is_open
+
+    def number_of(self, raft_id: int) -> int:
+        return self.links[raft_id].number if raft_id in self.links else 0
 
     def level_of(self, raft_id: int) -> int:
         return self.links[raft_id].other.levels.supported if self.connected(raft_id) else 0
@@ -400,14 +415,17 @@ class WorldPeers:
     def link_opened(self, raft_id: int) -> None:
         self._absent.discard(raft_id)
         self.handler.opened(raft_id)
+        self.on_opened(raft_id)
 
     def link_lost(self, raft_id: int, by_other: bool) -> None:
         self.handler.unreachable(raft_id)
         if by_other and raft_id not in self.incoming:
             self._report_closed(raft_id)
 
-    def link_gone(self, raft_id: int) -> None:
-        """A connection to here was closed."""
+    def link_gone(self, raft_id: int, connections: list[Connection]) -> None:
+        """These connections to here were closed."""
+        for each in connections:
+            each.far.closing = True
         self.incoming.discard(raft_id)
         self._report_closed(raft_id)
 

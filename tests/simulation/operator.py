@@ -81,7 +81,7 @@ class Operator:
         self._removed: set[int] = set()
         #: Since when each member or proxy has been missing from a calm cluster.
         self._missing_s: dict[int, float] = {}
-        self._led_s = 0.0
+        self._led_s = self._replaced_s = 0.0
         self._settled: tuple[object, float] = (None, 0.0)
 
     def _applied(self, _tree: Tree, step: Step) -> None:
@@ -193,7 +193,8 @@ class Operator:
         wish = self._drawn_wish(members, most_leaving=self.chance.choice((0, 1, len(members) - 1)))
         for number in sorted(wish.keys() - members.keys()):
             self._prepare_newcomer(number, members).start()
-        lines = [server_line(number, role) for number, role in wish.items() if members.get(number) != role]
+        sites = self._simulation.features.addresses.sites
+        lines = [server_line(each, role, sites[each]) for each, role in wish.items() if members.get(each) != role]
         leaving = sorted(members.keys() - wish.keys())
         self._simulation.reached["change of several members"] += len(lines) + len(leaving) > 1
         return (lines, leaving) if lines or leaving else None
@@ -231,9 +232,7 @@ class Operator:
             return
         wish = wish or self._drawn_wish(members, most_leaving=len(members) // 2)
         self._world.note(f"the files are edited: {wish}")
-        if not self._has_edited:
-            self._simulation.reference.observers.append(self._applied)
-        self._has_edited = True
+        self.expect_change_by_files()
         for number in wish.keys() - members.keys():
             self._prepare_newcomer(number, wish).start()
         for number in wish:
@@ -242,6 +241,12 @@ class Operator:
             if number in members:
                 yield from self._simulation.machine(number).restart()
                 yield self.chance.uniform(0.0, 0.5)
+
+    def expect_change_by_files(self) -> None:
+        """Have `is_done` wait until edited files are applied."""
+        if not self._has_edited:
+            self._simulation.reference.observers.append(self._applied)
+        self._has_edited = True
 
     def _drawn_wish(self, members: Roles, most_leaving: int) -> Roles:
         chance, free = self.chance, self._free_numbers()
@@ -285,10 +290,24 @@ class Operator:
             if self._is_overdue(machine.number, is_in) and self._cannot_know_better(machine):
                 self._simulation.reached["emptied by the operator"] += 1
                 self.empty(machine, self.members())
+        self.replace_moved()
         for host in self._simulation.proxies.hosts.values():
             if self._is_overdue(host.number, self._simulation.proxies.can_follow(host, numbers)):
                 host.upstreams = sorted(numbers)
                 host.end()
+
+    def replace_moved(self) -> None:
+        """Replace a member without data whose new address the membership lacks: the leader does not do that."""
+        leader, addresses = self._simulation.leader(), self._simulation.features.addresses
+        if leader is None or self._world.now_s - self._replaced_s < PATIENCE_S:
+            return
+        self._replaced_s = self._world.now_s
+        for number, role in self.members().items():
+            machine, recorded = self._simulation.machine(number), leader.replica.membership.by_number.get(number)
+            has_moved = recorded is not None and recorded.peer != addresses.of(number)
+            if has_moved and (machine.cluster is None or machine.is_former_member):
+                line = server_line(number, role, addresses.sites[number])
+                self.command("replacement at a new address", replace=[number], add=[line])
 
     def _is_overdue(self, number: int, is_in: bool) -> bool:
         now_s = self._world.now_s

@@ -26,6 +26,27 @@ def _size_on_the_way(frame: bytes) -> int:
     return 1 if frame[LENGTH_BYTES : LENGTH_BYTES + 1] == bytes([FrameKind.REPORT]) else len(frame)
 
 
+class FarEnd:
+    """The acceptor's end of a connection, as its `Holders` see it. It is half open until a close arrives."""
+
+    def __init__(self, seconds: Callable[[], float], on_close: Callable[[], None]) -> None:
+        self.closing = False
+        self.heard_s = seconds()
+        self._seconds = seconds
+        self._on_close = on_close
+
+    def hear(self) -> None:
+        self.heard_s = self._seconds()
+
+    def was_heard_within(self, span_s: float) -> bool:
+        return not self.closing and self._seconds() - self.heard_s < span_s
+
+    def close(self) -> None:
+        if not self.closing:
+            self.closing = True
+            self._on_close()
+
+
 class Connection:
     """Frames arrive in order. From the first one that cannot pass, all are `held`."""
 
@@ -46,6 +67,8 @@ class Connection:
         self._receipts = Receipts(other.admission._reactor, back) if has_lanes and not is_control else None
         self._unacknowledged_s = (UNACKNOWLEDGED_MS if is_control else BULK_UNACKNOWLEDGED_MS) / 1000
         self.versions = other.levels
+        self.heard_s = link.owner.process.monotonic_s()
+        self.far = FarEnd(other.process.monotonic_s, self._closed_there)
         if has_lanes and other.levels.supported >= Level.HEALING:
             admission = other.admission
             SilenceWatch(admission._reactor, cast(Any, self), admission._election_s, lambda _why: link.close_there())
@@ -68,6 +91,10 @@ class Connection:
     def _closed(self) -> None:
         if self in self._link.connections:
             self._link.lose(by_other=False)
+
+    def _closed_there(self) -> None:
+        if not self.closing:
+            self._link.close_there()
 
     def stall(self) -> None:
         self.is_stalled = True
@@ -95,6 +122,7 @@ class Connection:
 
     def _deliver(self, frame: bytes) -> None:
         self.received_bytes += len(frame)
+        self.far.hear()
         if self._receipts is not None:
             self._receipts.arrived(len(frame))
         if len(frame) > LENGTH_BYTES:
@@ -103,6 +131,7 @@ class Connection:
     def _send_receipt(self, frame: bytes) -> None:
         def take() -> None:
             if not self.closing and not self.is_stalled:
+                self.heard_s = self._link.owner.process.monotonic_s()
                 self._on_receipt(frame[LENGTH_BYTES:])
 
         self._link.owner.process.at(RECEIPT_DELAY_S, take, "receipt")

@@ -1,4 +1,4 @@
-"""Planted bugs in bootstrap, repair and recovery, each with the scenario that finds it."""
+"""Planted bugs in bootstrap, repair, recovery and the handling of copies, each with the scenario that finds it."""
 
 from __future__ import annotations
 
@@ -7,14 +7,19 @@ from typing import Any
 
 from tests.simulation.planted_in_proxies import Plant
 from znoded.tree.jumps import Jumps
+from znoded.zab_raft.core.leadership import Leadership
+from znoded.zab_raft.core.raft import Raft
 from znoded.zab_raft.errors import ClusterAbandoned
 from znoded.zab_raft.membership.standing import Standing
-from znoded.zab_raft.peers import bootstrap, join
+from znoded.zab_raft.peers import bootstrap, holders, join
 from znoded.zab_raft.peers.bootstrap import Table
 from znoded.zab_raft.peers.incarnations import Incarnations
+from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.replica import replica
 from znoded.zab_raft.replica.members.bindings import Binder
 from znoded.zab_raft.replica.members.cluster_state import ClusterState
+from znoded.zab_raft.replica.members.rollbacks import RollbackGuard
+from znoded.zab_raft.replica.peer_events import PeerEvents
 from znoded.zab_raft.replica.startup import facts
 
 
@@ -72,6 +77,41 @@ def _watches_miss_a_restore() -> list[Plant]:
     return [(Jumps, "precedes_loss", _gives(False))]
 
 
+def _a_second_process_displaces_the_first() -> list[Plant]:
+    return [(holders.Holders, "is_rival", _gives(False))]
+
+
+def _a_silent_process_keeps_its_id() -> list[Plant]:
+    return [(holders, "SILENT_S", lambda _: float("inf"))]
+
+
+def _a_copy_ignores_its_original() -> list[Plant]:
+    return [(PeerEvents, "original_answers", _gives(None))]
+
+
+def _a_copy_dials_the_membership() -> list[Plant]:
+    def change(addresses: Any) -> Any:
+        return lambda own, number, recorded, announced: [recorded, *addresses(own, number, "", announced)]
+
+    return [(Placement, "addresses", change)]
+
+
+def _a_moved_member_never_dials() -> list[Plant]:
+    return [(Placement, "probed", lambda _: lambda _own, found_itself: None)]
+
+
+def _a_started_voter_does_not_wait() -> list[Plant]:
+    return [(RollbackGuard, "_has_heard_all", _gives(True))]
+
+
+def _old_data_stands_for_election() -> list[Plant]:
+    return [(Raft, "lacks_known_commit", lambda _: False)]
+
+
+def _a_rolled_back_majority_gives_up_its_ids() -> list[Plant]:
+    return [(Leadership, "forget_match", _gives(None))]
+
+
 IN_OPERATIONS: dict[Callable[[], list[Plant]], str] = {
     _who_may_vote_is_not_replicated: "wiped-member-meets-a-stranger",
     _given_up_members_forget: "given-up-members-restart",
@@ -84,4 +124,12 @@ IN_OPERATIONS: dict[Callable[[], list[Plant]], str] = {
     _a_removed_member_founds_a_cluster: "rejoining-member-is-left-alone",
     _zxids_continue_after_a_restore: "older-backup-after-a-newer-one",
     _watches_miss_a_restore: "older-backup-after-a-newer-one",
+    _a_second_process_displaces_the_first: "second-processes",
+    _a_silent_process_keeps_its_id: "restart-behind-half-open-connections",
+    _a_copy_ignores_its_original: "copied-cluster-beside-a-member-that-is-down",
+    _a_copy_dials_the_membership: "copied-cluster-beside-a-member-that-is-down",
+    _a_moved_member_never_dials: "new-addresses",
+    _a_started_voter_does_not_wait: "only-a-learner-has-the-writes",
+    _old_data_stands_for_election: "only-a-learner-has-the-writes",
+    _a_rolled_back_majority_gives_up_its_ids: "rolled-back-followers",
 }

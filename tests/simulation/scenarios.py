@@ -23,6 +23,8 @@ from tests.zab_raft.core.history import require
 
 #: Time for an election and some writes.
 WHILE_S = 2.0
+#: A silent process has given way to the next by then, which is before its connections time out.
+GIVES_WAY_S = 3.6
 
 
 class Script(NamedTuple):
@@ -258,6 +260,96 @@ def _majority_of_disks_is_lost(run: Scenario) -> None:
         run.disasters.lose_disk(run.machines[number])
 
 
+def _second_processes(run: Scenario) -> None:
+    """One of the leader at an address of its own, then one of a follower with that member's file."""
+    leader, copies = run.elect(1), run.features.copies
+    term = leader.replica.term
+    for number, has_own_address in (1, True), (2, False):
+        copy = copies.copy_member(run.machines[number], has_own_address)
+        run.let_pass(15.0, until=lambda: not copy.runs)  # noqa: B023
+        require(copy.knows_it_is_a_copy, "a copy stops", f"the second process of member {number} does not")
+    require(leader.leads and leader.replica.term == term, "copies stay apart", "a second process causes an election")
+
+
+def _copied_cluster_beside_a_member_that_is_down(run: Scenario) -> None:
+    run.elect(1)
+    run.machines[3].end()
+    run.features.copies.copy_cluster(is_cut_off=False)
+    run.let_pass(WHILE_S)
+    for copy in run.features.copies.machines[:2]:
+        require(copy.knows_it_is_a_copy, "a copy stops", f"the copy of member {copy.number} does not")
+    run.machines[3].start()
+    run.features.copies.finish()
+
+
+def _copied_cluster_is_reached_later(run: Scenario) -> None:
+    """It has a later term by then, and misses a member whose original is the only one that runs."""
+    copies = run.features.copies
+    copies.copy_cluster(is_cut_off=True)
+    copies.machines[2].end()
+    run.reach("copied cluster has a leader")
+    for number in (1, 2):
+        run.machines[number].end()
+    copies.finish()
+
+
+def _roll_back(run: Scenario, *numbers: int) -> None:
+    """Member 1 leads, and these members lose a second of writes."""
+    rollbacks, machines = run.features.rollbacks, [run.machines[number] for number in numbers]
+    run.elect(1)
+    for machine in machines:
+        rollbacks.take_snapshot(machine)
+    run.let_pass(1.0)
+    rollbacks.roll_back_beside(run.machines[max(run.machines.keys() - numbers)], machines)
+    rollbacks.await_roles()
+
+
+def _rolled_back_follower(run: Scenario) -> None:
+    _roll_back(run, 2)
+
+
+def _rolled_back_leader_and_follower(run: Scenario) -> None:
+    _roll_back(run, 1, 2)
+
+
+def _rolled_back_followers(run: Scenario) -> None:
+    _roll_back(run, 2, 3)
+
+
+def _only_a_learner_has_the_writes(run: Scenario) -> None:
+    """The only voter is rolled back, and has to wait for the operator."""
+    rollbacks, (voter, learner) = run.features.rollbacks, run.machines.values()
+    run.elect(1)
+    run.reach("demotion", partial(run.operator.command, "demotion", add=[server_line(2, "learner")]))
+    run.let_pass(1.0)
+    rollbacks.take_snapshot(voter)
+    run.let_pass(1.0)
+    rollbacks.roll_back_beside(learner, [voter])
+    run.let_pass(3 * WHILE_S)
+    run.carry_out(partial(run.disasters.recover, learner))
+
+
+def _new_addresses(run: Scenario) -> None:
+    addresses = run.features.addresses
+    for numbers in [2], [1, 2, 3]:
+        run.carry_out(partial(addresses.move, numbers))
+        run._await("new addresses in the membership", addresses.are_recorded)
+        run.let_pass(1.0)
+
+
+def _restart_behind_half_open_connections(run: Scenario) -> None:
+    """Nothing resets the connections of the old process, and the quorum needs the new one."""
+    run.elect(1)
+    run.machines[3].end()
+    run.features.blocked_streams.stall(run.network.links())
+    run.machines[2].end(is_heard=False)
+    run.machines[2].start()
+    run.let_pass(GIVES_WAY_S)
+    require(run.machines[2].peers.connected(1), "liveness", "a half-open connection keeps a restarted member out")
+    index = run.machines[1].replica.last_index
+    run._await("commit", lambda: run.machines[2].replica.applied_index > index)
+
+
 #: With what each has to reach.
 _SCRIPTS: list[tuple[Script, set[str]]] = [
     (Script(_wiped_member_meets_a_stranger, cuts=((2, 3), (3, 2))), {"back after a lost disk"}),
@@ -273,6 +365,15 @@ _SCRIPTS: list[tuple[Script, set[str]]] = [
     (Script(_five_by_files_and_back), {"resize by files"}),
     (Script(_older_backup_after_a_newer_one), {"restore", "standalone", "growth"}),
     (Script(_majority_of_disks_is_lost), {"wipe", "lost quorum", "recovery"}),
+    (Script(_second_processes), {"second process", "copy stops"}),
+    (Script(_copied_cluster_beside_a_member_that_is_down), {"copied cluster", "copy stops"}),
+    (Script(_copied_cluster_is_reached_later), {"copied cluster has a leader"}),
+    (Script(_rolled_back_follower), {"rolled-back member rejoins"}),
+    (Script(_rolled_back_leader_and_follower), {"rolled-back majority"}),
+    (Script(_rolled_back_followers), {"rolled-back majority"}),
+    (Script(_only_a_learner_has_the_writes, voters=2), {"rolled-back directory", "recovery"}),
+    (Script(_new_addresses), {"member moved", "cluster moved"}),
+    (Script(_restart_behind_half_open_connections), set()),
 ]
 SCRIPTS = {script.steps.__name__.strip("_").replace("_", "-"): script for script, _ in _SCRIPTS}
 REACHES = dict(zip(SCRIPTS, (reaches for _, reaches in _SCRIPTS), strict=True))

@@ -21,7 +21,7 @@ from tests.simulation.calls import Call, check_read
 from tests.simulation.client import REGISTERS, Client
 from tests.simulation.clocks import Clocks
 from tests.simulation.clusters import Clusters
-from tests.simulation.config import member_config, peer_address
+from tests.simulation.config import member_config
 from tests.simulation.disk_faults import DiskFaults
 from tests.simulation.features import Features
 from tests.simulation.laws import simulated
@@ -224,7 +224,6 @@ class Simulation:
 
     def _machine(self, number: int) -> Machine:
         machine = Machine(self, number)
-        self.network.assign(peer_address(number), number)
         machine.rate = self.chance.uniform(1 / self.trouble.skew, 1.0)
         machine.disk.write_s = self.trouble.write_s
         return machine
@@ -252,11 +251,14 @@ class Simulation:
     # ---- what members tell each other
 
     def _frame_sent(self, end: WorldPeers, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
-        if kind is FrameKind.RAFT:
+        if kind is FrameKind.RAFT and not end.is_copy:
             machine = self.machines[end.number]
             machine.history.leaves(cast(Any, machine.voter), cast(Message, record))
 
     def _frame_received(self, end: WorldPeers, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
+        if end.is_copy:
+            end.handler.received(raft_id, kind, record)
+            return
         machine = self.machines[end.number]
         voter = machine.last_voter
         commit = voter.node.committed_index if voter.node else 0

@@ -43,6 +43,8 @@ def test_the_seeds_keep_every_invariant_and_reach_every_situation() -> None:
         "stalled peer connection", "stalled client connection", "stalled proxy connection",
         "large writes of a proxy lost", "API lock held", "other settings in force", "backup", "restore", "recovery",
         "wipe", "resize by command", "standalone", "given-up member is told", "request queued", "sick member",
+        "second process", "copied cluster", "copy stops", "rolled-back directory", "rolled-back majority",
+        "member moved", "cluster moved",
     }  # fmt: skip
     for seed in range(SEEDS + SPARE_SEEDS):
         if seed < SEEDS or wanted:
