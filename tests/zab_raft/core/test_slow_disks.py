@@ -211,3 +211,25 @@ def test_rival_candidates_seldom_depose_the_leader_that_slow_disks_elect(voters,
     writes, leaders = zip(*(failover(seed, voters, running, write_ticks=25) for seed in range(30)), strict=True)
     assert max(writes) < 20
     assert sum(each > 1 for each in leaders) <= 2
+
+
+def test_a_transferee_that_catches_up_late_still_has_time_to_store_its_vote():
+    cell = Cell(range(1, 4))
+    cell.elect(1)
+    cell.members[2].syncs = False
+    cell.do(1, lambda node: node.propose([b"write"]))
+    cell.settle()
+    leadership = cell[1].raft.leadership
+    cell[1].raft.pace.vote_stored(WRITE_TICKS)
+    cell.do(1, lambda _node: leadership.transfer(2))
+
+    def let_pass(ticks):
+        for _ in range(ticks):
+            cell.tick(1, 1)
+            cell.settle()
+
+    let_pass(LATENCIES * WRITE_TICKS)
+    sync(cell, 2)
+    let_pass(WRITE_TICKS)
+    assert cell[2].role is Role.CANDIDATE
+    assert leadership.transferee == 2

@@ -415,7 +415,8 @@ class Leadership:
             self._advance_commit()
         self._commit_is_news = True
         self._fill_window(response.sender)
-        self._finish_transfer(response.sender)
+        if self._finish_transfer(response.sender) and (slack_ticks := self._raft.pace.slack_ticks):
+            self._transfer_elapsed = min(self._transfer_elapsed, -slack_ticks)  # it has yet to store its vote
 
     def _sync_members(self, recently_active: bool) -> None:
         """Keep a progress for each member. A new one counts as active, so that adding it does not cost the quorum."""
