@@ -114,6 +114,7 @@ def test_a_follower_at_its_limit_takes_entries_when_the_quorum_needs_it(play):
     def steps(run, catch_up, flood, leader, other, sick):
         catch_up.fail(leader)  # so that it keeps its log
         catch_up.fail(sick)
+        run._await("connected client", lambda: run.clients[0].is_connected)
         sick.replica._running.node.raft.log.stored.unsaved_bytes += LIMIT_BYTES
         run.clients[0]._ask(calls.set_data(b"/burst", b"more"))
         run._await("lag", lambda: sick.replica.last_index < leader.replica.applied_index)

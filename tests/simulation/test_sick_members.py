@@ -303,4 +303,7 @@ def test_power_cuts_at_a_member_that_is_ahead_of_its_disk_lose_nothing(role):
             machine.end(is_heard=False, torn_share=0.5)
             run._end_trouble()
             run.let_pass(1.5)
+            run._await("all links", lambda: len(run.network.links()) == 6)
+            run._await("catch-up", lambda: machine.serves and machine.tree.zxid == run.reference.last)
+            run.let_pass(0.3)
             run._await("leader", run._has_leader)
