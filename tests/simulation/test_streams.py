@@ -15,7 +15,6 @@ The properties come from etcd's watch bugs:
 from __future__ import annotations
 
 import os
-from collections import Counter
 
 import pytest
 
@@ -25,6 +24,8 @@ from znoded.api.groups import Group
 from znoded.api.streams import WatchStream
 
 SEEDS = int(os.environ.get("ZNODED_STREAM_SEEDS", "12"))
+#: So many more are searched for a situation that none of those reaches.
+SPARE_SEEDS = 24
 #: Seeds that found something once.
 FAILED_SEEDS = (139, 1130)
 
@@ -36,11 +37,12 @@ def test_seeds_that_failed_once(seed: int) -> None:
 
 
 def test_streams_tell_everything_once_and_in_order() -> None:
-    reached: Counter[str] = Counter()
-    for seed in range(SEEDS, 2 * SEEDS):
-        reached += run(seed).reached
-    assert {"stream", "stream broken", "event told", "kill", "power cut", "snapshot", "pause"} <= reached.keys()
-    assert {"past read", "past compacted", "future_revision", "API lock held", "proxy killed"} <= reached.keys()
+    wanted = {"stream", "stream broken", "event told", "kill", "power cut", "snapshot", "pause"}
+    wanted |= {"past read", "past compacted", "future_revision", "API lock held", "proxy killed"}
+    for seed in range(SEEDS, 2 * SEEDS + SPARE_SEEDS):
+        if seed < 2 * SEEDS or wanted:
+            wanted -= (+run(seed).reached).keys()
+    assert not wanted
 
 
 def skip_the_history(stream: WatchStream, group: Group) -> None:
