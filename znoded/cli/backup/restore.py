@@ -20,7 +20,6 @@ from znoded.feature_level import UpgradeNeeded
 from znoded.member.offline_tree import OfflineTree, read_stopped
 from znoded.tree.tree import Tree
 from znoded.units import counted
-from znoded.volume import contents_of
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
@@ -30,7 +29,7 @@ from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkp
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import Origin, read_meta
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.log_location import LOCATION_FILE
+from znoded.zab_raft.storage.log_location import copied_log_root
 from znoded.zab_raft.storage.recovery import Recovery
 from znoded.zab_raft.storage.seed import new_seed
 from znoded.zab_raft.storage.segment import sequence_of
@@ -43,8 +42,11 @@ USE_ANOTHER = "use another backup"
 @click.argument("file")
 @click.option("--data-dir", metavar="NEW", required=True, help="The data directory to make: new or empty.")
 @click.option("--member", metavar="N", type=click.IntRange(0, MAX_NUMBER), help="Write N to NEW/myid, for a zoo.cfg.")
+@click.option("--log-dir", metavar="DIR", help="If FILE is a data directory with a log.dir: the copy of that.")
 @source_options
-def restore(file: str, data_dir: str, member: int | None, identity: str | None, s3_endpoint: str | None) -> None:
+def restore(
+    file: str, data_dir: str, member: int | None, log_dir: str | None, identity: str | None, s3_endpoint: str | None
+) -> None:
     """Make a data directory from a backup. Start all members with it, or with it at one and empty ones at the others.
 
     FILE is an archive of `znoded backup` (- for standard input), a directory that POST /backup made, or a copy of a
@@ -55,7 +57,7 @@ def restore(file: str, data_dir: str, member: int | None, identity: str | None, 
             check_place(data_dir, OfflineTree)
             erase_if_unused(data_dir, OfflineTree())
             if is_data_directory(file):
-                seed_from_directory(file, data_dir, member, "restore")
+                seed_from_directory(file, data_dir, member, "restore", log_dir)
                 restored = file
             else:
                 restored = _from_archive(BackupSource(file, identity, s3_endpoint), data_dir, member)
@@ -76,24 +78,25 @@ def _from_archive(source: BackupSource, data_dir: str, member: int | None) -> st
     return f"zxid {archive.header.zxid:#x} of {archive.header.created} from {place}"
 
 
-def seed_from_directory(path: str, data_dir: str, member: int | None, verb: str) -> None:
+def seed_from_directory(path: str, data_dir: str, member: int | None, verb: str, log_dir: str | None = None) -> None:
     """The source is only read: it may be a read-only snapshot of a file system."""
     has_log = read_meta(path).initialised
-    if os.path.exists(os.path.join(path, LOCATION_FILE)) and not contents_of(os.path.join(path, "log")):
-        raise DirectoryError(f"its log was in log.dir: copy the files of LOG_DIR/znoded/log into {path}/log first")
+    log_root = copied_log_root(path, log_dir)
     with ExitStack() as held:
         _keep_members_out(path, held)
-        names = _stored_files(path)
-        total_bytes = sum(os.path.getsize(os.path.join(path, name)) for name in names)
+        _keep_members_out(log_root, held)
+        sources = _stored_files(path, log_root)
+        total_bytes = sum(map(os.path.getsize, sources.values()))
         advance = held.enter_context(byte_progress(verb, total_bytes))
         seed, files = held.enter_context(new_seed(data_dir, Origin.RESTORE, member)), Files()
-        for name in names:
-            files.copy(os.path.join(path, name), os.path.join(seed, name), advance)
+        for name, source in sources.items():
+            files.copy(source, os.path.join(seed, name), advance)
         files.sync_directory(os.path.join(seed, "log"))
         try:
             _verify(seed, has_log)
         except (CheckpointDamaged, LogDamaged) as error:  # the copy is about to be deleted, so name the original
-            raise type(error)(str(error).replace(os.path.join(seed, ""), os.path.join(path, ""))) from error
+            root = log_root if isinstance(error, LogDamaged) else path
+            raise type(error)(str(error).replace(os.path.join(seed, ""), os.path.join(root, ""))) from error
 
 
 def _verify(seed: str, has_log: bool) -> None:
@@ -121,15 +124,15 @@ def _keep_members_out(path: str, held: ExitStack) -> None:
         raise DirectoryError("a member is running on it; stop the member, or use `znoded backup`") from None
 
 
-def _stored_files(path: str) -> list[str]:
-    """The checkpoint and the log's segments and sync note, relative to the data directory."""
+def _stored_files(path: str, log_root: str) -> dict[str, str]:
+    """The checkpoint and the log's segments and sync note: the path of each, by its name in a data directory."""
     names = [os.path.join("state", DATA_FILE)]
     if os.path.exists(os.path.join(path, "state", INCREMENT_FILE)):
         names.append(os.path.join("state", INCREMENT_FILE))
     with suppress(FileNotFoundError):
-        found = os.listdir(os.path.join(path, "log"))
+        found = os.listdir(os.path.join(log_root, "log"))
         names += [os.path.join("log", name) for name in found if sequence_of(name) is not None or name == NOTE_FILE]
-    return names
+    return {name: os.path.join(log_root if name.startswith("log") else path, name) for name in names}
 
 
 # ---- a trial restore into a temporary directory

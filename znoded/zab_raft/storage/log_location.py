@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
-from znoded.volume import KEEP_LOG_FILE, contents_of
+from znoded.volume import KEEP_LOG_FILE, contents_of, paths_in
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
@@ -101,6 +101,16 @@ def own_log_root(data_path: str, log_dir: str | None) -> str | None:
     root = os.path.join(log_dir, "znoded")
     owner = _read_if_whole(os.path.join(root, "owner"))
     return root if owner is None or owner.path == os.path.realpath(data_path) else None
+
+
+def copied_log_root(data_path: str, log_dir: str | None) -> str:
+    """The directory that has the `log` of a copy of a data directory. Only reads. Raises DirectoryError or OSError."""
+    if paths_in(data_path, ["log"]) or (location := _read(os.path.join(data_path, LOCATION_FILE))) is None:
+        return data_path
+    root = os.path.join(log_dir or "", "znoded")
+    if not (log_dir and (owner := _read(os.path.join(root, "owner"))) and owner.id == location.id):
+        raise DirectoryError(f"its log was in log.dir, {location.path}: give its copy to `znoded restore --log-dir`")
+    return root
 
 
 def _read_if_whole(path: str) -> _Link | None:
