@@ -1,8 +1,10 @@
 """Real members on copies of data directories, beside their originals, and the commands that their logs name."""
 
 import re
+import select
 import shlex
 import shutil
+import socket
 import subprocess
 import sys
 from contextlib import closing
@@ -16,13 +18,19 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.slow
 
 
-def cluster(path):
-    return CellProcesses(path, lambda _number: "[cell]\nheartbeat_ms = 50\nelection_ms = 500\n")
+def cluster(path, more=lambda _number: ""):
+    return CellProcesses(path, lambda number: f"{more(number)}[cell]\nheartbeat_ms = 50\nelection_ms = 500\n")
+
+
+def with_log_dirs(path):
+    return cluster(path, lambda number: f'[log]\ndir = "{path}/member-{number}/logs"\n')
 
 
 def copy(member, target):
     member.pause()
     shutil.copytree(member.data_dir, target)
+    if (member.directory / "logs").exists():
+        shutil.copytree(member.directory / "logs", target.with_name("logs"))
     member.resume()
 
 
@@ -36,7 +44,7 @@ def znoded(*arguments):
 
 
 def test_a_copied_cluster_says_what_it_is_and_its_command_makes_it_independent(tmp_path):
-    with cluster(tmp_path / "production") as production, closing(cluster(tmp_path / "stag ing")) as staging:
+    with with_log_dirs(tmp_path / "production") as production, closing(with_log_dirs(tmp_path / "stag ing")) as staging:
         Znoded(production.hosts).ok("create", "/shared", "")
         for original, member in zip(production, staging, strict=True):
             copy(original, member.data_dir)
@@ -60,6 +68,25 @@ def test_a_copied_cluster_says_what_it_is_and_its_command_makes_it_independent(t
         Znoded(production.hosts).ok("create", "/production", "")
         assert names(staging[0]) == {"shared", "staging"}
         assert names(production[0]) == {"shared", "production"}
+
+
+def test_a_copy_never_dials_an_original_that_stays_in_its_membership_also_after_a_restart_or_a_wipe(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as fourth, closing(cluster(tmp_path / "staging")) as staging:
+        with cluster(tmp_path / "production") as production:
+            line = f"server.4=127.0.0.1:{fourth.getsockname()[1]}:1:observer"
+            znoded("members", "add", line, "--admin", production[0].admin_url, "--data-dir", production[0].data_dir)
+        fourth.accept()[0].close()
+        while select.select([fourth], [], [], 0)[0]:
+            fourth.accept()[0].close()
+        for original, member in zip(production, staging, strict=True):
+            shutil.copytree(original.data_dir, member.data_dir)
+        staging.start()
+        wait_until(lambda: staging.peer_addresses[0] in Znoded(staging.hosts).ok("get", "/zookeeper/config"))
+        staging.stop()
+        shutil.rmtree(staging[2].data_dir)
+        staging.start()
+        assert not names(staging[2])
+        assert not select.select([fourth], [], [], 0)[0]
 
 
 @pytest.mark.parametrize("choice", ["replace", "recover"])

@@ -81,6 +81,8 @@ CHECKS = {
     "rival_is_believed": copies("SINGLE RIVAL_IS_BELIEVED", "rival_changes_no_standing"),
     "copy_does_not_probe": copies("SINGLE NO_PROBE", "copy_yields_to_its_original"),
     "copied_cluster": copies(""),
+    "copies_move_one_by_one": copies("SINGLE_MOVES"),
+    "copies_forget_their_move": copies("SINGLE_MOVES MOVE_IS_FORGOTTEN", "copied_cluster_stays_apart"),
     "copies_dial_the_membership": copies("DIALS_MEMBERSHIP", "copied_cluster_stays_apart"),
     "restored_pair": rollbacks("RESTORED=3"),
     "restored_pair_outvotes": rollbacks("RESTORED=3 NO_FLOOR", LOST_WRITE),
@@ -98,6 +100,5 @@ CHECKS = {
     "write_is_renumbered": numbers("WRITE_IS_NOTHING", LOST_WRITE),
     "renumbered_keeps_incarnation": numbers("KEEPS_INCARNATION", LOST_WRITE),
     # An assumption is taken out: these are limits of the product.
-    "copies_move_one_by_one": copies("SINGLE_MOVES", "copied_cluster_stays_apart"),
     "term_is_rolled_back": rollbacks("RESTORED=1 ENTRIES=2 ANY_TERM", "commits_form_one_history"),
 }

@@ -8,8 +8,9 @@
 
 #define N 3
 
-/* The files of the copies list only copies. With SINGLE there is one copy, of the last member, and its file lists the
- * original cluster. It may also have news for that cluster: that it was given up, or a member added again.
+/* The files of the copies list only copies. With SINGLE_MOVES, the addresses in their membership change one by one.
+ * With SINGLE there is one copy, of the last member, and its file lists the original cluster.
+ * It may also have news for that cluster: that it was given up, or a member added again.
  *
  * ---- Switches: each takes one rule out, and a check must then fail. ----
  *
@@ -17,10 +18,7 @@
  * RIVAL_IS_BELIEVED its news counts before it is refused
  * NO_PROBE          a member does not look at its address in the membership
  * DIALS_MEMBERSHIP  it dials the membership's addresses, whatever its file says
- *
- * This one drops an assumption instead:
- *
- * SINGLE_MOVES      an operator changes the addresses in the copies' membership one by one
+ * MOVE_IS_FORGOTTEN the addresses that it has left behind are not stored
  */
 
 #define ARGUMENTS " m=%d p=%d running=%d\n", m, p, running
@@ -32,9 +30,9 @@
 
 byte running = ALL;
 byte moved[2 * N]; /* the numbers that its membership has at the copy's address */
+byte keeps_to_file; /* the processes that have left addresses of their membership behind */
 
 /* What a process forgets when it stops. */
-byte keeps_to_file;
 byte holders[2 * N]; /* the processes that it is connected to, and that answer */
 byte callers[2 * N]; /* the processes of the other side that have announced their addresses to it */
 
@@ -78,7 +76,10 @@ inline start() {
 }
 
 inline stop() {
-    running = running & ~BIT(m); keeps_to_file = keeps_to_file & ~BIT(m);
+    running = running & ~BIT(m);
+#ifdef MOVE_IS_FORGOTTEN
+    keeps_to_file = keeps_to_file & ~BIT(m);
+#endif
     holders[m] = 0; callers[m] = 0;
     for (i : 0 .. 2 * N - 1) { holders[i] = holders[i] & ~BIT(m) }
     started_beside_original = started_beside_original && NUMBER(m) != N - 1;

@@ -10,7 +10,7 @@ MUTANTS = [
     Mutant("holder-is-displaced", "peers/gate.py", "if not is_known or not", "if True or not"),
     Mutant("silent-holder-stays", "peers/holders.py", "each.heard_s < SILENT_S", "each.heard_s < 1000"),
     Mutant("original-is-given-up", "peers/gate.py", " and not is_original", ""),
-    Mutant("copy-dials-the-original", "peers/placement.py", '"" if self.keeps_to_file else recorded', "recorded"),
+    Mutant("copy-dials-the-original", "peers/placement.py", '"" if recorded in self.avoided else recorded', "recorded"),
     Mutant("known-commit-is-ignored", RAFT, "self.known_commit = entry", "pass"),
     Mutant("deposed-leader-is-followed", RAFT, "if entry.term > self.term:", "if False:"),
     Mutant("start-does-not-wait", GUARD, "self._ticks_left > 0 and", "False and"),

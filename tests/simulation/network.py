@@ -195,6 +195,7 @@ class Link:
 
     def hurry(self, announced: str) -> None:
         """The member has called from this address, so that is tried next."""
+        self.owner.placement.called(self.number, announced)
         self.announced, self._is_hurried = announced, not self.is_open
         self.dial(0.0005)
 

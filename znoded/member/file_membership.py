@@ -91,7 +91,8 @@ class FileMembership:
 
     def _tick(self) -> None:
         if not self._replica.reaches_leader:
-            if self._report is None and self._reactor.seconds() - self._started_s > NO_LEADER_S:
+            is_late = self._report is None and self._reactor.seconds() - self._started_s > NO_LEADER_S
+            if is_late and not self._replica.keeps_to_file:  # a copy must not be told to recover
                 self._warn_of_differences(_NO_QUORUM)
             return
         if self._version != self._state.tree.config_version and not self._is_confirming:

@@ -44,13 +44,27 @@ def test_where_member_1_looks_for_member_3(hosts, probes_first, dialled):
     assert "old3:1" in placement.addresses(3, "old3:1", "")
 
 
-def test_a_moved_member_keeps_to_its_file_until_the_membership_has_no_other_address():
-    placement = placed("new1", "new2")
+def test_an_address_stays_behind_until_its_member_is_listed_or_calls_or_leaves():
     moved = {1: (1, "new1:1"), 2: (2, "new2:1")}
-    placement.set_members(1, RECORDED | moved)
-    assert placement.keeps_to_file
-    placement.set_members(1, moved)
-    assert not placement.keeps_to_file
+    first = placed("new1", "new2")
+    assert first.left_behind == {"old1:1", "old2:1", "old3:1"}
+    first.set_members(1, RECORDED | moved)
+    first.set_members(1, RECORDED | moved | {4: (4, "new4:1")})
+    assert first.left_behind == {"old3:1"}
+
+    def restarted(listed, members):
+        placement = Placement("new1:1", dict(listed.values()))
+        placement.load(first.left_behind)
+        placement.set_members(1, members)
+        placement.probed(found_itself=True)
+        return placement
+
+    assert not restarted(RECORDED | moved, RECORDED | moved).left_behind
+    assert not restarted(moved, moved).left_behind
+    again = restarted(moved, RECORDED | moved)
+    assert not again.addresses(3, "old3:1", "")
+    again.called(3, "old3:1")
+    assert not again.left_behind
 
 
 def second_process(relay, path, cell=CELL):

@@ -518,6 +518,7 @@ class Peers:
             connection.on_bytes = Receipts(self._reactor, connection).arrived
         self._absent.discard(raft_id)
         connection.open(ANSWERS_BYTES_LIMIT, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
+        self.placement.called(hello.identity.number, _announced(connection))
         if raft_id not in self._gate.members:
             self._add_newcomer(raft_id, hello.identity.number, _announced(connection))
         if link := self._links.get(raft_id):

@@ -98,7 +98,7 @@ class PeerEvents:
         if cause is Cause.ADDED_AGAIN:
             self._driver.fail(Excluded("this member was replaced, or removed from the cluster and added again"))
         elif cause in (Cause.HELD, Cause.HELD_ELSEWHERE, Cause.REMOVED):
-            to.rollbacks.prolong_wait()
+            to.rollbacks.refused(cause)
             to.copy_check.refused(cause)
 
     def original_answers(self, address: str) -> None:

@@ -127,7 +127,7 @@ class Replica:
     @property
     def keeps_to_file(self) -> bool:
         """The cluster has moved or was copied, and its membership still has addresses that must not be dialled."""
-        return self._startup.peers.placement.keeps_to_file
+        return bool(self._startup.peers.placement.avoided)
 
     @property
     def has_entered(self) -> bool:

@@ -140,15 +140,16 @@ def test_the_wait_ends_without_a_member_that_is_down_and_a_failover_does_not_wai
 
 
 @pytest.mark.parametrize("cause", [Cause.HELD, Cause.REMOVED])
-def test_the_wait_lasts_while_a_member_refuses_this_one(quick_path, cause):
+def test_a_refusal_prolongs_the_wait_and_only_a_removal_for_as_long_as_it_lasts(quick_path, cause):
     cell = started(quick_path)
     snapshot(cell, 1, 2)
     cell[3].kill()
     roll_back(cell, 1, 2)
-    for _ in range(5):
+    for second in range(1, 10):
         cell[1].replica._peer_events.refused(cause)
         cell.run(1)
-    assert not has_leader(cell)
+        assert second > 4 or not has_leader(cell)
+    assert has_leader(cell) == (cause is Cause.HELD)
     cell.run_until(lambda: has_leader(cell), 2 * LISTEN_S)
 
 

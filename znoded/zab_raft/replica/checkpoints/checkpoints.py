@@ -102,7 +102,7 @@ class Checkpoints:
         self._timings.checkpoint_began()
         log = self._node.raft.log
         self._saving_bytes = log.stored.unsaved_bytes + log.ahead_bytes
-        return Increment(snapshot, self._members.cluster.changes(), self._logged(snapshot.index))
+        return Increment(snapshot, self._members.changes(), self._logged(snapshot.index))
 
     def _logged(self, index: int) -> Deferred[bool]:
         """Fires when the log is durable up to `index`; with False if it is closed or replaced by a snapshot first."""

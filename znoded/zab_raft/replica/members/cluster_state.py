@@ -34,6 +34,7 @@ _ADDRESSES = b"addresses"
 _BINDINGS = b"bindings"
 _FOUNDATION = b"foundation"
 _TERM_STARTS = b"term starts"
+_LEFT_BEHIND = b"left behind"
 _FOUNDATION_FIELDS = Struct(f">{HISTORY_BYTES}sqQQ")
 _LONG_BYTES = 8
 _LEAST_ADDRESS_BYTES = 16
@@ -63,7 +64,7 @@ class ClusterState(NamedTuple):
 
     A member that joins later knows neither before its first snapshot, but the `addresses` of those who welcomed it.
     `bindings` is raft id -> incarnation, until the id is removed. It and `foundation` need feature level 4.
-    `term_starts` may have gaps, since versions before 0.6 leave them as they are.
+    `term_starts` may have gaps, since versions before 0.6 leave them as they are. For `left_behind` see `Placement`.
     """
 
     configuration: Configuration
@@ -72,6 +73,7 @@ class ClusterState(NamedTuple):
     bindings: Mapping[int, bytes] = NO_INCARNATIONS
     foundation: Foundation | None = None
     term_starts: tuple[TermStart, ...] = ()
+    left_behind: frozenset[str] = frozenset()
 
     @classmethod
     def founding(cls, membership: Membership) -> ClusterState:
@@ -108,6 +110,7 @@ class ClusterState(NamedTuple):
                 _BINDINGS: encode_bindings(self.bindings.items()) if self.bindings else None,
                 _FOUNDATION: self.foundation.encode() if self.foundation else None,
                 _TERM_STARTS: encode_starts(self.term_starts) if self.term_starts else None,
+                _LEFT_BEHIND: " ".join(sorted(self.left_behind)).encode() or None,
             }
         }
 
@@ -124,6 +127,7 @@ class ClusterState(NamedTuple):
             dict(read_bindings(Reader(stored[_BINDINGS]))) if _BINDINGS in stored else {},
             Foundation.decode(stored[_FOUNDATION]) if _FOUNDATION in stored else None,
             read_starts(Reader(stored[_TERM_STARTS])) if _TERM_STARTS in stored else (),
+            frozenset(stored.get(_LEFT_BEHIND, b"").decode().split()),
         )
 
 

@@ -20,8 +20,6 @@ _log = Logger()
 PROBE_MS = 1000
 #: Refusals in so many periods are not explained by the last bytes of this member's earlier process.
 MAX_REFUSED_PERIODS = 10
-#: After so many periods, a member logs why it does not dial the membership's addresses.
-WARNING_PERIODS = 5
 
 
 class CopyCheck:
@@ -33,6 +31,7 @@ class CopyCheck:
         self._on_copy = on_copy
         self._period_ticks = ceil(PROBE_MS / options.heartbeat_ms)
         self._ticks = 0
+        self._has_warned = False
         self._refused_periods: set[int] = set()
 
     def tick(self) -> None:
@@ -43,13 +42,14 @@ class CopyCheck:
         self._ticks += 1
         if len(self._refused_periods) >= MAX_REFUSED_PERIODS:
             self._on_copy("the other members are connected to its original")
-        elif placement.keeps_to_file and self._ticks == WARNING_PERIODS * self._period_ticks:
+        elif not (self._has_warned or placement.awaits_probe) and placement.avoided:
+            self._has_warned = True
             _log.warn(
-                "this member was at {recorded}, and its file does not list the others where they were: the cluster has "
-                "moved, or this data directory is a copy. It waits for a quorum at the addresses in its file; to join "
-                "members that have not moved, list them where they are. {advice}",
+                "the cluster has moved, or this data directory is a copy: the membership has {avoided}, which this "
+                "member does not dial. It needs a quorum at the addresses in its file; to reach members that have not "
+                "moved, list them where they are. {advice}",
                 event="moved_or_copied",
-                recorded=placement.recorded,
+                avoided=", ".join(sorted(placement.avoided)),
                 advice=advice_for_copy(self._options),
             )
 
@@ -65,6 +65,8 @@ class CopyCheck:
 def advice_for_copy(options: ReplicaOptions) -> str:
     """Names the command that makes a copy independent. It only reads the copy, and opens no connection."""
     source, member = shlex.quote(options.storage.data_dir), options.storage.member
+    if options.storage.log_dir:
+        source += f" --log-dir {shlex.quote(options.storage.log_dir)}"
     return (
         f"To make copies a cluster of their own, run `znoded restore {source} --data-dir NEW --member {member}` and "
         "start this member on NEW, and do the same for the other copies"

@@ -14,6 +14,7 @@ from math import ceil
 from twisted.logger import Logger
 
 from znoded.feature_level import Level
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.peers.join import LISTEN_S
@@ -27,6 +28,8 @@ _log = Logger()
 
 #: After so many election timeouts without a leader, a member logs that it waits for newer data.
 WARNING_ELECTIONS = 5
+#: A restart behind half-open connections is refused for a shorter time than so many waits take.
+MAX_REFUSED_WAITS = 2
 _CHOICE = (
     "Data directories were rolled back, and each side keeps its files. To go on with one member's data, stop all and "
     "run `znoded recover` on it; to drop a member's data, stop it, run `znoded members replace` and start it"
@@ -52,8 +55,8 @@ class RollbackGuard:
         self._on_diverged = on_diverged
         self._listed = options.membership.by_number.keys() - {options.storage.member}
         self._wait_ticks = self._ticks_left = ceil(LISTEN_S * 1000 / options.heartbeat_ms)
-        self._lacking_ticks = 0
-        #: The age in ticks of the latest link to each member.
+        self._ticks = self._lacking_ticks = 0
+        #: The tick at which the latest link to each member was opened.
         self._link_ticks: dict[int, int] = {}
         self._lineages: dict[int, Lineage] = {}
         self._sent_starts = members.cluster.term_starts
@@ -80,9 +83,9 @@ class RollbackGuard:
         """
         self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
         if raft_id not in self._link_ticks:
-            self.prolong_wait()
-        self._link_ticks[raft_id] = 0
-        new = {each for each, ticks in self._link_ticks.items() if ticks < self._raft.options.election_ticks}
+            self._prolong_wait()  # the network may just have opened
+        self._link_ticks[raft_id] = self._ticks
+        new = {each for each, at in self._link_ticks.items() if self._ticks - at < self._raft.options.election_ticks}
         if self._raft.leadership and not self._node.configuration.is_quorum(self._members.synced() - new):
             self._raft.leadership.forget_match(raft_id)
         if self._peers.level_of(raft_id) < Level.LINEAGE:
@@ -92,14 +95,18 @@ class RollbackGuard:
         """Raises JuteError."""
         self._take(raft_id, Lineage.decode(payload))
 
-    def prolong_wait(self) -> None:
-        """A member has come into reach, and others may follow; or one is in reach that does not accept this one."""
+    def refused(self, cause: Cause) -> None:
+        """A member is in reach, and tells nothing. If it has removed this one, it has newer data for sure."""
+        if cause is Cause.REMOVED or self._ticks < MAX_REFUSED_WAITS * self._wait_ticks:
+            self._prolong_wait()
+
+    def _prolong_wait(self) -> None:
         self._ticks_left = self._wait_ticks
         self._raft.abstains = not self._members.had_leader and not self._has_heard_all()
 
     def tick(self) -> None:
         node, raft = self._node, self._raft
-        self._link_ticks = {each: ticks + 1 for each, ticks in self._link_ticks.items()}
+        self._ticks += 1
         if raft.abstains:
             self._ticks_left -= 1
             raft.abstains = self._ticks_left > 0 and not self._members.had_leader

@@ -23,6 +23,7 @@ from znoded.zab_raft.replica.members.replacement import Replacer
 from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.replica.startup.unused import was_always_alone
 from znoded.zab_raft.storage.directory import DataDirectory
+from znoded.zab_raft.storage.increment import Changes
 
 
 class MembershipTracker:
@@ -47,6 +48,7 @@ class MembershipTracker:
         #: Since this process started.
         self.had_leader = False
         self.cluster = cluster
+        peers.placement.load(cluster.left_behind)
         self._replacer = Replacer(node, peers, options.core.election_ticks, application.membership_command)
         self._binder = Binder(peers, self._replacer)
         self._standing = StandingRecorder(directory)
@@ -125,9 +127,14 @@ class MembershipTracker:
             last = starts[-1]._replace(checksum=crc32(command))
             self.cluster = self.cluster._replace(term_starts=(*starts[:-1], last))
 
+    def changes(self) -> Changes:
+        """What puts the cluster's metadata into a checkpoint."""
+        return self.cluster._replace(left_behind=self._peers.placement.left_behind).changes()
+
     def load(self, cluster: ClusterState) -> None:
         """A snapshot takes the place of the state."""
         self.cluster = cluster
+        self._peers.placement.load(cluster.left_behind)
         self._planner.bootstrap(cluster.founding_membership)
 
     def changed(self) -> None:
@@ -186,12 +193,13 @@ class MembershipTracker:
         if why := self._binder.why_not(self._node, self.cluster, other, raft_id, seed):
             return Denied(raft_id, why)
         founding = self.cluster.founding_membership
+        hidden = self._peers.placement.left_behind
         return Welcome(
             bytes.fromhex(self._directory.meta.cell),
             raft_id,
             raft_id in founding.members,
             founding.encode(),
-            self.addresses,
+            {each: (number, "" if peer in hidden else peer) for each, (number, peer) in self.addresses.items()},
             self.cluster.bindings,
         )
 
