@@ -26,6 +26,7 @@ from tests.zab_raft.core.history import require
 from znoded.config import Config
 from znoded.feature_level import CURRENT
 from znoded.zab_raft.errors import IsCopy
+from znoded.zab_raft.peers.connection import SILENCE_S
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -37,8 +38,8 @@ PAUSE_S = 0.7
 FIRST_COPY_SITE = 101
 #: A member that has heard the original so recently must refuse a second process.
 HEARD_S = 2.0
-#: A copy that reaches its original has stopped after so long.
-STOPS_S = 4.0
+#: A copy that reaches its original has stopped after so long: one probe may wait for a process that is gone.
+STOPS_S = SILENCE_S + 2
 
 
 def has_copies(seed: int) -> bool:
