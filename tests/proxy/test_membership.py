@@ -44,6 +44,16 @@ def test_a_proxy_that_lists_one_member_fails_over_to_another(net):
     assert (proxy.member.backend.address, proxy.member.backend.fault) == (B, "")
 
 
+def test_a_proxy_of_a_copied_cluster_dials_no_address_that_was_left_behind(net):
+    server = cluster(net, A, B, C)
+    server.feed.left_behind = lambda: frozenset([B])
+    proxy = net.proxy(A)
+    assert proxy.member.backend.addresses.all == [A, C]
+    server.feed.left_behind = frozenset
+    stop(net, proxy, A)
+    assert proxy.member.backend.addresses.all == [A, B, C]
+
+
 def test_a_tunnel_is_not_bypassed_while_the_members_stay(net):
     server = cluster(net, A, B, C)
     proxy = net.proxy(TUNNEL)

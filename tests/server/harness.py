@@ -19,6 +19,7 @@ from znoded.jute.ops import Op
 from znoded.server.connection import ClientConnection
 from znoded.server.requests.read_gate import ReadGate
 from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SyncCounts
 from znoded.zab_raft.replica.timings import Timings
@@ -40,6 +41,7 @@ class HandReplica:
     leads = True
     pulses = 0
     membership = Membership()
+    placement = Placement("", {})
     required_level = CURRENT
     digests = SimpleNamespace(index=0, value=0, mismatches=0, doubt="")
 

@@ -97,6 +97,7 @@ def assemble_member(
         neighbours=partial(other_members, replica),
         has_unapplied=lambda: replica.has_unapplied,
         disk_slack_ms=lambda: replica.disk_slack_ms,
+        left_behind=lambda: replica.placement.left_behind,
     )
     feed = Feed(state, availability, replica, reactor, uplink, hosting.publish_index)
     heard = HeardSessions(state, replica)

@@ -134,6 +134,7 @@ def assemble_proxy(
         confirm_reports=upstream.confirm_reports,
         name=lambda: f"proxy {identity.name}",
         neighbours=lambda: [upstream.neighbour()],
+        left_behind=lambda: upstream.addresses.left_behind,
     )
     feed = Feed(state, availability, upstream, reactor, uplink, hosting.publish_index)
     cells = router.cells if router else {}

@@ -92,7 +92,7 @@ class FileMembership:
     def _tick(self) -> None:
         if not self._replica.reaches_leader:
             is_late = self._report is None and self._reactor.seconds() - self._started_s > NO_LEADER_S
-            if is_late and not self._replica.keeps_to_file:  # a copy must not be told to recover
+            if is_late and not self._replica.placement.avoided:  # a copy must not be told to recover
                 self._warn_of_differences(_NO_QUORUM)
             return
         if self._version != self._state.tree.config_version and not self._is_confirming:
@@ -156,7 +156,7 @@ class FileMembership:
     def _rewrite(self, members: Members, version: int) -> bool:
         """Bring the dynamic configuration file up to date, if there is one. A removed member keeps its own."""
         own = self._state.config.member
-        if not self._dynamic.path or own not in members or self._replica.keeps_to_file:
+        if not self._dynamic.path or own not in members or self._replica.placement.avoided:
             return False
         try:
             written = self._dynamic.server_lines()

@@ -28,6 +28,7 @@ class Addresses:
 
     def __init__(self, configured: Iterable[str]) -> None:
         self.configured = list(dict.fromkeys(configured))
+        self.left_behind: frozenset[str] = frozenset()
         self._membership = b""
         self._members: list[str] = []
         self._has_met_member = False
@@ -58,13 +59,18 @@ class Addresses:
         """An upstream is a member."""
         self._has_met_member = True
 
+    def avoid(self, left_behind: Iterable[str]) -> None:
+        """The upstream says that these may be of the cluster that its own was copied from. `learn` leaves them out."""
+        if self.left_behind != (addresses := frozenset(left_behind)):
+            self.left_behind, self._membership = addresses, b""
+
     def learn(self, membership: bytes) -> bool:
         """Take the encoded membership of the copy. True if the members' addresses have changed."""
         if membership == self._membership:
             return False
         self._membership, before = membership, self._members
         members = Membership.decode(membership).members.values() if membership else ()
-        self._members = sorted(each.peer for each in members if not is_wildcard(each.peer))
+        self._members = sorted({each.peer for each in members if not is_wildcard(each.peer)} - self.left_behind)
         if self._members == before:
             return False
         is_direct = not set(self._members).isdisjoint(self.configured)

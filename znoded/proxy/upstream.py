@@ -468,6 +468,7 @@ class Upstream:
         self._search.take(link)
         if welcome.members:
             self.addresses.met_member()
+        self.addresses.avoid(welcome.left_behind)
         if old := self._leave():
             old.close()
             self._vain_changes += 1

@@ -35,6 +35,8 @@ class Uplink:
     has_unapplied: Callable[[], bool] = lambda: False
     #: At a member: what to add to a timeout that waits for a commit.
     disk_slack_ms: Callable[[], int] = lambda: 0
+    #: The addresses in the membership that a proxy must not dial by itself.
+    left_behind: Callable[[], frozenset[str]] = frozenset
 
 
 class Backend(Protocol):

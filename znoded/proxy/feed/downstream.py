@@ -186,6 +186,7 @@ class Downstream:
             members,
             backend.grade,
             config.zone,
+            sorted(feed.left_behind()),
         )
         self.is_welcomed = True
         self.send_now(wire.encode_welcome(welcome))

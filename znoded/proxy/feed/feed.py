@@ -64,6 +64,7 @@ class Feed(TreeObserver):
         self.backend = backend
         self.open_session, self.confirm_reports = uplink.open_session, uplink.confirm_reports
         member = None if state.config.is_proxy else state.config.member
+        self.left_behind = uplink.left_behind
         self.survey = ClusterSurvey(reactor, uplink.name, member, lambda: [*uplink.neighbours(), *self._neighbours()])
         self.reactor = reactor
         self.call_soon = call_soon_of(reactor)

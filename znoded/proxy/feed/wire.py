@@ -138,6 +138,8 @@ class Welcome(NamedTuple):
     members: Sequence[int] = ()
     grade: int = FIT
     zone: str = ""
+    #: Addresses in the membership that may belong to the original of a copied cluster.
+    left_behind: Sequence[str] = ()
 
 
 class ProxyStatus(NamedTuple):
@@ -221,9 +223,12 @@ def decode_welcome(reader: Reader) -> Welcome:
         case {"cluster": str(cluster), "oldest_index": int(oldest), "writable": bool(writable), "settings": dict(keys)}:
             takes_reports = fields.get("takes_reports") is True
             members, grade, zone = fields.get("members", []), fields.get("grade", FIT), str(fields.get("zone", ""))
-            if isinstance(members, list) and all(isinstance(number, int) for number in (*members, grade)):
+            proxy_id, left_behind = fields.get("proxy_id", 0), fields.get("left_behind", [])
+            has_lists = isinstance(members, list) and isinstance(left_behind, list)
+            if has_lists and all(isinstance(number, int) for number in (*members, grade)):
+                addresses = tuple(map(str, left_behind))
                 return Welcome(
-                    cluster, oldest, writable, keys, takes_reports, fields.get("proxy_id", 0), members, grade, zone
+                    cluster, oldest, writable, keys, takes_reports, proxy_id, members, grade, zone, addresses
                 )
     raise JuteError("invalid welcome frame")
 

@@ -15,6 +15,7 @@ from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import CheckpointFailed, FilesChanged
 from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.wire import TO_LEADER, FrameKind
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SyncCounts
@@ -125,9 +126,9 @@ class Replica:
         return self._startup.peers.levels.required
 
     @property
-    def keeps_to_file(self) -> bool:
-        """The cluster has moved or was copied, and its membership still has addresses that must not be dialled."""
-        return bool(self._startup.peers.placement.avoided)
+    def placement(self) -> Placement:
+        """Which addresses of the membership are not dialled, since the cluster has moved or was copied."""
+        return self._startup.peers.placement
 
     @property
     def has_entered(self) -> bool:

@@ -229,6 +229,7 @@ def test_crash_at_any_operation_leaves_the_old_cell_or_can_be_finished(
     before: tuple[Cell, list[bytes]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cell, effects = before
+    monkeypatch.setattr("znoded.zab_raft.replica.members.rollbacks.LISTEN_S", 0)  # each of many starts would wait
     operations, first = recorded(cell[3].directory, monkeypatch)
     assert {operation.kind for operation in operations[first:]} >= {"create", "commit", "rename", "remove"}
     outcomes: Outcomes = set()
