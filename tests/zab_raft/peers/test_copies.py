@@ -110,6 +110,16 @@ def test_a_restart_behind_half_open_connections_is_accepted_once_they_are_silent
     assert relay.peers[1].connected(2)
 
 
+def test_a_restarted_member_learns_that_a_caller_which_it_does_not_know_refuses_it(tmp_path):
+    relay = Relay(tmp_path, CURRENT)
+    relay.run(2)
+    relay.peers[2], told = second_process(relay, tmp_path)
+    relay.peers[2].set_members({}, 2)
+    relay.peers[1]._links[2].break_off()
+    relay.run(1)
+    assert set(told.causes) == {None}
+
+
 def test_a_member_of_a_recovered_copy_does_not_give_up_the_original_at_the_old_address(loop, member, tmp_path):
     first, second = member(1), member(2)
     connect(loop, first, second)

@@ -9,9 +9,10 @@ from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import ServerFactory
 
 from znoded.net.reactor.interface import Reactor
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, PeerConnection
 from znoded.zab_raft.peers.gate import Gate
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, verdict
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, Refused, verdict
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
 #: Connections whose handshake is not done, in all.
@@ -53,7 +54,12 @@ class Incoming(PeerConnection):
             self.hello = self._accepting.greeted(payload)
             self.say(self._accepting.reply)
             return
-        self._accepting.proven(payload)
+        try:
+            self._accepting.proven(payload)
+        except Refused as refusal:
+            if refusal.cause in (Cause.HELD, Cause.HELD_ELSEWHERE):
+                gate.on_refused(None)
+            raise
         if self.hello.purpose is Purpose.PROXY:
             why = gate.why_not_proxy(self.transport)
         else:

@@ -45,7 +45,7 @@ class Gate:
         pinning: Pinning | None = None,
         proxy_door: ProxyDoor | None = None,
         on_abandoned: Callable[[str], object] = lambda reason: None,
-        on_refused: Callable[[Cause], object] = lambda cause: None,
+        on_refused: Callable[[Cause | None], object] = lambda cause: None,
     ) -> None:
         self.identity = identity
         self.address = address

@@ -132,8 +132,11 @@ class PeerHandler(Protocol):
     def abandoned(self, reason: str) -> None:
         """The cluster was given up, and goes on as another one: this member must not go on."""
 
-    def refused(self, cause: Cause) -> None:
-        """A member of the cluster does not accept this one. Told at each attempt to connect."""
+    def refused(self, cause: Cause | None) -> None:
+        """A member does not accept this one. Told at each attempt to connect.
+
+        None if a caller takes this process for a second one: it says so before it has proven who it is.
+        """
 
     def original_answers(self, address: str) -> None:
         """Another process answers for this member, at its address in the membership."""

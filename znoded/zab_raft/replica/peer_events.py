@@ -92,12 +92,12 @@ class PeerEvents:
         if to := self._running:
             to.snapshots.finished(raft_id, delivered)
 
-    def refused(self, cause: Cause) -> None:
+    def refused(self, cause: Cause | None) -> None:
         if (to := self._running) is None or self._driver.closed:
             return
         if cause is Cause.ADDED_AGAIN:
             self._driver.fail(Excluded("this member was replaced, or removed from the cluster and added again"))
-        elif cause in (Cause.HELD, Cause.HELD_ELSEWHERE, Cause.REMOVED):
+        elif cause in (None, Cause.HELD, Cause.HELD_ELSEWHERE, Cause.REMOVED):
             to.rollbacks.refused(cause)
             to.copy_check.refused(cause)
 

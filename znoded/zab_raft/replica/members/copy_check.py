@@ -56,7 +56,7 @@ class CopyCheck:
     def original_answers(self, address: str) -> None:
         self._on_copy(f"its original answers at {address}")
 
-    def refused(self, cause: Cause) -> None:
+    def refused(self, cause: Cause | None) -> None:
         """A member does not accept this one. The process at the membership's address waits for its rival to end."""
         if cause is Cause.HELD_ELSEWHERE or (cause is Cause.HELD and not self._peers.placement.is_confirmed):
             self._refused_periods.add(self._ticks // self._period_ticks)

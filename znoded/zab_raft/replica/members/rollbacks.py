@@ -68,10 +68,7 @@ class RollbackGuard:
     def fault(self) -> str:
         """Why this member must not serve: it conflicts with another one, and no quorum is on its side."""
         conflicts = self._raft.conflicts
-        if not conflicts or self._node.leader != NOBODY:
-            return ""
-        configuration = self._node.configuration
-        if configuration.is_quorum(filter(self._members.is_connected, configuration.deciders - conflicts.keys())):
+        if not conflicts or self._node.leader != NOBODY or self._reaches_quorum():
             return ""
         return self._describe(min(conflicts))
 
@@ -95,7 +92,7 @@ class RollbackGuard:
         """Raises JuteError."""
         self._take(raft_id, Lineage.decode(payload))
 
-    def refused(self, cause: Cause) -> None:
+    def refused(self, cause: Cause | None) -> None:
         """A member is in reach, and tells nothing. If it has removed this one, it has newer data for sure."""
         if cause is Cause.REMOVED or self._ticks < MAX_REFUSED_WAITS * self._wait_ticks:
             self._prolong_wait()
@@ -121,7 +118,8 @@ class RollbackGuard:
             raft.conflicts.pop(raft_id, None)
             del self._lineages[raft_id]
         self._report_conflicts()
-        self._lacking_ticks = self._lacking_ticks + 1 if node.leader == NOBODY and raft.lacks_known_commit else 0
+        is_held_up = node.leader == NOBODY and raft.lacks_known_commit and self._reaches_quorum()
+        self._lacking_ticks = self._lacking_ticks + 1 if is_held_up else 0
         if self._lacking_ticks == WARNING_ELECTIONS * raft.options.election_ticks:
             _log.warn(
                 "another member has committed up to index {known}, and this member's log ends at {own}: waiting for a "
@@ -131,6 +129,11 @@ class RollbackGuard:
                 known=raft.known_commit.index,
                 own=node.last_index,
             )
+
+    def _reaches_quorum(self) -> bool:
+        configuration = self._node.configuration
+        agreeing = configuration.deciders - self._raft.conflicts.keys()
+        return bool(agreeing) and configuration.is_quorum(filter(self._members.is_connected, agreeing))
 
     def _own(self) -> Lineage:
         return Lineage(self._node.committed_end, self._members.cluster.term_starts)
