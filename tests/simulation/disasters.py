@@ -160,6 +160,8 @@ class Disasters:
         server = self._simulation.machines[1]
         if self._operator.files[1] or self._simulation.clusters.current is None or server.is_broken:
             return
+        if not self._simulation.reference.changes:
+            return  # it would count as empty, and the reference cannot follow zxids that start again
         yield from self._stop_all()
         roles = self._drawn_roles(voters or self._chance.choice((1, 2, 3, 3, 3)))
         self._world.note(f"the standalone server grows to {roles}")
@@ -284,7 +286,8 @@ class Disasters:
         whole = {each.last_voter.id for each in members if each.is_whole}
         if len(whole) < len(members) and not any(cluster.voters[each].applied_index for each in whole):
             return True  # the member that bootstrapped it was damaged before any other had the data
-        is_blocked = self._repair_keeps_voter_out(members)
+        has_no_witness = any(each.is_rolled_back and not each.runs for each in members)
+        is_blocked = has_no_witness or self._repair_keeps_voter_out(members)
         if not (cluster.has_lost_disk or is_blocked or any(each.is_broken or each.has_lost_log for each in members)):
             return False
         (latest,) = cluster.configurations_since(1 << 62)
