@@ -305,7 +305,7 @@ class Operator:
         for number, role in self.members().items():
             machine, recorded = self._simulation.machine(number), leader.replica.membership.by_number.get(number)
             has_moved = recorded is not None and recorded.peer != addresses.of(number)
-            if has_moved and (machine.cluster is None or machine.is_former_member):
+            if has_moved and (machine.cluster is None or machine.is_former_member or machine.has_lost_log):
                 line = server_line(number, role, addresses.sites[number])
                 self.command("replacement at a new address", replace=[number], add=[line])
 

@@ -156,7 +156,8 @@ class Outages:
         simulation.disk_faults.mend()
         simulation._await("expiry after the outage", partial(self._has_expired, dead))
         simulation._await("holders after the outage", lambda: all(each.is_idle for each in sessions))
-        lost = [each.number for each, session_id in sessions.items() if session_id in simulation.reference.ended]
+        live = simulation.reference.state(simulation.reference.last).sessions  # a restore may use an ended id again
+        lost = [each.number for each, session_id in sessions.items() if session_id not in live]
         require(not lost, "sessions survive outages", f"the running clients {lost} lost their sessions to an outage")
         for holder in sessions:
             holder.die()
