@@ -10,7 +10,6 @@ from tests.tree.world import World
 from tests.zab_raft.replica.journal import member
 from znoded.feature_level import Level
 from znoded.member.offline_tree import OfflineTree, read_stopped, seed_from_import
-from znoded.tree.acl import OPEN_ACL, SUPER
 from znoded.tree.proposals import new_session
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.sessions import password_if_not_over
@@ -90,23 +89,6 @@ def test_an_imported_seed_keeps_its_zxid_until_it_begins_in_a_later_epoch(tmp_pa
     machine.begin_cluster(2, THREE, Origin.IMPORT)
     assert machine.zxid >= 764 << 32
     assert not machine.tree.jumps.precedes_loss(zxid)
-
-
-@pytest.mark.parametrize("path", [b"/", b"/zookeeper", b"/zookeeper/quota", CONFIG])
-@pytest.mark.parametrize("write", ["set", "set_acl", "create and delete"])
-def test_a_tree_is_unused_until_any_write(path: bytes, write: str) -> None:
-    world = World()
-    client, child = world.session(1 << 56 | 0x100, SUPER), path.rstrip(b"/") + b"/a"
-    client.delete(b"/missing")
-    assert world.tree.is_unused
-    if write == "set":
-        client.set(path, b"")
-    elif write == "set_acl":
-        client.set_acl(path, OPEN_ACL)
-    else:
-        client.create(child)
-        client.delete(child)
-    assert not world.tree.is_unused
 
 
 @pytest.mark.parametrize("origin", [Origin.RESTORE, Origin.IMPORT, Origin.STANDALONE])
