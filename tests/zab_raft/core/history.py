@@ -222,6 +222,7 @@ class History:
 
     def _check_role(self, member: Member, seen: Seen) -> None:
         node = member.alive
+        require(not node.raft.conflicts, "state machine safety", f"{member.id} conflicts with {node.raft.conflicts}")
         if node.role is Role.FOLLOWER:
             return
         require(member.id in node.configuration.deciders, "only voters campaign", f"{node.role} and no voter")
