@@ -191,7 +191,7 @@ class Gate:
         was_removed = other.raft_id not in self.members and other.raft_id <= self.highest_id
         is_survivor = self._incarnations.has(other.raft_id, other.incarnation)
         if is_successor(self.identity.cell, of=other.cell):
-            return cells
+            return cells  # a known incarnation there is the original of a recovered copy, and no survivor
         if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
                 f"{cells}, {Cause.GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
