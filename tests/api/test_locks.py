@@ -598,3 +598,76 @@ class TestLocksAreTheSame:
     test_deleted = staticmethod(test_a_contender_that_somebody_deletes_hears_of_it)
     test_recipes = staticmethod(test_kazoo_and_curator_wait_for_a_lock_taken_here)
     test_two_znodes = staticmethod(test_a_contender_with_two_znodes_is_reported_once)
+
+
+# ---- withdrawals, and the keys of a keep-alive
+
+
+def withdraw(house: ApiHouse, session: str, number: int = 1) -> bool:
+    return house.done("lock/release", {"session": session, "lock": LOCK, "contender": contender(number)})["released"]
+
+
+def test_a_withdrawal_removes_only_the_named_contender_of_its_session(
+    house: ApiHouse, session: str, other: str
+) -> None:
+    token(acquire(house, session, contender=contender(1)))
+    waiting, last = acquire(house, session, contender=contender(2)), acquire(house, other, contender=contender(1))
+    assert withdraw(house, session, 2)
+    assert waiting.answer()[1]["error"]["code"] == "lock_lost"
+    assert not last.is_answered
+    assert withdraw(house, session)
+    assert not withdraw(house, session)
+    assert token(last) == info(house)["holder"]["token"]
+
+
+@pytest.mark.parametrize("fields", [{}, {"token": 1, "contender": contender(1)}])
+def test_a_release_takes_either_a_token_or_a_contender(house: ApiHouse, session: str, fields: Fields) -> None:
+    assert house.refused("lock/release", {"session": session, "lock": LOCK, **fields}) == "bad_request"
+
+
+@pytest.mark.parametrize("existing", ["/other", LOCK])
+def test_an_acquire_that_its_withdrawal_overtook_gives_up(
+    house: ApiHouse, session: str, monkeypatch: pytest.MonkeyPatch, existing: str
+) -> None:
+    house.put(existing)
+    before = set(house.member.tree.nodes)
+    leader_is_back: Deferred[None] = Deferred()
+    with monkeypatch.context() as patch:
+        patch.setattr(Backend, "fresh", lambda _backend: leader_is_back)
+        late = acquire(house, session, contender=contender(1))
+    assert not withdraw(house, session)
+    assert set(house.member.tree.nodes) == before
+    leader_is_back.callback(None)
+    house.settle()
+    assert late.answer()[1]["error"]["code"] == "superseded"
+    assert children(house) == []
+
+
+def test_a_withdrawal_removes_a_contender_that_is_being_written(house: ApiHouse, session: str) -> None:
+    house.dial().send("lock/acquire", {"session": session, "lock": LOCK, "contender": contender(1)})
+    assert withdraw(house, session)
+    assert children(house) == []
+
+
+def test_no_quota_refuses_a_withdrawal(house: ApiHouse, session: str) -> None:
+    token(acquire(house, session, contender=contender(1)))
+    house.member.tree.keyspace_limit_bytes = 1
+    assert acquire(house, session).answer()[1]["error"]["code"] == "quota_exceeded"
+    assert withdraw(house, session)
+    assert not withdraw(house, session)
+
+
+def test_a_withdrawal_that_cannot_be_written_is_not_confirmed(house: ApiHouse, session: str) -> None:
+    house.replica.writable = False
+    assert house.refused("lock/release", {"session": session, "lock": LOCK, "contender": contender(1)}) == "disk_full"
+
+
+def test_a_keep_alive_reports_the_keys_that_are_not_its_own(house: ApiHouse, session: str, other: str) -> None:
+    acl = [{"scheme": "world", "id": "anyone", "perms": ["create"]}]
+    own = acquire(house, session, acl=acl).answer()[1]["key"]
+    keys = [own, acquire(house, other, lock="/b").answer()[1]["key"], LOCK, "/absent"]
+    assert "missing" not in house.done("session/keepalive", {"session": session})
+    assert house.done("session/keepalive", {"session": session, "keys": keys})["missing"] == keys[1:]
+    assert house.done("session/keepalives", {"sessions": [session, other], "keys": keys})["missing"] == keys[2:]
+    house.done("session/close", {"session": other})
+    assert house.done("session/keepalives", {"sessions": [session, other], "keys": keys})["missing"] == keys[1:]

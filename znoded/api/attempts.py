@@ -26,11 +26,11 @@ class Wish(NamedTuple):
     lock: bytes
     session: Session
     contender: bytes
-    value: bytes
-    acl: Acls | None
     identities: Identities
-    asked_at: int | None
-    on_wait: OnWait
+    value: bytes = b""
+    acl: Acls | None = None
+    asked_at: int | None = None
+    on_wait: OnWait = lambda: None
 
 
 class Attempt:

@@ -40,15 +40,19 @@ class LockOperations:
         session = await self._sessions.opened_by(asked["session"])
         contender = asked["contender"].encode() if "contender" in asked else new_contender()
         acl, value = acl_of(asked.get("acl")), bytes_of(asked)
-        wish = Wish(lock.encode(), session, contender, value, acl, identities, asked_at, on_wait)
+        wish = Wish(lock.encode(), session, contender, identities, value, acl, asked_at, on_wait)
         held = await self._locks.acquire(wish, asked["timeout_ms"] / 1000)
         told = {called: held.token, "key": text_of(held.path), "contender": contender.decode()}
         return {**told, **after_barrier(self._backend)}
 
     async def lock_release(self, asked: Fields, identities: Identities) -> Fields:
-        """Give a lock back; it may be gone already."""
+        """Give a lock back, or withdraw a contender; it may be gone already."""
         session = await self._sessions.opened_by(asked["session"])
-        released = await self._locks.release(asked["lock"].encode(), session, asked["token"], identities)
+        lock = asked["lock"].encode()
+        if "token" in asked:
+            released = await self._locks.release(lock, session, asked["token"], identities)
+        else:
+            released = await self._locks.withdraw(Wish(lock, session, asked["contender"].encode(), identities))
         return {"released": released, **after_barrier(self._backend)}
 
     async def lock_info(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:

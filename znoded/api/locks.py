@@ -271,6 +271,34 @@ class Locks:
         own = sorted(contender for contender in found if contender is not None and contender.token == token)
         return await self._delete(own[0].path, token, identities) if own else False
 
+    async def withdraw(self, wish: Wish) -> bool:
+        """Delete the session's contenders of this name, whichever request made them: whether there was one.
+
+        An acquire that is queued later finds a deletion in the history, and gives up (`_require_current`).
+        """
+        attempt, was_queued = Attempt(wish), False
+        await self._backend.fresh()
+        if not self._named(attempt):
+            await self._record_withdrawal(attempt)
+        while named := self._named(attempt):
+            was_queued |= await self._delete(named[0], czxid_of(self._backend.tree.nodes[named[0]]), wish.identities)
+        return was_queued
+
+    async def _record_withdrawal(self, attempt: Attempt) -> None:
+        """Create and delete a key with the contender's name, and its missing parents, in one transaction."""
+        paths = [attempt.path]
+        while (parent := parent_of(paths[-1])) not in self._backend.tree.nodes:
+            paths.append(parent)
+        steps = [(Kind.CREATE, path) for path in reversed(paths)] + [(Kind.DELETE, path) for path in paths]
+        ops = tuple(TxnOp(kind, path, b"", None, 0, -1, None, parents=False) for kind, path in steps)
+        try:
+            await self._backend.write(TxnRequest(0, (), ops, ()), attempt.wish.identities)
+        except errors.ApiError as error:
+            if error.code in ("key_exists", "no_such_key"):  # a parent came or went meanwhile
+                await self._record_withdrawal(attempt)
+            elif "op" not in error.body:  # the tree would refuse an acquire likewise, as for a quota or an ACL
+                raise
+
     async def _delete(self, path: bytes, token: int, identities: Identities, version: int = -1) -> bool:
         """Whether it was there, in this version. Who may not read it may still delete it, though not compare."""
         may_compare = allowed(self._backend.tree.acls.get(path), READ, identities)

@@ -23,7 +23,7 @@ from znoded.tree.acl import Identities
 from znoded.tree.cost import CommandCosts
 from znoded.tree.history.history import PastNode
 from znoded.tree.txn_records import Compare, Kind, OpResult, Relation, Target, TxnOp, TxnRequest
-from znoded.tree.znode import parsed_stat, stat_of
+from znoded.tree.znode import owner_of, parsed_stat, stat_of
 
 #: The scheduler's lane in which a keep-alive waits behind neither reads nor lock waiters.
 KEEP_ALIVE_LANE = "API keep-alives"
@@ -61,12 +61,21 @@ class Operations:
         """Hear of it, and answer when the leader has: whoever is answered has its full timeout."""
         session = await self._sessions.opened_by(asked["session"])
         await self._backend.require_session(session.id, KEEP_ALIVE_LANE)
-        return {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms, **after_barrier(self._backend)}
+        granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
+        return {**granted, **self._missing(asked, {session.id}), **after_barrier(self._backend)}
 
     async def session_keepalives(self, asked: Fields, identities: Identities) -> Fields:
         """The same for many sessions."""
-        alive = await self._sessions.keep_alive(asked["sessions"], KEEP_ALIVE_LANE)
-        return {"alive": alive, **after_barrier(self._backend)}
+        confirmed = await self._sessions.keep_alive(asked["sessions"], KEEP_ALIVE_LANE)
+        alive = [session_id is not None for session_id in confirmed]
+        return {"alive": alive, **self._missing(asked, set(filter(None, confirmed))), **after_barrier(self._backend)}
+
+    def _missing(self, asked: Fields, session_ids: set[int]) -> Fields:
+        """The `keys` of a keep-alive that are not ephemerals of these sessions. It reveals nothing of other keys."""
+        if "keys" not in asked:
+            return {}
+        nodes = {key: self._backend.tree.nodes.get(key.encode()) for key in asked["keys"]}
+        return {"missing": [key for key, node in nodes.items() if node is None or owner_of(node) not in session_ids]}
 
     async def session_close(self, asked: Fields, identities: Identities) -> Fields:
         """End it."""

@@ -48,12 +48,12 @@ class Sessions:
             raise errors.session_expired()
         return self._tree.sessions[live.session_id]
 
-    async def keep_alive(self, secrets: list[str], lane: str) -> list[bool]:
-        """For each secret, whether the leader has confirmed its session. False is no proof that it has ended."""
+    async def keep_alive(self, secrets: list[str], lane: str) -> list[int | None]:
+        """For each secret, the id of its session if the leader has confirmed it. None is no proof that it has ended."""
         heard = await self._hear(secrets, lane)
         await self._backend.fresh(lane)
         still = [None if live is None else self._live(secret) for secret, live in zip(secrets, heard, strict=True)]
-        return [live is not None and not live.closing for live in still]
+        return [None if live is None or live.closing else live.session_id for live in still]
 
     async def _hear(self, secrets: list[str], lane: str) -> list[LiveSession | None]:
         """Count a request as a sign of life of these sessions. Raises not_leader if it cannot be served here."""
