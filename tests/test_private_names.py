@@ -29,6 +29,7 @@ PRIVATE_NAMES = {
     "kazoo.protocol.connection": {
         "_CONNECTION_DROP",
         "_SESSION_EXPIRED",
+        "_connect_attempt",
         "_connection_routine",
         "_expand_client_hosts",
         "_read_sock",

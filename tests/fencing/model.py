@@ -19,7 +19,7 @@ from tests.tree.tables import state
 from tests.tree.world import EPHEMERAL_SEQUENTIAL, START_MS, Client, World, create, delete
 from znoded.fencing import StaleToken
 from znoded.recipes.names import Queue, own, prefixes
-from znoded.recipes.tenure import Standing, Tenure
+from znoded.tenure import Standing, Tenure
 from znoded.tree.lock_delay import Delays
 from znoded.tree.tree import Tree
 

@@ -10,7 +10,7 @@ from tests.fencing.model import Model
 from tests.fencing.resources import GuardedNumber, Violation
 from tests.fencing.seeds import run_seeds
 from znoded.fencing import InProcessGuard
-from znoded.recipes.tenure import Tenure
+from znoded.tenure import Tenure
 
 SEEDS = 20
 

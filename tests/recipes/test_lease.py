@@ -6,7 +6,7 @@ from tests.support.waiting import wait_until
 from znoded.recipes import Lease, Standing
 from znoded.recipes.clock import SystemClock
 from znoded.recipes.connection import Connection
-from znoded.recipes.tenure import Tenure
+from znoded.tenure import Tenure
 
 
 @pytest.fixture

@@ -35,7 +35,7 @@ from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.stat import Stat
 from znoded.recipes.names import Queue, own, prefixes
-from znoded.recipes.tenure import Standing, Tenure
+from znoded.tenure import Standing, Tenure
 
 WORKERS = 3
 #: Clients with smaller numbers are those of every simulation.

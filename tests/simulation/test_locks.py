@@ -13,7 +13,7 @@ from tests.simulation import locks
 from tests.simulation.search import any_seed, unreached
 from tests.zab_raft.core.history import Violation
 from znoded.fencing import InProcessGuard
-from znoded.recipes.tenure import Tenure
+from znoded.tenure import Tenure
 
 #: Seeds that found something once.
 FAILED_SEEDS = (1796185770, 1796187311, 1796205961, 8000236, 1796423431321)

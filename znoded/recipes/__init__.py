@@ -17,7 +17,7 @@ from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, ConfigUnavai
 from znoded.recipes.guarded import GuardedTransaction
 from znoded.recipes.lease import Lease
 from znoded.recipes.lock import FencedLock, FencedReadLock, FencedWriteLock
-from znoded.recipes.tenure import Standing
+from znoded.tenure import Standing
 
 __all__ = [
     "AcquireCancelled",

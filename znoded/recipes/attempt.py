@@ -17,7 +17,7 @@ from kazoo.exceptions import (
 )
 
 from znoded.recipes.clock import Clock, Event
-from znoded.recipes.connection import Connection, per_client
+from znoded.recipes.connection import Connection, cap_backoff, per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply, Send
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout
 from znoded.recipes.keeper import CONFIRMATIONS
@@ -26,9 +26,9 @@ from znoded.recipes.listings import Listings
 from znoded.recipes.names import Contender, own, prefixes
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.session import UNANSWERED, SessionTimeout
-from znoded.recipes.tenure import Tenure
 from znoded.recipes.wakeups import Wakeups
 from znoded.recipes.watching import Watching
+from znoded.tenure import Tenure
 
 #: How long a failed attempt waits for its place in the queue to be gone, which goes on behind its back then.
 TIDY_PATIENCE_S = 1.0
@@ -46,6 +46,7 @@ class Wanted:
     clock: Clock
     curator_read_write: bool
     handover_s: float
+    survive_outage: bool
 
 
 class _PlaceLost(Exception):
@@ -60,6 +61,7 @@ class Attempt:
         self._recipe_connection = connection
         self._client = connection.client
         self._dispatcher = per_client(self._client, Dispatcher)
+        per_client(self._client, cap_backoff)
         self._timeout_s = timeout_s
         self._ends_s = None if timeout_s is None else wanted.clock.now_s() + timeout_s
         self._waits = waits
@@ -146,7 +148,7 @@ class Attempt:
             self._own_id,
             stat.czxid,
             stat.ephemeralOwner,
-            Tenure(sent_s, timeout_s, wanted.grace_s),
+            Tenure(sent_s, timeout_s, wanted.grace_s, wanted.survive_outage),
             timeout_s / CONFIRMATIONS,
             wanted.on_standing,
             wanted.clock,

@@ -15,12 +15,15 @@ from kazoo.hosts import collect_hosts
 
 from znoded.addresses import Address
 from znoded.forks import Origin
+from znoded.recipes.clock import Event
 from znoded.recipes.inherited import is_inherited, note_use, refuse
 
 CONNECT_TIMEOUT_S = 15.0
 CLOSE_TIMEOUT_S = 5.0
 _POLL_S = 0.005
 _RETRY = {"max_tries": -1, "delay": 0.05, "max_delay": 1.0}
+#: The smaller of Kazoo's two defaults for `max_delay`.
+_KAZOO_MAX_DELAY_S = 60
 _SETTINGS = (
     "auth_data", "ca", "certfile", "check_hostname", "keyfile", "keyfile_password", "logger", "randomize_hosts",
     "read_only", "use_ssl", "verify_certs",
@@ -56,6 +59,33 @@ def send_request(client: Any, op: int, body: bytes, decode: Callable[[bytes, int
     result = client.handler.async_result()
     client._call(SimpleNamespace(type=op, serialize=lambda: body, deserialize=decode), result)
     return result
+
+
+def cap_backoff(client: Any) -> None:
+    """Cap Kazoo's default pause between reconnects, which outlasts the session after a long outage.
+
+    Kazoo's thread has its own copy of the retry policy, which is reachable only as an argument.
+    """
+    connect = client._connection._connect_attempt
+
+    def capped(*arguments: Any) -> Any:
+        retry = arguments[-1]
+        if retry.max_delay >= _KAZOO_MAX_DELAY_S and retry.max_tries in (None, -1):
+            retry.max_delay = _RETRY["max_delay"]
+        return connect(*arguments)
+
+    client._connection._connect_attempt = capped
+
+
+class Removals:
+    """The removals of one client's contenders that no server has answered yet."""
+
+    def __init__(self, _client: Any) -> None:
+        self.unanswered: set[Event] = set()
+
+    def wait(self, timeout_s: float | None = None) -> bool:
+        """Wait for their answers; whether all have come."""
+        return all(each.wait(timeout_s) for each in self.unanswered.copy())
 
 
 def _like(client: Any) -> Any:
@@ -101,7 +131,7 @@ class Connection:
                 raise ConnectionError(f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s")
 
     def close(self) -> None:
-        """End a new client's session. Without a connection this does not wait: the session then expires."""
+        """End a new client's session once its contenders are removed. Without a connection this does not wait."""
         if not self.is_own or self.origin.is_inherited:
             return
         timeout_s = CLOSE_TIMEOUT_S if self.client.connected else 0.0
@@ -110,6 +140,7 @@ class Connection:
         self._is_closed.wait(timeout_s)
 
     def _close(self) -> None:
+        per_client(self.client, Removals).wait()
         with suppress(OSError, KazooException):
             self.client.stop()
         with suppress(OSError, KazooException):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -100,6 +101,7 @@ class Dispatcher:
         self._queues: dict[Priority, OrderedDict[Reply, Send]] = {each: OrderedDict() for each in Priority}
         self._sent: dict[Reply, list[Any]] = {}
         self._after_loss: dict[Callable[[], object], None] = {}
+        self._retries: deque[tuple[float, Callable[[], object]]] = deque()
         self._handled_epoch = 0
         self._is_running = False
         client.add_listener(self._connection_changed)
@@ -111,6 +113,11 @@ class Dispatcher:
             self._queues[priority][reply] = send
         self._start()
         return reply
+
+    def retry_later(self, callback: Callable[[], object]) -> None:
+        """Call back on the dispatcher's thread, after about POLL_S."""
+        self._retries.append((time.monotonic() + POLL_S, callback))
+        self._start()
 
     def withdraw(self, reply: Reply) -> bool:
         """Drop a request unless it has been sent; whether it was dropped."""
@@ -163,10 +170,12 @@ class Dispatcher:
             self._wake.clear()
             self._handle_loss()
             self._collect()
+            while self._retries and self._retries[0][0] <= time.monotonic():
+                self._retries.popleft()[1]()
             self._send()
             if not self._wake.wait(POLL_S):
                 with self._guard:
-                    if not (self._sent or self._after_loss or any(self._queues.values())):
+                    if not (self._sent or self._retries or self._after_loss or any(self._queues.values())):
                         self._is_running = False
                         return
 

@@ -12,8 +12,9 @@ from znoded.recipes.clock import Clock
 from znoded.recipes.connection import connected
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.lease import Lease, OnStanding
-from znoded.recipes.lock import GRACE_S, FencedLock
+from znoded.recipes.lock import FencedLock
 from znoded.recipes.names import holder
+from znoded.tenure import GRACE_S
 
 T = TypeVar("T")
 
@@ -42,11 +43,20 @@ class FencedElection:
         grace_s: float = GRACE_S,
         on_standing: OnStanding | None = None,
         clock: Clock | None = None,
+        survive_outage: bool = False,
     ) -> None:
         self.path = path
         self._client = client
         self._identifier = identifier
-        self._lock = FencedLock(client, path, identifier, grace_s=grace_s, on_standing=on_standing, clock=clock)
+        self._lock = FencedLock(
+            client,
+            path,
+            identifier,
+            grace_s=grace_s,
+            on_standing=on_standing,
+            clock=clock,
+            survive_outage=survive_outage,
+        )
         self._shadow: Lease | None = None
         self._is_cancelled = False
 

@@ -30,8 +30,8 @@ class Dialer:
     """Takes the place of the handler in the client's connection, to bound the time that one server can cost."""
 
     def __init__(self, client: Any) -> None:
-        #: For opening a connection. It doubles with each timeout of that address.
-        self.limit_s = math.inf
+        #: For opening a connection. It doubles with each timeout of that address, up to the second.
+        self.limit_s = self.max_limit_s = math.inf
         self._handler = client.handler
         self._timeouts: Counter[Address] = Counter()
         self._skips: Counter[Address] = Counter()
@@ -53,7 +53,7 @@ class Dialer:
         if self._skips[address] > 0:
             self._skips[address] -= 1
             raise ConnectionAbortedError(0, "skipping a server that was silent")
-        limit_s = self.limit_s * 2 ** min(self._timeouts[address], 16)
+        limit_s = max(self.limit_s, min(self.limit_s * 2 ** min(self._timeouts[address], 16), self.max_limit_s))
         try:
             return self._handler.create_connection(address=address, timeout=min(timeout, limit_s), **options)
         except TimeoutError:
@@ -97,6 +97,8 @@ class Failover:
         is_connected, stream = client.connected, client._connection._socket
         usual_s = timeout_s * PATIENCE * (1 if len(client.hosts) > 1 else 2)
         self._dialer.limit_s = max(PATIENCE_MIN_S, usual_s / 2)
+        # After an outage, the session has one timeout to get past the hosts that are still dead.
+        self._dialer.max_limit_s = max(2 * PATIENCE_MIN_S, timeout_s / 2 / len(client.hosts))
         if not is_waiting:
             self._position, self._look_s = None, -math.inf
             return math.inf

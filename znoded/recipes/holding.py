@@ -19,7 +19,7 @@ from znoded.recipes.clock import Clock
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, session_id
 from znoded.recipes.session import ENDED, UNANSWERED
-from znoded.recipes.tenure import Standing, Tenure
+from znoded.tenure import Standing, Tenure
 
 
 class Confirmation(NamedTuple):
@@ -66,7 +66,7 @@ class Holding:
         with self._guard:
             now_s = self._clock.now_s()
             standing = self._standing(now_s)
-            remaining_s = self._tenure.ends_s - now_s if standing is Standing.SAFE else 0.0
+            remaining_s = self._tenure.certain_until_s - now_s if standing is Standing.SAFE else 0.0
             return standing, self._tenure.changes_in_s(now_s), remaining_s
 
     def end(self) -> None:

@@ -17,7 +17,7 @@ from znoded.recipes.errors import SessionTimeoutUnknown
 from znoded.recipes.failover import Failover
 from znoded.recipes.holding import Confirmation, Holding
 from znoded.recipes.session import SessionTimeout
-from znoded.recipes.tenure import Standing
+from znoded.tenure import Standing
 
 #: How often within a session timeout the holder makes sure that it holds the lock.
 CONFIRMATIONS = 4

@@ -15,8 +15,8 @@ from znoded.recipes.guarded import GuardedTransaction, check_process
 from znoded.recipes.holding import Holding
 from znoded.recipes.keeper import Keeper
 from znoded.recipes.removal import remove_in_background
-from znoded.recipes.tenure import Standing, Tenure
 from znoded.recipes.workers import Workers
+from znoded.tenure import Standing, Tenure
 
 RELEASE_PATIENCE_S = 5.0
 #: The default of arguments that are required, but follow one that has two names.
@@ -70,6 +70,8 @@ class Lease:
         self._is_telling = False
         self._is_released = False
         self._is_over: Event = client.handler.event_object()
+        #: One for each thread in `wait_until_safe`.
+        self._paused: set[Event] = set()
         keeper = per_client(client, Keeper, clock)
         self._holding = Holding(client, nodes, session, tenure, clock, keeper.review)
         keeper.add(self._holding, self._report, confirm_every_s)
@@ -97,6 +99,22 @@ class Lease:
         if self.standing is Standing.LOST:
             raise LeaseLost(f"the lease of {self.path} with token {self.token} has ended")
         return GuardedTransaction(self._client, self.node, self.token)
+
+    def wait_until_safe(self, timeout_s: float | None = None) -> bool:
+        """Wait while the lease is in jeopardy; whether it is safe then."""
+        ends_s = None if timeout_s is None else self._clock.now_s() + timeout_s
+        changed: Event = self._client.handler.event_object()
+        self._paused.add(changed)
+        try:
+            while (standing := self.standing) is Standing.JEOPARDY:
+                left_s = None if ends_s is None else ends_s - self._clock.now_s()
+                if left_s is not None and left_s <= 0:
+                    break
+                self._clock.wait(changed, left_s)
+                changed.clear()
+        finally:
+            self._paused.discard(changed)
+        return standing is Standing.SAFE
 
     def wait_until_over(self, timeout_s: float | None = None) -> bool:
         """Wait until the lease is lost or released; whether it is."""
@@ -129,6 +147,8 @@ class Lease:
 
     def _report(self, standing: Standing) -> None:
         """From the keeper, on any thread."""
+        for changed in self._paused.copy():
+            changed.set()
         if self._origin.is_inherited:  # greenlets survive a fork
             self._is_over.set()
             return

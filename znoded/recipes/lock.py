@@ -14,8 +14,8 @@ from znoded.recipes.connection import Connection, check_client, connected
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.names import queue
+from znoded.tenure import GRACE_S
 
-GRACE_S = 45.0
 TRY_PATIENCE_S = 10.0
 
 #: The leases of the `with` blocks that this thread, greenlet or task is in.
@@ -27,8 +27,8 @@ class FencedLock:
 
     `client` is a started KazooClient, or "HOST:PORT,...": then each acquire has a session of its own, which ends with
     its lease. `identifier` is what `contenders` and Kazoo's locks show of this one.
-    `grace_s` is how long a holder without contact hopes before its lease is lost; the session timeout bounds it, since
-    behind that the lock may be another's. `on_standing(lease, standing)` is told of jeopardy, safe again, and lost.
+    `on_standing(lease, standing)` is told of jeopardy, safe again, and lost. `grace_s` is how long jeopardy may last.
+    The session timeout bounds it, unless `survive_outage` is set: such a holder must pause in jeopardy.
     `curator_read_write` also excludes Curator's InterProcessReadWriteLock, at the cost of a third znode. An acquire
     that had to wait waits `handover_s` longer, so that a holder whose znodes were deleted by hand can stop.
 
@@ -49,6 +49,7 @@ class FencedLock:
         clock: Clock | None = None,
         curator_read_write: bool = False,
         handover_s: float = 0.0,
+        survive_outage: bool = False,
     ) -> None:
         check_client(client)
         self.path = path
@@ -62,6 +63,7 @@ class FencedLock:
             clock or SYSTEM_CLOCK,
             curator_read_write,
             handover_s,
+            survive_outage,
         )
         # No mutex guards these, since a fork could copy it locked. Each operation on them is atomic.
         self._attempts: set[Attempt] = set()

@@ -11,7 +11,7 @@ from typing import Any
 from kazoo.exceptions import NoNodeError
 
 from znoded.recipes.clock import Event
-from znoded.recipes.connection import per_client
+from znoded.recipes.connection import Removals, per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, Send
 from znoded.recipes.guarded import HELD_VERSION
 from znoded.recipes.names import KEPT, own
@@ -23,30 +23,41 @@ Steps = Generator[Send, Reply, None]
 
 
 def remove_in_background(client: Any, path: str, own_id: str, nodes: Sequence[str] = ()) -> Event:
-    """Begin to take the contender with this id out of the queue at `path`; the event is set once it is gone.
+    """Begin to take the contender with this id out of the queue at `path`; the event is set by a server's answer.
 
-    That goes on for as long as it takes, across lost connections; with the session, the contender is gone as well.
+    It is repeated after lost connections and refusals, until the contender or its session is gone.
     `nodes` are its znodes if they are known. The request that made them must have been sent.
     """
-    dispatcher = per_client(client, Dispatcher)
-    is_gone: Event = client.handler.event_object()
-    steps = _delete(client, nodes) if nodes else _find_and_delete(client, path, own_id)
+    dispatcher, unanswered = per_client(client, Dispatcher), per_client(client, Removals).unanswered
+    is_answered: Event = client.handler.event_object()
+    refused_session: int | None = None
 
-    def submit(send: Send) -> None:
-        dispatcher.submit(send, Priority.UPKEEP).then(partial(answered, send))
+    def begin() -> None:
+        steps = _delete(client, nodes) if nodes else _find_and_delete(client, path, own_id)
+        submit(steps, next(steps))
 
-    def answered(send: Send, reply: Reply) -> None:
+    def submit(steps: Steps, send: Send) -> None:
+        dispatcher.submit(send, Priority.UPKEEP).then(partial(answered, steps, send))
+
+    def answered(steps: Steps, send: Send, reply: Reply) -> None:
+        nonlocal refused_session
         try:
-            submit(send if isinstance(reply.error, UNANSWERED) else steps.send(reply))
+            submit(steps, send if isinstance(reply.error, UNANSWERED) else steps.send(reply))
             return
         except (StopIteration, *ENDED):
             pass
-        except Exception:
-            log.exception("could not delete a contender for %s; it stays until its session ends", path)
-        is_gone.set()
+        except Exception as error:
+            if refused_session is None:
+                log.warning("cannot delete a contender for %s (%r); retrying until its session ends", path, error)
+                refused_session = reply.session
+            if reply.session == refused_session:
+                dispatcher.retry_later(begin)
+        unanswered.discard(is_answered)
+        is_answered.set()
 
-    submit(next(steps))
-    return is_gone
+    unanswered.add(is_answered)
+    begin()
+    return is_answered
 
 
 def _find_and_delete(client: Any, path: str, own_id: str) -> Steps:

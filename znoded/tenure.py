@@ -2,9 +2,8 @@
 
 The server ends a session that it has not heard for the session timeout, and then the lock is another's. The holder
 knows only what was answered. So it counts from the moment at which it sent the last request that was answered: before
-that moment plus the timeout nobody else can have the lock; behind it somebody may, and the lease is lost at the latest.
-The grace is how long the holder hopes for contact when it has none; it can end a lease sooner than the session would,
-not later.
+that moment plus the timeout nobody else can have the lock. After it somebody may, but a cluster that was down has
+expired no session. So a holder that pauses in jeopardy can wait the whole grace period for the cluster's answer.
 """
 
 from __future__ import annotations
@@ -13,6 +12,8 @@ from enum import Enum
 
 #: Silence for this part of the session timeout is jeopardy, even if no connection broke.
 SILENCE = 1 / 2
+#: The default grace period.
+GRACE_S = 45.0
 
 
 class Standing(Enum):
@@ -20,16 +21,20 @@ class Standing(Enum):
 
     #: The lock is held.
     SAFE = "safe"
-    #: Contact is lost and the grace is running: hold still. SAFE or LOST follows.
+    #: The lock is not confirmed, and the grace period is running: pause. SAFE or LOST follows.
     JEOPARDY = "jeopardy"
     #: The lock is not held any more. This is final.
     LOST = "lost"
 
 
 class Tenure:
-    """The standing of one lease over time. All times are in seconds of one clock."""
+    """The standing of one lease over time. All times are in seconds of one clock.
 
-    def __init__(self, heard_s: float, session_timeout_s: float, grace_s: float) -> None:
+    Without `survive_outage`, the lease is also lost as soon as its session may have expired.
+    """
+
+    def __init__(self, heard_s: float, session_timeout_s: float, grace_s: float, survive_outage: bool = False) -> None:
+        self._survive_outage = survive_outage
         self._heard_s = heard_s
         self._session_timeout_s = session_timeout_s
         self._granted_s = session_timeout_s
@@ -43,9 +48,14 @@ class Tenure:
         return self._session_timeout_s
 
     @property
+    def certain_until_s(self) -> float:
+        """Until when the lock is held, whatever happens."""
+        return min(self._heard_s + self._session_timeout_s, self._grace_ends_s)
+
+    @property
     def ends_s(self) -> float:
         """When it is lost unless contact is made before."""
-        return min(self._heard_s + self._session_timeout_s, max(self._jeopardy_s, self._heard_s) + self._grace_s)
+        return self._grace_ends_s if self._survive_outage else self.certain_until_s
 
     def standing(self, now_s: float) -> Standing:
         """What holds now. Once this was LOST it stays so."""
@@ -88,6 +98,10 @@ class Tenure:
     def end(self) -> None:
         """The lock was released, or is known to be gone."""
         self._has_ended = True
+
+    @property
+    def _grace_ends_s(self) -> float:
+        return max(self._jeopardy_s, self._heard_s) + self._grace_s
 
     @property
     def _jeopardy_s(self) -> float:
