@@ -24,8 +24,8 @@ def members_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(random, "shuffle", lambda members: None)
 
 
-def refused(code: str) -> tuple[int, dict[str, Any]]:
-    return 503, {"error": {"code": code, "message": "it is refused", "action": "Ask later."}}
+def refused(code: str, status: int = 503) -> tuple[int, dict[str, Any]]:
+    return status, {"error": {"code": code, "message": "it is refused", "action": "Ask later."}}
 
 
 def session_of(cell: FakeCell, client: Client, timeout_ms: int = 10_000) -> Session:
@@ -188,20 +188,24 @@ def test_a_wait_for_a_lock_that_is_over_is_repeated_without_a_wait() -> None:
     assert [asked.fields["timeout_ms"] for asked in well.asked_for("lock/acquire")] == [0]
 
 
-def test_a_lock_that_fails_is_withdrawn_if_its_member_broke_off_before() -> None:
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_lock_that_fails_is_withdrawn_if_its_member_broke_off_before(is_old) -> None:
     """The other one need not know what the first one put in line."""
     cell = FakeCell(2)
     first, second = cell.members
     client = cell.client()
     session = session_of(cell, client, 100_000)
     second.answers["lock/acquire"] = refused("disk_full")
+    second.answers["lock/release"] = refused("bad_request", 400) if is_old else (200, {"released": True})
     locking = cell.start(client.lock(session, "/lock", timeout_s=5))
     cell.let_pass(1)
     first.close_connections()
     with pytest.raises(ApiError):
         cell.result(locking)
     cell.let_pass(1)
-    assert [asked.fields["timeout_ms"] > 0 for asked in second.asked_for("lock/acquire")] == [True, False]
+    assert second.asked_for("lock/release")[0].fields["contender"] == first.asked[-1].fields["contender"]
+    waits = [asked.fields["timeout_ms"] > 0 for asked in second.asked_for("lock/acquire")]
+    assert waits[:2] == ([True, False] if is_old else [True])
 
 
 def test_a_lock_is_asked_for_again_when_an_earlier_request_took_its_place() -> None:

@@ -11,6 +11,7 @@ from znoded.client.sessions import Session
 from znoded.client.txn import Committed, Txn
 from znoded.client.values import Child, Children, Event, Events, Item, Leader, Page, Progress
 from znoded.forks import ForkError
+from znoded.tenure import Standing
 
 __all__ = [
     "ApiError",
@@ -28,6 +29,7 @@ __all__ = [
     "Page",
     "Progress",
     "Session",
+    "Standing",
     "Txn",
     "Unavailable",
 ]

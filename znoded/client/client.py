@@ -18,12 +18,12 @@ from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
 from znoded.client.http import Lines, ProtocolError, basic
 from znoded.client.io import Io, Signal, new_signal
 from znoded.client.keep_alives import KeepAlives
-from znoded.client.locks import Held, acquire
+from znoded.client.locks import Held, OnStanding, acquire
 from znoded.client.members import Member, Members, parse_members
 from znoded.client.sessions import KEEP_ALIVES, Session
 from znoded.client.sockets import drop_inherited
 from znoded.client.txn import Acl, Txn
-from znoded.client.values import Child, Children, Event, Events, Fields, Item, Leader, Page, Progress, decoded
+from znoded.client.values import Child, Children, Event, Events, Fields, Item, Leader, Page, Progress, decoded, encoded
 from znoded.forks import Origin
 
 #: A member answers sooner than this, if only that it cannot.
@@ -204,9 +204,18 @@ class Client:
 
     # ---- sessions, locks, elections
 
-    async def session(self, timeout_ms: int = 10_000, *, tenant: str | None = None) -> Session:
+    async def session(
+        self,
+        timeout_ms: int = 10_000,
+        *,
+        tenant: str | None = None,
+        survive_outage: bool = False,
+        grace_s: float | None = None,
+    ) -> Session:
         """A session that is kept alive until it is closed, or cannot be kept alive any more.
 
+        It is lost one timeout after its last confirmation, or after `grace_s` in jeopardy. With `survive_outage` only
+        `grace_s` counts, by default 45 s, and the holders of its locks must pause in jeopardy.
         Through a proxy with several cells, it is opened in the cell of `tenant`.
         """
         asked_s = self.io.now_s()
@@ -216,28 +225,50 @@ class Client:
             asked_s = self.io.now_s()
             await self.call("session/keepalive", {"session": answer["session"]})
         session = Session(
-            self, answer["session"], answer["id"], answer["timeout_ms"], asked_s, self._keep_alives, tenant
+            self,
+            answer["session"],
+            answer["id"],
+            answer["timeout_ms"],
+            asked_s,
+            self._keep_alives,
+            tenant,
+            survive_outage=survive_outage,
+            grace_s=grace_s,
         )
         self._sessions.add(session)
         return session
 
     async def lock(
-        self, session: Session, lock: str, *, timeout_s: float = 30.0, value: bytes = b"", acl: Acl | None = None
+        self,
+        session: Session,
+        lock: str,
+        *,
+        timeout_s: float = 30.0,
+        value: bytes = b"",
+        acl: Acl | None = None,
+        shared: bool = False,
+        on_standing: OnStanding | None = None,
     ) -> Held:
         """Wait for a lock, for 600 s at most. Leaves nothing in line behind when it is cancelled.
 
+        `shared` takes a read lock. `on_standing(held, standing)` is told of jeopardy, safe again, and lost.
         Raises ApiError, with lock_timeout if it was not free in time, and with session_expired if the session may have
         expired; ValueError; ForkError.
         """
         if not 0 <= timeout_s <= WAIT_MOST_S:
             raise ValueError(f"timeout_s is {timeout_s:g}; it must be from 0 to {WAIT_MOST_S:g}")
         session.require_own()
+        fields: dict[str, Any] = {"session": session.secret, "lock": lock, "value": encoded(value)}
+        if acl is not None:
+            fields["acl"] = acl
+        if shared:
+            fields["shared"] = True
         # A free lock must not wait for a connection behind the waiters for other locks.
         tries_first = self._connections.is_crowded and lock not in self._waiters
         waiters = self._waiters
         waiters[lock] += 1
         try:
-            return await acquire(self, session, lock, timeout_s, value, acl, tries_first)
+            return await acquire(self, session, fields, timeout_s, tries_first, on_standing)
         finally:
             waiters[lock] -= 1
             if not waiters[lock]:
@@ -381,6 +412,8 @@ class Client:
                 if not isinstance(answer, ApiError):
                     return answer
                 if answer.code not in TRY_ELSEWHERE and not (is_repeatable and answer.code == "outcome_unknown"):
+                    if lane is RELEASE and answer.code == "disk_full":  # it is repeated, and another disk may have room
+                        self.next_member(member)
                     raise answer
                 failure = answer
             if wait_until_s is not None and sent_s + PAUSE_MOST_S < self.io.now_s() < wait_until_s:

@@ -24,4 +24,4 @@ class Unavailable(Exception):
 
 
 class LockLost(Exception):
-    """The session in which a lock was held is over: somebody else may have it."""
+    """A lock is no longer certain to be held: somebody else may have it."""

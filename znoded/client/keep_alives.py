@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from znoded.client.errors import ApiError, Unavailable
 from znoded.client.io import Signal, new_signal
+from znoded.client.values import Fields
 from znoded.forks import ForkError, Origin
 
 if TYPE_CHECKING:
@@ -16,16 +17,20 @@ if TYPE_CHECKING:
 FEW_SESSIONS = 8
 #: With more, a keep-alive waits this share of its session's timeout for others, up to so many in one request.
 DELAY_SHARE, BATCH_SESSIONS = 0.01, 1000
+#: A request names at most so many keys of locks.
+BATCH_KEYS = 1000
 
 
 class Batch:
-    """One request. `alive` has the secrets that it has kept alive, when `done` is set."""
+    """One request. When `done` is set, `alive` has the confirmed secrets and `missing` the keys that are gone."""
 
     def __init__(self, done: Signal, until_s: float) -> None:
         self.done = done
         self.until_s = until_s
         self.secrets: list[str] = []
         self.alive: set[str] = set()
+        self.keys: list[str] = []
+        self.missing: set[str] = set()
 
 
 class KeepAlives:
@@ -39,8 +44,10 @@ class KeepAlives:
         #: The batches that are not sent yet, by the timeout and the tenant of their sessions.
         self._collecting: dict[tuple[int, str | None], Batch] = {}
 
-    async def send(self, secret: str, timeout_ms: int, tenant: str | None, within_s: float) -> None:
-        """Keep a session alive. Raises ApiError, Unavailable.
+    async def send(
+        self, secret: str, timeout_ms: int, tenant: str | None, keys: list[str], within_s: float
+    ) -> set[str]:
+        """Keep a session alive, and return which of its `keys` are gone. Raises ApiError, Unavailable.
 
         A batch only confirms. The session's own request decides about any that it does not confirm, so a server of
         version 0.4 and a session in another cell need nothing else.
@@ -50,15 +57,27 @@ class KeepAlives:
         if self.session_count > FEW_SESSIONS:
             key = timeout_ms, tenant
             batch = self._collecting.get(key)
-            if batch is None or len(batch.secrets) >= BATCH_SESSIONS:
+            if batch is None or len(batch.secrets) >= BATCH_SESSIONS or len(batch.keys) + len(keys) > BATCH_KEYS:
                 batch = self._collecting[key] = Batch(new_signal(io), until_s)
                 io.spawn(self._send_batch(batch, timeout_ms, tenant))
             batch.secrets.append(secret)
+            batch.keys += keys
             await batch.done.wait()
             if secret in batch.alive:
-                return
+                return batch.missing
+        answer = await self._call("session/keepalive", {"session": secret}, keys, max(until_s - io.now_s(), 0.001))
+        return set(answer.get("missing", ()))
+
+    async def _call(self, path: str, fields: Fields, keys: list[str], within_s: float) -> Fields:
+        """Send one request. A server before 0.6 refuses `keys`, and then confirms only the sessions."""
         self._origin.check("this keep-alive")
-        await self._client.call("session/keepalive", {"session": secret}, within_s=max(until_s - io.now_s(), 0.001))
+        if keys:
+            try:
+                return await self._client.call(path, {**fields, "keys": keys}, within_s=within_s)
+            except ApiError as error:
+                if error.code not in ("bad_request", "value_too_large"):
+                    raise
+        return await self._client.call(path, fields, within_s=within_s)
 
     async def _send_batch(self, batch: Batch, timeout_ms: int, tenant: str | None) -> None:
         io = self._client.io
@@ -69,8 +88,8 @@ class KeepAlives:
             fields = {"sessions": batch.secrets, **({"tenant": tenant} if tenant else {})}
             within_s = max(batch.until_s - io.now_s(), 0.001)
             with suppress(ApiError, Unavailable, TimeoutError, ForkError):
-                self._origin.check("this keep-alive")
-                answer = await io.within(within_s, self._client.call("session/keepalives", fields, within_s=within_s))
+                answer = await io.within(within_s, self._call("session/keepalives", fields, batch.keys, within_s))
+                batch.missing = set(answer.get("missing", ()))
                 batch.alive = {
                     secret for secret, is_alive in zip(batch.secrets, answer["alive"], strict=True) if is_alive
                 }

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from znoded.client.cleanup import Cleanup
 from znoded.client.errors import ApiError, Unavailable
+from znoded.client.held_keys import HeldKeys
 from znoded.client.keep_alives import KeepAlives
+from znoded.client.values import Fields
 from znoded.forks import ForkError, Origin
+from znoded.tenure import GRACE_S, Standing, Tenure
 
 if TYPE_CHECKING:
     from znoded.client.client import Client
@@ -36,6 +41,9 @@ class Session:
         asked_s: float,
         keep_alives: KeepAlives | None = None,
         tenant: str | None = None,
+        *,
+        survive_outage: bool = False,
+        grace_s: float | None = None,
     ) -> None:
         """`asked_s` is when it was asked for. `keep_alives` is what it shares with the client's other sessions."""
         self.secret = secret
@@ -45,31 +53,66 @@ class Session:
         self._client = client
         self._keep_alives = keep_alives or KeepAlives(client)
         self._tenant = tenant
-        self._is_over = False
+        self.survive_outage = survive_outage
+        if grace_s is None:
+            grace_s = GRACE_S if survive_outage else math.inf
+        self._tenure = Tenure(asked_s, timeout_ms / 1000, grace_s, survive_outage)
+        self._closing: Cleanup | None = None
+        self.held_keys = HeldKeys()
         self.origin = Origin()
-        #: Called once if the session expires, or may have: whatever was held in it may be held by another.
+        #: Called once if the session is lost: whatever was held in it may be held by another.
         self.on_lost: list[Callable[[], None]] = []
+        self._stop_watching = client.io.spawn(self._report_jeopardy())
         self._stop = client.io.spawn(self._keep_alive())
 
     @property
+    def standing(self) -> Standing:
+        """Whether the cluster has confirmed it recently. LOST after `close`, and in a forked child."""
+        return Standing.LOST if self.origin.is_inherited else self._tenure.standing(self._client.io.now_s())
+
+    @property
     def is_lost(self) -> bool:
-        """Whether it is over, or may be. In a forked child it is."""
-        return self._is_over or self.origin.is_inherited or self._client.io.now_s() >= self.lost_at_s
+        """Whether it has ended, or this client has given it up. That is final."""
+        return self.standing is Standing.LOST
 
     def require_own(self) -> None:
         """Raises ForkError in a forked child."""
         self.origin.check(f"the session {self.id}", "open a session in this process")
 
     async def close(self) -> None:
-        """End it: what it held is free. In a forked child it does nothing."""
+        """End it: what it held is free. In a forked child it does nothing.
+
+        If no member answers within the client's `patience_s`, it returns, and goes on in the background.
+        """
         if self.origin.is_inherited:
             return
         self._stop()
-        if self._is_over:
-            return
-        self._is_over = True
+        self.on_lost = []
         with suppress(ApiError, Unavailable):
-            await self._client.call("session/close", {"session": self.secret})
+            await self._end().result()
+
+    def _end(self) -> Cleanup:
+        """Tell the application, and then the cluster, which may have kept the session through an outage."""
+        self._tenure.end()
+        self._stop_watching()
+        callbacks, self.on_lost = self.on_lost, []
+        for callback in callbacks:
+            try:
+                callback()
+            except Exception:
+                log.exception("on_lost failed for the session %s", self.id)
+        self.held_keys.doubt_all()
+        self._closing = self._closing or Cleanup(self._client.io, self.origin, self._send_close)
+        return self._closing
+
+    async def _send_close(self) -> Fields:
+        return await self._client.call("session/close", {"session": self.secret})
+
+    async def _report_jeopardy(self) -> None:
+        io = self._client.io
+        while self.standing is Standing.SAFE:
+            await io.sleep(self._tenure.changes_in_s(io.now_s()))
+        self.held_keys.doubt_all()
 
     async def _keep_alive(self) -> None:
         self._keep_alives.session_count += 1
@@ -77,31 +120,41 @@ class Session:
             await self._until_lost()
         finally:
             self._keep_alives.session_count -= 1
-        self._is_over = True
-        for told in self.on_lost:
-            try:
-                told()
-            except Exception:
-                log.exception("on_lost failed for the session %s", self.id)
+        self._end()
 
     async def _until_lost(self) -> None:
-        interval_s = self.timeout_ms / 1000 / KEEP_ALIVES
-        io = self._client.io
-        asked_s = self.lost_at_s - self.timeout_ms / 1000
+        io, timeout_s = self._client.io, self.timeout_ms / 1000
+        interval_s = timeout_s / KEEP_ALIVES
+        due_s = self.lost_at_s - timeout_s + interval_s
         while not self.is_lost:
-            # From the last request, not from its answer: one that was slow has left less time for the next.
-            await io.sleep(max(min(asked_s + interval_s, self.lost_at_s) - io.now_s(), 0))
-            if self.origin.is_inherited:
-                break
-            asked_s = io.now_s()
-            left_s = max(self.lost_at_s - asked_s, 0.001)
+            await io.sleep(max(min(due_s, self._tenure.ends_s) - io.now_s(), 0))
+            if self.is_lost:
+                return
+            asked_s, keys = io.now_s(), self.held_keys.due()
+            # From this request, not from its answer: one that was slow has left less time for the next.
+            due_s = asked_s + interval_s
+            left_s = max(min(self._tenure.ends_s - asked_s, timeout_s - interval_s), 0.001)
             try:
-                await io.within(left_s, self._keep_alives.send(self.secret, self.timeout_ms, self._tenant, left_s))
+                request = self._keep_alives.send(self.secret, self.timeout_ms, self._tenant, keys, left_s)
+                missing = await io.within(left_s, request)
             except (TimeoutError, Unavailable, ApiError, ForkError) as failure:
                 if isinstance(failure, ApiError) and failure.code == "session_expired":
-                    break
+                    return
             else:
-                self.lost_at_s = asked_s + self.timeout_ms / 1000
+                self._confirm(asked_s)
+                self.held_keys.confirm(keys, missing)
+                if self.held_keys.unconfirmed:
+                    due_s = asked_s
+
+    def _confirm(self, asked_s: float) -> None:
+        io, was_safe = self._client.io, self.standing is Standing.SAFE
+        if not was_safe:
+            self.held_keys.doubt_all()
+        self._tenure.heard(asked_s, io.now_s())
+        self.lost_at_s = self._tenure.certain_until_s
+        if not was_safe:
+            self._stop_watching()
+            self._stop_watching = io.spawn(self._report_jeopardy())
 
     async def __aenter__(self) -> Session:
         return self

@@ -1,0 +1,64 @@
+"""Repeats a release, a withdrawal or a close until the cluster has confirmed it."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Awaitable, Callable
+
+from znoded.backoff import Backoff
+from znoded.client.errors import ApiError, Unavailable
+from znoded.client.io import Io, new_signal
+from znoded.client.values import Fields
+from znoded.forks import Origin
+
+FIRST_PAUSE_S, MAX_PAUSE_S = 0.05, 1.0
+
+
+class Cleanup:
+    """Runs `request` in a task of its own, so it goes on when its caller gives up or is cancelled.
+
+    `origin` is the session's: a forked child sends nothing.
+    """
+
+    def __init__(
+        self,
+        io: Io,
+        origin: Origin,
+        request: Callable[[], Awaitable[Fields]],
+        is_needed: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._io = io
+        self._outcome: Fields | Exception = Unavailable("the request was cancelled")
+        self._attempted = new_signal(io)
+        self._origin = origin
+        io.spawn(self._run(request, is_needed))
+
+    async def result(self) -> Fields:
+        """Wait for the end of the current attempt, and return its response. Raises ApiError, Unavailable."""
+        await self._attempted.wait()
+        if isinstance(self._outcome, Exception):
+            raise self._outcome
+        return self._outcome
+
+    async def _run(self, request: Callable[[], Awaitable[Fields]], is_needed: Callable[[], bool]) -> None:
+        backoff = Backoff(FIRST_PAUSE_S, MAX_PAUSE_S, random.random)
+        try:
+            while not self._origin.is_inherited:
+                try:
+                    self._outcome = await request()
+                except Exception as error:
+                    self._outcome = error
+                if not (_may_pass(self._outcome) and is_needed()):
+                    return
+                attempted, self._attempted = self._attempted, new_signal(self._io)
+                attempted.set()
+                await self._io.sleep(backoff.next())
+        finally:
+            self._attempted.set()
+
+
+def _may_pass(outcome: Fields | Exception) -> bool:
+    """Whether it is a failure that can end: an outage, an overload, a full disk, a move, or a missing right."""
+    if isinstance(outcome, ApiError):
+        return outcome.status >= 500 or outcome.status in (403, 429)
+    return isinstance(outcome, Unavailable)

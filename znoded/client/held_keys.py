@@ -1,0 +1,50 @@
+"""The keys of the locks that one session holds, which its keep-alives confirm in turn."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Collection, Iterable
+from itertools import islice
+
+KEYS_PER_KEEP_ALIVE = 250
+
+
+class HeldKeys:
+    """Keeps each key with a function that is called when its lock's standing may have changed."""
+
+    def __init__(self) -> None:
+        self._reports: OrderedDict[str, Callable[[], None]] = OrderedDict()
+        #: The keys that have not been confirmed since the session was last in jeopardy.
+        self.unconfirmed: set[str] = set()
+
+    def __contains__(self, key: str) -> bool:
+        return key in self._reports
+
+    def add(self, key: str, report: Callable[[], None]) -> None:
+        self._reports[key] = report
+
+    def remove(self, key: str) -> None:
+        """Forget the key of a lock that is released or lost."""
+        self.unconfirmed.discard(key)
+        if report := self._reports.pop(key, None):
+            report()
+
+    def due(self) -> list[str]:
+        """The keys for the next keep-alive: those whose confirmation is oldest."""
+        return list(islice(self._reports, KEYS_PER_KEEP_ALIVE))
+
+    def doubt_all(self) -> None:
+        """Require a new confirmation of every key."""
+        self.unconfirmed = set(self._reports)
+        for report in list(self._reports.values()):
+            report()
+
+    def confirm(self, keys: Iterable[str], missing: Collection[str]) -> None:
+        """Apply the response to a keep-alive that named `keys`."""
+        for key in keys:
+            if key in missing:
+                self.remove(key)
+            elif key in self._reports:
+                self.unconfirmed.discard(key)
+                self._reports.move_to_end(key)
+                self._reports[key]()
