@@ -40,6 +40,15 @@ def parent_of(pid):
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
 
 
+def end_session(process):
+    """Kill a process that leads a session, and terminate the rest, such as a holder that waits to release its lock."""
+    process.kill()
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        with suppress(ProcessLookupError):
+            if os.getsid(pid) == process.pid:
+                os.kill(pid, signal.SIGTERM)
+
+
 class LockFixtures:
     """Needs the fixture `hosts`, of a server that grants session timeouts from 4 s to 40 s."""
 
@@ -68,7 +77,7 @@ class LockFixtures:
                     **dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | popen,
                 )
                 stack.enter_context(process)
-                stack.callback(process.kill)
+                stack.callback(end_session, process)
                 return process
 
             yield start

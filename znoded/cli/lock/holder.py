@@ -13,6 +13,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Any
 
 import click
 
@@ -27,6 +28,7 @@ from znoded.recipes import (
     SessionTimeoutUnknown,
     Standing,
 )
+from znoded.recipes.connection import Removals, per_client
 from znoded.recipes.keeper import CONFIRMATIONS
 
 assert sys.platform == "linux"
@@ -49,8 +51,9 @@ class CommandStopped(Exception):
 class LeasedCommand:
     """`run` is called once, in a process without other children. The other methods may be called by any thread."""
 
-    def __init__(self, command: Sequence[str], caller: holder_process.Caller) -> None:
+    def __init__(self, command: Sequence[str], caller: holder_process.Caller, grace_s: float) -> None:
         self._command = command
+        self._grace_s = grace_s
         self._caller = caller
         self._mutex = threading.Lock()
         self._orders: int | None = None
@@ -109,7 +112,7 @@ class LeasedCommand:
         (their_orders, orders), (reports, their_reports) = os.pipe(), os.pipe()
         os.set_blocking(orders, False)
         theirs = their_orders, their_reports
-        numbers = *theirs, self._caller.group, sum(1 << each for each in self._caller.blocked)
+        numbers = *theirs, self._caller.group, sum(1 << each for each in self._caller.blocked), self._grace_s
         self._watchdog = subprocess.Popen(
             [sys.executable, "-I", "-S", watchdog.__file__, *map(str, numbers), *self._command],
             env={**os.environ, "ZNODED_TOKEN": str(token)},
@@ -125,11 +128,11 @@ class LeasedCommand:
         """The watchdog's last report; empty if it was killed."""
         poll = select.poll()
         poll.register(reports, select.POLLIN)
-        kill_s = None
+        kill_s = watchdog.now_s() + lease.session_timeout_s
         while True:
             now_s = watchdog.now_s()
             remaining_s, timeout_s = lease.remaining_s, lease.session_timeout_s
-            if kill_s is not None and now_s >= kill_s:  # the watchdog may be stopped
+            if now_s >= kill_s and not self._is_in_grace(now_s - kill_s):  # the watchdog may be stopped
                 self.kill(CUT_OFF)
             elif remaining_s:
                 term_s, kill_s = (now_s + remaining_s - share * timeout_s for share in (TERM_SHARE, KILL_SHARE))
@@ -140,6 +143,10 @@ class LeasedCommand:
                 if not report or report[0] != watchdog.Report.IN_BACKGROUND:
                     return report
                 self._caller.detach(report[1])
+
+    def _is_in_grace(self, overdue_s: float) -> bool:
+        assert self._watchdog is not None
+        return overdue_s < self._grace_s and watchdog.is_command_paused(self._watchdog.pid)
 
     def _close_orders(self) -> None:
         if self._orders is not None:
@@ -156,6 +163,8 @@ Outcome = holder_process.Outcome
 NOT_ACQUIRED, STOPPED = 75, 76
 #: For a holder to kill its command after all its znodes were deleted at once, or its session was expired by hand.
 HANDOVER_S = 0.25
+#: How long the holder outlives `znoded lock` to release the lock after an outage. Then the session has to expire.
+RELEASE_TIMEOUT_S = 300.0
 
 
 @dataclass(frozen=True)
@@ -167,6 +176,7 @@ class LockHolder:
     owner: str
     is_shared: bool
     wait_s: float | None
+    grace_s: float
 
     def run(self, command: Sequence[str]) -> int:
         """The exit status of `znoded lock`."""
@@ -175,7 +185,7 @@ class LockHolder:
         )
 
     def _hold(self, command: Sequence[str], caller: holder_process.Caller) -> Outcome:
-        leased = LeasedCommand(command, caller)
+        leased = LeasedCommand(command, caller, self.grace_s)
         fenced: FencedLock | None = None
 
         def on_standing(_lease: Lease, standing: Standing) -> None:
@@ -202,26 +212,34 @@ class LockHolder:
                 client,
                 self.path,
                 self.owner,
-                grace_s=math.inf,
+                grace_s=math.inf,  # the watchdog counts it
+                survive_outage=self.grace_s > 0,
                 on_standing=on_standing,
                 curator_read_write=True,
                 handover_s=HANDOVER_S,
             )
-            try:
-                lease = self._acquire(fenced)
-                if lease is None:
-                    return Outcome(NOT_ACQUIRED, f"{self.path}: the lock is taken")
-                with lease:
-                    status = leased.run(lease)
-            except AcquireCancelled:
-                return Outcome(watchdog.SIGNALLED + leased.early_signal)
-            except AcquireTimeout:
-                cause = "" if client.connected else ": no connection to the cluster"
-                return Outcome(NOT_ACQUIRED, f"{self.path}: timed out waiting for the lock{cause}")
-            except SessionTimeoutUnknown as error:
-                raise click.ClickException(f"{self.path}: {error}") from error
-            except CommandStopped as error:
-                return self._stopped(str(error))
+            outcome = self._run_locked(client, fenced, leased)
+            removals = per_client(client, Removals)
+            if removals.unanswered:
+                caller.finish_after(outcome, lambda: removals.wait(RELEASE_TIMEOUT_S) and client.stop())
+        return outcome
+
+    def _run_locked(self, client: Any, fenced: FencedLock, leased: LeasedCommand) -> Outcome:
+        try:
+            lease = self._acquire(fenced)
+            if lease is None:
+                return Outcome(NOT_ACQUIRED, f"{self.path}: the lock is taken")
+            with lease:
+                status = leased.run(lease)
+        except AcquireCancelled:
+            return Outcome(watchdog.SIGNALLED + leased.early_signal)
+        except AcquireTimeout:
+            cause = "" if client.connected else ": no connection to the cluster"
+            return Outcome(NOT_ACQUIRED, f"{self.path}: timed out waiting for the lock{cause}")
+        except SessionTimeoutUnknown as error:
+            raise click.ClickException(f"{self.path}: {error}") from error
+        except CommandStopped as error:
+            return self._stopped(str(error))
         note = f"{self.path}: the command left a daemon, which was stopped before the lock was released"
         return Outcome(status, note if leased.has_stopped_daemon else "")
 
@@ -238,6 +256,3 @@ class LockHolder:
 
     def _stopped(self, reason: str) -> Outcome:
         return Outcome(STOPPED, f"{self.path}: {reason}; the command was stopped")
-
-
-# ---- the command, which runs only while the lease is certain: the holder's side of the watchdog

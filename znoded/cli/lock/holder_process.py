@@ -74,6 +74,16 @@ class Caller:
         """Let `znoded lock` exit while the holder goes on."""
         self._report(Outcome(status), is_detached=True)
 
+    def finish_after(self, outcome: Outcome, clean_up: Callable[[], object]) -> NoReturn:
+        """End `znoded lock` now, and the holder after `clean_up` or at SIGTERM."""
+        self.step_aside()
+        self._report(outcome, is_detached=True)
+        self._report(Outcome(outcome.status), is_detached=False)
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+        clean_up()
+        os._exit(0)
+
     def finish(self, outcome: Outcome) -> NoReturn:
         """End `znoded lock` and the holder."""
         self._report(outcome, is_detached=False)

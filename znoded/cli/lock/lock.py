@@ -24,16 +24,30 @@ from znoded.platforms import has_linux_processes, needs_linux
     type=Seconds(0, 365 * 86400),
     help="Give up if the lock is not free by then; 0 does not wait.  [default: no limit]",
 )
+@click.option(
+    "--grace",
+    "grace_s",
+    metavar="DURATION",
+    type=Seconds(0, 86400),
+    default=0,
+    help="In an outage, pause the command for up to this long, such as 45s, and resume it if the lock was kept.",
+)
 @click.option("--owner", metavar="NAME", help="What `znoded locks` shows of this holder.  [default: HOST:PID]")
 @connection_options
 def lock(
-    connection: Connection, path: str, command: tuple[str, ...], shared: bool, wait_s: float | None, owner: str | None
+    connection: Connection,
+    path: str,
+    command: tuple[str, ...],
+    shared: bool,
+    wait_s: float | None,
+    grace_s: float,
+    owner: str | None,
 ) -> int:
     """Run a command while holding a lock, with the fencing token in ZNODED_TOKEN.
 
-    As with flock, the command's background processes keep the lock. All are stopped before the lock's session can
-    expire. The exit status is the command's, or 75 if the lock was not free within --wait, or 76 if the command had to
-    be stopped.
+    As with flock, the command's background processes keep the lock. All are stopped, or with --grace paused, before
+    the lock's session can expire. The exit status is the command's, or 75 if the lock was not free within --wait, or 76
+    if the command had to be stopped.
     """
     if sys.platform != "linux" or not has_linux_processes():  # elsewhere it cannot keep track of its descendants
         raise needs_linux("znoded lock")
@@ -42,4 +56,4 @@ def lock(
     if path == "/":
         raise click.UsageError("PATH cannot be /: a lock needs a znode of its own, such as /locks/backup")
     owner = os.fsencode(owner or f"{socket.gethostname()}:{os.getpid()}").decode(errors="replace")
-    return lock_holder.LockHolder(connection, path, owner, shared, wait_s).run(command)
+    return lock_holder.LockHolder(connection, path, owner, shared, wait_s, grace_s).run(command)

@@ -24,7 +24,7 @@ from typing import NamedTuple, NoReturn
 
 assert sys.platform == "linux"
 
-#: A signal to pass on and whether the terminal sent it; or 0, and the times for SIGTERM and SIGKILL.
+#: A signal to pass on and whether the terminal sent it; or 0, and the times for SIGTERM (or the pause) and SIGKILL.
 ORDER = struct.Struct("=B?dd")
 #: From SIGTERM to SIGKILL, for a daemon and when `znoded lock` is gone.
 KILL_AFTER_S = 2.0
@@ -59,7 +59,7 @@ class Process(NamedTuple):
     parent: int
     group: int
     session: int
-    is_zombie: bool
+    state: bytes
 
 
 def now_s() -> float:
@@ -122,7 +122,7 @@ def descendants(spared: Collection[int] = ()) -> dict[int, Process]:
 def _process(pid: int) -> Process | None:
     with suppress(OSError, ValueError), open(f"/proc/{pid}/stat", "rb") as stat:
         state, parent, group, session, *_ = stat.read().rpartition(b")")[2].split()
-        return Process(int(parent), int(group), int(session), state == b"Z")
+        return Process(int(parent), int(group), int(session), state)
     return None
 
 
@@ -134,7 +134,7 @@ def _is_background_child(pid: int) -> bool:
     process = _process(pid)
     if process is None or process.parent != os.getpid():
         return False
-    if process.session == os.getsid(0) or process.is_zombie:
+    if process.session == os.getsid(0) or process.state == b"Z":
         return True
     with suppress(OSError):
         return os.readlink(f"/proc/{pid}/fd/1") != os.devnull
@@ -154,20 +154,33 @@ def kill_descendants(spared: Collection[int] = ()) -> None:
                 os.waitpid(pid, os.WNOHANG)
 
 
+def is_command_paused(watchdog_pid: int) -> bool:
+    """Whether no descendant but the watchdog can run. One that waits for a disk stops when that wait ends."""
+    return all(process.state in b"TtDZX" for pid, process in descendants().items() if pid != watchdog_pid)
+
+
 def _send(target: int, number: int) -> None:
     with suppress(ProcessLookupError, PermissionError):
         os.kill(target, number)
 
 
 class _Watchdog:
-    """`group` is the process group for the command; 0 gives it one of its own. `blocked` is its signal mask."""
+    """`group` is the process group for the command; 0 gives it one of its own. `blocked` is its signal mask.
 
-    def __init__(self, orders: int, reports: int, group: int, blocked: list[int], command: list[str]) -> None:
+    With `grace_s`, the command is paused at its deadline, and killed only if no new deadline comes for that long.
+    """
+
+    def __init__(
+        self, orders: int, reports: int, group: int, blocked: list[int], grace_s: float, command: list[str]
+    ) -> None:
         self._orders: int | None = orders
         self._reports = reports
         self._group = group
         self._blocked = blocked
         self._command = command
+        self._grace_s = grace_s
+        #: Not those that the user had suspended, which stay so.
+        self._paused: set[int] = set()
         self._pid = 0
         self._status: int | None = None
         self._term_s = self._kill_s = -math.inf
@@ -201,8 +214,13 @@ class _Watchdog:
         linger_s = math.inf
         background: list[int] = []
         while self._reap():
-            if self._orders is None or now_s() >= self._term_s:
+            if self._orders is None or now_s() >= self._term_s + self._grace_s:
                 return Report.STOPPED
+            if self._grace_s and now_s() >= self._term_s:
+                self._pause()
+                self._wait(self._term_s + self._grace_s)
+                continue
+            self._resume()
             if self._status is not None:
                 linger_s = min(linger_s, now_s() + LINGER_S)
             if now_s() >= linger_s and not any(map(_is_background_child, background)):
@@ -213,6 +231,22 @@ class _Watchdog:
                     self._report(Report.IN_BACKGROUND)
             self._wait(self._term_s)
         return Report.ENDED
+
+    def _pause(self) -> None:
+        """Stop every descendant, also those that are forked meanwhile."""
+        sent: set[int] = set()
+        while running := [pid for pid, process in descendants().items() if process.state != b"T" and pid not in sent]:
+            for pid in running:
+                _send(pid, signal.SIGSTOP)
+            sent.update(running)
+        self._paused |= sent
+
+    def _resume(self) -> None:
+        """Continue children before their parents, so that a shell does not see a stopped job."""
+        for pid in reversed(descendants() if self._paused else {}):
+            if pid in self._paused:
+                _send(pid, signal.SIGCONT)
+        self._paused.clear()
 
     def _report(self, report: Report) -> None:
         with suppress(BrokenPipeError):
@@ -246,6 +280,8 @@ class _Watchdog:
                     self._orders = None
 
     def _obey(self, number: int, is_from_terminal: bool, term_s: float, kill_s: float) -> None:
+        if self._paused and number in (signal.SIGINT, signal.SIGQUIT, signal.SIGTERM):
+            self._grace_s = 0  # a paused command cannot handle the signal, and must not run
         if not number:
             self._term_s, self._kill_s = term_s, kill_s
         elif not self._pid:
@@ -311,7 +347,7 @@ def _main(arguments: list[str]) -> None:
     adopt_orphans(True)
     restore_locale()
     blocked = [number for number in range(1, signal.NSIG) if mask >> number & 1]
-    _Watchdog(orders, reports, group, blocked, arguments[4:]).run()
+    _Watchdog(orders, reports, group, blocked, float(arguments[4]), arguments[5:]).run()
 
 
 if __name__ == "__main__":
