@@ -16,7 +16,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
-from tests.fencing.databases import HOST, Database, execute
+from tests.fencing.databases import HOST, MYSQLD, Database, execute
 
 KINDS = ("sqlite", "postgresql", "mariadb")
 
@@ -74,7 +74,9 @@ def pg8000_native(database, *, begin):
 
 
 @contextmanager
-def django(database, *, atomic=0, passes="proxy", debug=False, manual=False, **settings):
+def django(
+    database, *, atomic=0, passes="proxy", debug=False, manual=False, isolation_level="repeatable read", **settings
+):
     from django import conf, db, setup
 
     if not conf.settings.configured:
@@ -83,6 +85,8 @@ def django(database, *, atomic=0, passes="proxy", debug=False, manual=False, **s
     engine = {"sqlite": "sqlite3", "postgresql": "postgresql", "mariadb": "mysql"}[database.kind]
     settings |= {"ENGINE": f"django.db.backends.{engine}", "NAME": database.name}
     settings |= {"HOST": HOST, "PORT": database.port, "USER": database.user}
+    if database.kind == "mariadb":
+        settings["OPTIONS"] = {"isolation_level": isolation_level}
     connection = db.connections["default"] = db.ConnectionHandler({"default": settings})["default"]
     connection.force_debug_cursor = debug
     with closing(connection), ExitStack() as stack:
@@ -101,6 +105,8 @@ def engine_of(create, database, dialect, options):
     from sqlalchemy import URL, NullPool
 
     host = HOST if database.port else None
+    if MYSQLD:
+        dialect = dialect.replace("mariadb+", "mysql+")
     url = URL.create(dialect, database.user, None, host, database.port, database.name)
     return create(url, poolclass=NullPool, **options)
 
@@ -262,6 +268,8 @@ def frameworks():
             "AUTOCOMMIT False": {"AUTOCOMMIT": False},
             "set_autocommit(False)": {"manual": True},
         }
+        if kind == "mariadb":  # Django's default
+            holds["READ COMMITTED"] = {"atomic": 1, "isolation_level": "read committed"}
         yield from rows(kind, "django", django, holds, {handle: {"passes": handle} for handle in handles})
 
     dialects = {

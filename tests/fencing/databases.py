@@ -23,6 +23,8 @@ from tests.support.waiting import wait_until
 HOST = "127.0.0.1"
 POSTGRES_USER = "postgres"  # PostgreSQL refuses to run as root
 POSTGRES_PROGRAMS = "/usr/lib/postgresql/*/bin/initdb"
+#: The path of MySQL's `mysqld`, to run the tests of MariaDB against it.
+MYSQLD = os.environ.get("ZNODED_TEST_MYSQLD")
 #: Each is another object, and none is SQL or a placeholder.
 NAMES = [
     "a",
@@ -76,7 +78,7 @@ def sqlite(directory: Path) -> Iterator[Database]:
     file = directory / "database"
 
     def connect(**options: Any) -> sqlite3.Connection:
-        connection = sqlite3.connect(file, timeout=30.0, **options)
+        connection = sqlite3.connect(file, timeout=30.0, check_same_thread=False, **options)
         connection.execute("PRAGMA synchronous = OFF")
         return connection
 
@@ -137,10 +139,10 @@ def postgresql(parts: Parts) -> Iterator[Database]:
 def mariadb(parts: Parts) -> Iterator[Database]:
     """With defaults that would break a careless guard: an engine without transactions, and a lenient collation.
 
-    It needs no system tables, since it has no accounts.
+    MariaDB needs no system tables, since it has no accounts.
     """
     parts.module("pymysql", "PyMySQL")
-    program = parts.program("mariadbd", "Debian's mariadb-server-core", also_in=["/usr/sbin"])
+    program = MYSQLD or parts.program("mariadbd", "Debian's mariadb-server-core", also_in=["/usr/sbin"])
     import pymysql
 
     port = free_port()
@@ -149,14 +151,20 @@ def mariadb(parts: Parts) -> Iterator[Database]:
         return pymysql.connect(host=HOST, port=port, user="root", database="bank", ssl_disabled=True, **options)
 
     with tempfile.TemporaryDirectory(prefix="fencing-mariadb-") as directory:
-        Path(directory, "bank").mkdir()
-        log = Path(directory, "log")
+        data, log = Path(directory, "data"), Path(directory, "log")
         options = f"""
-            --no-defaults --user={pwd.getpwuid(os.geteuid()).pw_name} --datadir={directory} --tmpdir={directory}
-            --socket={directory}/socket --bind-address={HOST} --port={port} --skip-grant-tables --skip-name-resolve
+            --no-defaults --user={pwd.getpwuid(os.geteuid()).pw_name} --datadir={data} --tmpdir={directory}
+            --socket={directory}/socket --bind-address={HOST} --port={port}
             --default-storage-engine=MyISAM --character-set-server=utf8mb4 --collation-server=utf8mb4_general_ci
-            --innodb-buffer-pool-size=16M --innodb-log-file-size=4M --innodb-flush-log-at-trx-commit=0 --debug-no-sync
+            --innodb-buffer-pool-size=16M --innodb-flush-log-at-trx-commit=0
         """
+        if MYSQLD:
+            subprocess.run([program, *options.split(), "--initialize-insecure"], check=True, capture_output=True)
+            Path(directory, "init.sql").write_text("CREATE DATABASE bank;")
+            options += f"--mysqlx=OFF --sync-binlog=0 --init-file={directory}/init.sql"
+        else:
+            (data / "bank").mkdir(parents=True)
+            options += "--skip-grant-tables --skip-name-resolve --innodb-log-file-size=4M --debug-no-sync"
         with log.open("w") as output:
             server = subprocess.Popen([program, *options.split()], stdout=output, stderr=output)
         try:

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from tests.fencing.databases import NAMES, Database, execute, only, sqlite
+from tests.fencing.databases import MYSQLD, NAMES, Database, execute, only, sqlite
 from znoded.fencing import FencingGuard, OutsideTransaction, StaleToken
 
 
@@ -252,11 +252,14 @@ def test_a_primary_key_stands_for_its_text(guard: FencingGuard, connection: Any,
     assert guard.highest(connection, str(name)) == 3
 
 
-def test_names_are_stored_and_compared_exactly(guard: FencingGuard, connection: Any) -> None:
+def test_names_are_stored_and_compared_exactly(kind: str, guard: FencingGuard, connection: Any) -> None:
     for token, name in reversed(list(enumerate(NAMES))):
         guard.check(connection, name, token)
     stored = [name for (name,) in execute(connection, "SELECT object FROM fencing_tokens ORDER BY token")]
-    assert [name.decode() if isinstance(name, bytes) else name for name in stored] == NAMES
+    if kind == "mariadb":  # each object has a row that counts its checks
+        assert len(stored) == 2 * len(NAMES)
+        stored = [name.decode() for name in stored if not name.startswith(b"#")]
+    assert stored == NAMES
 
 
 @pytest.mark.parametrize(
@@ -330,7 +333,7 @@ def test_a_snapshot_does_not_hide_a_newer_token(guard: FencingGuard, database: D
 
 
 @only("mariadb")
-@pytest.mark.parametrize("engine", ["MyISAM", "Aria"])
+@pytest.mark.parametrize("engine", ["MyISAM", "MEMORY" if MYSQLD else "Aria"])
 def test_a_table_without_transactions_is_refused_until_it_is_converted(guard, connection, engine) -> None:
     execute(connection, "ALTER TABLE fencing_tokens MODIFY object VARBINARY(200)")
     execute(connection, f"ALTER TABLE fencing_tokens ENGINE={engine}")

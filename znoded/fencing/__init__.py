@@ -5,9 +5,17 @@ See docs/develop/fencing.md.
 It needs neither Kazoo nor a server: the tokens come with the requests.
 """
 
-from znoded.fencing.errors import OutsideTransaction, StaleToken
+from znoded.fencing.errors import OutsideTransaction, StaleSnapshot, StaleToken
 from znoded.fencing.in_process import InProcessGuard
 from znoded.fencing.sql import AsyncFencingGuard, FencingGuard
 from znoded.forks import ForkError
 
-__all__ = ["AsyncFencingGuard", "FencingGuard", "ForkError", "InProcessGuard", "OutsideTransaction", "StaleToken"]
+__all__ = [
+    "AsyncFencingGuard",
+    "FencingGuard",
+    "ForkError",
+    "InProcessGuard",
+    "OutsideTransaction",
+    "StaleSnapshot",
+    "StaleToken",
+]

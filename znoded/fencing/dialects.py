@@ -1,4 +1,4 @@
-"""The guard's SQL for SQLite from 3.24, PostgreSQL from 9.5 and MariaDB.
+"""The guard's SQL for SQLite from 3.24, PostgreSQL from 9.5, MariaDB and MySQL.
 
 The database itself is asked what it is and whether a transaction is open. Drivers and frameworks may be wrong about
 that, or not say. Statements have no parameters, because placeholders depend on the driver and on its configuration. A
@@ -17,7 +17,7 @@ from typing import Protocol
 from uuid import UUID
 
 from znoded.fencing.connections import Statements
-from znoded.fencing.errors import OutsideTransaction
+from znoded.fencing.errors import SNAPSHOT_ADVICE, OutsideTransaction, StaleSnapshot
 
 #: Only SQLite does not convert the text to compare it, and only MariaDB and MySQL run the comment.
 _WHICH_DIALECT = "SELECT CASE WHEN '1' = 1 THEN 1 /*! + 1 */ ELSE 0 END AS dialect"
@@ -40,6 +40,7 @@ class Dialect(Protocol):
         """Lock the object's row until the transaction ends, raise its token to this one, and return its token.
 
         Raises OutsideTransaction, and stores nothing, if the lock would not outlast the statement.
+        Raises StaleSnapshot, or the database's own error, if the transaction does not see the last accepted one.
         """
 
     async def read(self, name: str) -> int | None:
@@ -138,6 +139,12 @@ class _PostgreSQL:
 
 
 class _MariaDB:
+    """MariaDB and MySQL, where a transaction may lock and write a row that is newer than its snapshot.
+
+    Such a snapshot shows in a plain read that differs from a locking one. A token stays the same while its holder
+    writes, so a second row counts the object's checks. Unlike a column, it needs no change to an existing table.
+    """
+
     def __init__(self, sql: Statements, table: str) -> None:
         self._sql = sql
         self._table = table
@@ -162,16 +169,33 @@ class _MariaDB:
             if not _is_about_savepoint(error):
                 raise
             raise OutsideTransaction(_NO_TRANSACTION) from None
+        counter = f"CAST(CONCAT('#', LEFT(TO_BASE64(UNHEX(SHA2({name}, 256))), 9)) AS BINARY)"
+        # Lock before any read: in MySQL, even one of information_schema takes the snapshot. Change no row yet: a
+        # transaction always sees the rows that it changed.
+        await self._sql.run(
+            f"INSERT INTO {self._table} (object, token) VALUES ({name}, 0), ({counter}, 0)"
+            " ON DUPLICATE KEY UPDATE token = token"
+        )
         if not await self._is_innodb():
             raise OutsideTransaction(
                 f"{self._table} must be an InnoDB table to take part in the transaction:"
                 f" ALTER TABLE {self._table} ENGINE=InnoDB"
             )
-        await self._sql.run(
-            f"INSERT INTO {self._table} (object, token) VALUES ({name}, {token})"
-            f" ON DUPLICATE KEY UPDATE token = GREATEST(token, {token})"
-        )
-        # A plain read would see the transaction's snapshot, which may be older than the newest token.
+        highest, checks = await self._read_latest(name), await self._read_latest(counter)
+        if highest is None or checks is None:
+            return None
+        if highest > token:
+            return highest
+        if await self.read(counter) != checks or await self.read(name) != highest:  # release 0.5 counts no checks
+            raise StaleSnapshot(f"the transaction's snapshot is older than the last accepted write: {SNAPSHOT_ADVICE}")
+        await self._sql.run(f"UPDATE {self._table} SET token = token + 1 WHERE object = {counter}")
+        if highest == token:
+            return highest
+        await self._sql.run(f"UPDATE {self._table} SET token = {token} WHERE object = {name}")
+        return await self.read(name)
+
+    async def _read_latest(self, name: str) -> int | None:
+        """The row's value, whatever the transaction's snapshot."""
         return _number(await self._sql.value(f"{_select(self._table, name)} FOR UPDATE"))
 
     async def read(self, name: str) -> int | None:
@@ -203,6 +227,7 @@ def _utf8(object_name: object) -> bytes:
 
 
 def _upsert(table: str, name: str, token: int) -> str:
+    """Raises the token. It rewrites an equal one too, so that PostgreSQL fails the checks of older snapshots."""
     return (
         f"INSERT INTO {table} AS known (object, token) VALUES ({name}, {token})"
         " ON CONFLICT (object) DO UPDATE SET token = excluded.token WHERE excluded.token >= known.token"

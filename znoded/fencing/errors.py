@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+SNAPSHOT_ADVICE = "roll back and retry the transaction with the same token, and check the token before the first read"
+
 
 class StaleToken(Exception):
     """A holder after this one has been here already. `object_name` is what was guarded, `highest` the token it had."""
@@ -15,6 +17,10 @@ class StaleToken(Exception):
     def __reduce__(self) -> tuple[type[StaleToken], tuple[str, int, int]]:
         """Process pools and task queues pickle what a job raised."""
         return type(self), (self.object_name, self.token, self.highest)
+
+
+class StaleSnapshot(Exception):
+    """The transaction would not see a write that the guard accepted. The token is not stale: roll back and retry."""
 
 
 class OutsideTransaction(Exception):

@@ -12,17 +12,19 @@ from typing import Any, TypeVar
 
 from znoded.fencing.connections import Resolve, awaited, immediate, statements_on
 from znoded.fencing.dialects import dialect_of
-from znoded.fencing.errors import StaleToken
+from znoded.fencing.errors import SNAPSHOT_ADVICE, StaleToken
 from znoded.fencing.tokens import Token, token_number
 
 T = TypeVar("T")
 
 _PARAMSTYLES = ("qmark", "numeric", "named", "format", "pyformat")
+#: How PostgreSQL, SQLite and MariaDB with innodb_snapshot_isolation refuse an old snapshot.
+_CONFLICT = re.compile("could not serialize access|database is locked|Record has changed since last read")
 _TABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(\.[A-Za-z_][A-Za-z0-9_]*)?")
 
 
 class FencingGuard:
-    """The highest token per object, in the table `table` of SQLite, PostgreSQL or MariaDB.
+    """The highest token per object, in the table `table` of SQLite, PostgreSQL, MariaDB or MySQL.
 
     A `connection` is a connection or cursor of the DB-API or of Django, or a Connection or Session of SQLAlchemy. Its
     exceptions are let through. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
@@ -34,7 +36,7 @@ class FencingGuard:
         self._table = _Table(table, immediate)
 
     def create_table(self, connection: Any) -> None:
-        """Create the table unless it exists. The caller commits, except in MariaDB, where creating a table does."""
+        """Create the table unless it exists. The caller commits, except in MariaDB and MySQL, where DDL does."""
         _complete(self._table.create(connection))
 
     def check(self, connection: Any, object_name: str, token: Token) -> None:
@@ -42,7 +44,8 @@ class FencingGuard:
 
         Raises StaleToken if a higher one has been here: roll back. Raises OutsideTransaction if the database has no
         open transaction, where the check would guard nothing. Raises TypeError or ValueError if the token is neither a
-        whole number nor its decimal text.
+        whole number nor its decimal text. Raises StaleSnapshot, or the database's serialization error, if the
+        transaction's snapshot lacks a write that was accepted before: roll back and retry.
         """
         _complete(self._table.check(connection, object_name, token))
 
@@ -88,7 +91,12 @@ class _Table:
         token = token_number(token)
         async with statements_on(connection, self._resolve) as sql:
             dialect = await dialect_of(sql, self._name)
-            highest = await dialect.advance(await dialect.literal(object_name), token)
+            try:
+                highest = await dialect.advance(await dialect.literal(object_name), token)
+            except Exception as error:
+                if _CONFLICT.search(str(error)):  # it keeps its type, which applications' retry loops catch
+                    error.add_note(SNAPSHOT_ADVICE)
+                raise
         if highest is None or highest < token:
             raise ValueError(
                 f"{self._name} did not store token {token} for {object_name!r:.80}: a column is too narrow,"
