@@ -1,12 +1,13 @@
 # Prometheus alert rules for znoded. Add this file to `rule_files`, and scrape every member in a job called `znoded`
 # (the rules that read `up` need that name). With several clusters, give each its own job, with a name that starts
 # with `znoded`. Scrape proxies in the job of their cluster, with the target label `role: proxy`.
+# Give a lock probe the label `role: probe`. Without it, a probe is known by its metrics of the last day.
 # The runbook links are relative to the source tree: put the address of your copy of the docs in front of `docs/`.
 groups:
   - name: znoded
     rules:
       - alert: ZnodedMemberDown
-        expr: up{job=~"znoded.*", role!="proxy"} == 0
+        expr: up{job=~"znoded.*", role!~"proxy|probe"} == 0 unless on (job, instance) last_over_time(znoded_probe_up[1d])
         for: 1m
         labels:
           severity: critical
@@ -15,7 +16,9 @@ groups:
           runbook_url: docs/reference/runbooks.md#member-down
       # Service discovery drops a target that is gone, so it has no `up` that could be 0.
       - alert: ZnodedMemberNotScraped
-        expr: count by (job) (up{job=~"znoded.*", role!="proxy"}) < max by (job) (znoded_quorum_size)
+        expr: >-
+          count by (job) (up{job=~"znoded.*", role!~"proxy|probe"} unless on (job, instance) last_over_time(znoded_probe_up[1d]))
+          < max by (job) (znoded_quorum_size)
         for: 5m
         labels:
           severity: warning
@@ -25,9 +28,9 @@ groups:
       # A target that is no znoded, a job that has lost all its members or all its proxies, or no job at all.
       - alert: ZnodedMetricsMissing
         expr: >-
-          up{job=~"znoded.*"} == 1 unless on (job, instance) (znoded_serving or znoded_proxy_serving)
+          up{job=~"znoded.*"} == 1 unless on (job, instance) (znoded_serving or znoded_proxy_serving or znoded_probe_up)
           or (count by (job, role) (count_over_time(up{job=~"znoded.*"}[1d])) unless count by (job, role) (up{job=~"znoded.*"}))
-          or absent(up{job=~"znoded.*"})
+          or absent(up{job=~"znoded.*", role!="probe"} unless on (job, instance) last_over_time(znoded_probe_up[1d]))
         for: 5m
         labels:
           severity: warning
@@ -42,6 +45,25 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader and does not serve"
           runbook_url: docs/reference/runbooks.md#no-quorum
+      # Every probe fails, or a third of them at the default interval.
+      - alert: ZnodedLockProbeFailing
+        expr: >-
+          znoded_probe_up == 0
+          or sum without (result) (increase(znoded_probe_attempts_total{result="failure"}[5m])) >= 10
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The probe at {{ $labels.instance }} cannot take its lock"
+          runbook_url: docs/reference/runbooks.md#lock-probe-failing
+      - alert: ZnodedLockProbeDown
+        expr: up{job=~"znoded.*", role="probe"} == 0 or (up == 0 and on (job, instance) last_over_time(znoded_probe_up[1d]))
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The lock probe at {{ $labels.instance }} does not answer"
+          runbook_url: docs/reference/runbooks.md#lock-probe-down
       - alert: ZnodedDiskFull
         expr: znoded_writes_accepted == 0
         labels:
@@ -65,8 +87,9 @@ groups:
           summary: "{{ $value }} leader changes in the last hour"
           runbook_url: docs/reference/runbooks.md#frequent-leader-changes
       # A member may look fit for a while after its work was moved away, so this asks for more than half of the time.
+      # The offset keeps the first samples of a new series from standing for all five minutes.
       - alert: ZnodedMemberUnfit
-        expr: avg_over_time(znoded_member_unfit[5m]) > 0.5
+        expr: avg_over_time(znoded_member_unfit[5m]) > 0.5 and last_over_time(znoded_member_unfit[5m] offset 3m)
         for: 2m
         labels:
           severity: warning
@@ -83,7 +106,7 @@ groups:
           runbook_url: docs/reference/runbooks.md#slow-commits
       # It goes off and on while checkpoints are slow, so this asks for more than half of the time.
       - alert: ZnodedBackpressure
-        expr: max by (job) (avg_over_time(znoded_backpressure[5m])) > 0.5
+        expr: max by (job) (avg_over_time(znoded_backpressure[5m]) and last_over_time(znoded_backpressure[5m] offset 3m)) > 0.5
         for: 2m
         labels:
           severity: warning
@@ -98,11 +121,13 @@ groups:
         annotations:
           summary: "Member {{ $labels.follower }} is more than 1,000 entries behind"
           runbook_url: docs/reference/runbooks.md#follower-lag
-      # The baseline is the six hours before. It may be 0, so fewer than five expirations never count.
+      # The baseline is what Prometheus has of the six hours before, at least ten minutes: rate() over six hours would
+      # count the time without samples as 0. The baseline may be 0, so fewer than five expirations never count.
       - alert: ZnodedSessionExpirations
         expr: >-
           sum by (job) (rate(znoded_stale_sessions_expired_total[5m]))
-          > 5 * sum by (job) (rate(znoded_stale_sessions_expired_total[6h] offset 5m))
+          > 5 * avg_over_time(sum by (job) (rate(znoded_stale_sessions_expired_total[5m]))[6h:1m] offset 5m)
+          and count_over_time(sum by (job) (znoded_stale_sessions_expired_total)[6h:1m] offset 5m) >= 10
           and sum by (job) (increase(znoded_stale_sessions_expired_total[5m])) >= 5
         labels:
           severity: warning
@@ -144,6 +169,27 @@ groups:
         annotations:
           summary: "{{ $value }} quotas are exceeded; the log names them"
           runbook_url: docs/reference/runbooks.md#quota-exceeded
+      - alert: ZnodedTenantThrottled
+        expr: sum by (job, tenant, kind) (rate(znoded_tenant_throttled_total[2m])) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} is at the limit of its {{ $labels.kind }} rate"
+          runbook_url: docs/reference/runbooks.md#tenant-throttled
+      # Every server counts all znodes and bytes, but only its own watches.
+      - alert: ZnodedTenantQuota
+        expr: >-
+          max by (job, tenant) (znoded_tenant_znodes) > 0.9 * max by (job, tenant) (znoded_tenant_limit{limit="max_znodes"})
+          or max by (job, tenant) (znoded_tenant_bytes) > 0.9 * max by (job, tenant) (znoded_tenant_limit{limit="max_bytes"})
+          or sum by (job, tenant) (znoded_tenant_watches) > 0.9 * max by (job, tenant) (znoded_tenant_limit{limit="max_watches"})
+          or max by (job, tenant) (rate(znoded_tenant_quota_refusals_total[5m])) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} uses more than 90 % of a quota, or keeps being refused by one"
+          runbook_url: docs/reference/runbooks.md#tenant-quota
       - alert: ZnodedSequenceCounter
         expr: max by (job) (znoded_sequence_number_max) >= 0.75 * 2 ^ 31
         labels:

@@ -15,6 +15,7 @@ from tests.support.server_process import ROOT
 )
 def test_only_documented_metrics_are_used(name: str) -> None:
     documented = set(re.findall(r"znoded_\w+", (ROOT / "docs/reference/metrics.md").read_text()))
+    documented |= set(re.findall(r"znoded_probe_\w+", (ROOT / "docs/operate/failover-drill.md").read_text()))
     used = set(re.findall(r"znoded_\w+", (ROOT / name).read_text()))
     assert used
     assert {re.sub(r"_seconds_(bucket|sum|count)$", "_seconds", metric) for metric in used} <= documented

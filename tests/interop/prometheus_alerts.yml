@@ -23,6 +23,26 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedMemberDown", alertstate="firing", severity="critical", job="znoded", instance="bad"}'
             value: 1
+  - name: ZnodedMemberDown beside probes
+    interval: 1m
+    input_series:
+      - series: 'up{job="znoded-probe", instance="p"}'
+        values: '1 1 0x20'
+      - series: 'znoded_probe_up{job="znoded-probe", instance="p"}'
+        values: '1 1 stale'
+      - series: 'up{job="znoded", instance="labelled", role="probe"}'
+        values: '0x20'
+      - series: 'up{job="znoded", instance="a"}'
+        values: '1x9 0x10'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedMemberDown", alertstate="firing"}[1d])
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMemberDown", alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMemberDown", alertstate="firing", severity="critical", job="znoded", instance="a"}'
+            value: 1
   - name: ZnodedMemberNotScraped
     interval: 1m
     input_series:
@@ -36,6 +56,30 @@ tests:
         values: '2x20'
     promql_expr_test:
       - expr: ALERTS{alertname="ZnodedMemberNotScraped", alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMemberNotScraped", alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMemberNotScraped", alertstate="firing", severity="warning", job="znoded"}'
+            value: 1
+  - name: ZnodedMemberNotScraped beside probes
+    interval: 1m
+    input_series:
+      - series: 'up{job="znoded", instance="a"}'
+        values: '1x20'
+      - series: 'up{job="znoded", instance="b"}'
+        values: '1x9 stale'
+      - series: 'up{job="znoded", instance="labelled", role="probe"}'
+        values: '0x20'
+      - series: 'up{job="znoded", instance="p"}'
+        values: '1x20'
+      - series: 'znoded_probe_up{job="znoded", instance="p"}'
+        values: '1x20'
+      - series: 'znoded_quorum_size{job="znoded", instance="a"}'
+        values: '2x20'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedMemberNotScraped", alertstate="firing"}[1d])
         eval_time: 9m
         exp_samples: []
       - expr: ALERTS{alertname="ZnodedMemberNotScraped", alertstate="firing"}
@@ -76,6 +120,34 @@ tests:
             value: 1
           - labels: 'ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing", severity="warning", job=""}'
             value: 1
+  - name: ZnodedMetricsMissing beside a probe
+    interval: 1m
+    input_series:
+      - series: 'up{job="znoded-probe", instance="p"}'
+        values: '1x20'
+      - series: 'znoded_probe_up{job="znoded-probe", instance="p"}'
+        values: '1x20'
+      - series: 'up{job="znoded", instance="a"}'
+        values: '1x20'
+      - series: 'znoded_serving{job="znoded", instance="a"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing"}[1d])
+        eval_time: 20m
+        exp_samples: []
+  - name: ZnodedMetricsMissing with only a probe
+    interval: 1m
+    input_series:
+      - series: 'up{job="znoded-probe", instance="p"}'
+        values: '1x20'
+      - series: 'znoded_probe_up{job="znoded-probe", instance="p"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMetricsMissing", alertstate="firing", severity="warning", job=""}'
+            value: 1
   - name: ZnodedNoQuorum
     interval: 1m
     input_series:
@@ -91,6 +163,65 @@ tests:
         eval_time: 8m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedNoQuorum", alertstate="firing", severity="critical", job="znoded", instance="bad"}'
+            value: 1
+  - name: ZnodedLockProbeFailing
+    interval: 1m
+    input_series:
+      - series: 'znoded_probe_up{job="znoded", instance="failover"}'
+        values: '0 1 0 1x9'
+      - series: 'znoded_probe_attempts_total{job="znoded", instance="failover", result="failure"}'
+        values: '0 0 4x10'
+      - series: 'znoded_probe_attempts_total{job="znoded", instance="failover", result="success"}'
+        values: '0+6x12'
+      - series: 'znoded_probe_up{job="znoded", instance="bad"}'
+        values: '1x4 0x7'
+      - series: 'znoded_probe_attempts_total{job="znoded", instance="bad", result="failure"}'
+        values: '0x4 6+6x7'
+      - series: 'znoded_probe_up{job="znoded", instance="flaky"}'
+        values: '1x12'
+      - series: 'znoded_probe_attempts_total{job="znoded", instance="flaky", result="failure"}'
+        values: '0x4 3+3x7'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedLockProbeFailing", alertstate="firing"}[1d])
+        eval_time: 5m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedLockProbeFailing", alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedLockProbeFailing", alertstate="firing", severity="critical", job="znoded", instance="bad"}'
+            value: 1
+      - expr: ALERTS{alertname="ZnodedLockProbeFailing", alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedLockProbeFailing", alertstate="firing", severity="critical", job="znoded", instance="bad"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedLockProbeFailing", alertstate="firing", severity="critical", job="znoded", instance="flaky"}'
+            value: 1
+  - name: ZnodedLockProbeDown
+    interval: 1m
+    input_series:
+      - series: 'up{job="znoded-probe", instance="p"}'
+        values: '1 1 0x20'
+      - series: 'znoded_probe_up{job="znoded-probe", instance="p"}'
+        values: '1 1 stale'
+      - series: 'up{job="znoded", instance="labelled", role="probe"}'
+        values: '0x20'
+      - series: 'up{job="znoded", instance="a"}'
+        values: '1x9 0x10'
+      - series: 'up{job="znoded", instance="p"}'
+        values: '1x20'
+      - series: 'znoded_probe_up{job="znoded", instance="p"}'
+        values: '0x20'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedLockProbeDown", alertstate="firing"}[1d])
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedLockProbeDown", alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedLockProbeDown", alertstate="firing", severity="warning", job="znoded-probe", instance="p"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedLockProbeDown", alertstate="firing", severity="warning", job="znoded", instance="labelled", role="probe"}'
             value: 1
   - name: ZnodedDiskFull
     interval: 1m
@@ -163,6 +294,22 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedMemberUnfit", alertstate="firing", severity="warning", job="znoded", instance="bad", cause="disk_slow"}'
             value: 1
+  - name: ZnodedMemberUnfit on a new Prometheus
+    interval: 1m
+    input_series:
+      - series: 'znoded_member_unfit{job="znoded", instance="briefly"}'
+        values: '1 1 0x6'
+      - series: 'znoded_member_unfit{job="znoded", instance="a"}'
+        values: '1x8'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedMemberUnfit", alertstate="firing"}[1d])
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedMemberUnfit", alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedMemberUnfit", alertstate="firing", severity="warning", job="znoded", instance="a"}'
+            value: 1
   - name: ZnodedSlowCommits
     interval: 1m
     input_series:
@@ -209,6 +356,22 @@ tests:
             value: 1
           - labels: 'ALERTS{alertname="ZnodedBackpressure", alertstate="firing", severity="warning", job="mostly"}'
             value: 1
+  - name: ZnodedBackpressure on a new Prometheus
+    interval: 1m
+    input_series:
+      - series: 'znoded_backpressure{job="burst"}'
+        values: '1 1 0x6'
+      - series: 'znoded_backpressure{job="bad"}'
+        values: '1x8'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedBackpressure", alertstate="firing"}[1d])
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedBackpressure", alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedBackpressure", alertstate="firing", severity="warning", job="bad"}'
+            value: 1
   - name: ZnodedFollowerLag
     interval: 1m
     input_series:
@@ -240,6 +403,37 @@ tests:
         exp_samples: []
       - expr: ALERTS{alertname="ZnodedSessionExpirations", alertstate="firing"}
         eval_time: 406m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedSessionExpirations", alertstate="firing", severity="warning", job="bad"}'
+            value: 1
+  - name: ZnodedSessionExpirations at a steady rate
+    interval: 1m
+    input_series:
+      - series: 'znoded_stale_sessions_expired_total{job="new-prometheus"}'
+        values: '9000+10x90'
+      - series: 'znoded_stale_sessions_expired_total{job="new-cluster"}'
+        values: '0 0 0+10x90'
+      - series: 'znoded_stale_sessions_expired_total{job="gap"}'
+        values: '0+10x15 _x400 4160+10x30'
+      - series: 'znoded_stale_sessions_expired_total{job="failover", instance="a"}'
+        values: '0+10x30 0x60'
+      - series: 'znoded_stale_sessions_expired_total{job="failover", instance="b"}'
+        values: '0x30 10+10x60'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedSessionExpirations", alertstate="firing"}[1d])
+        eval_time: 445m
+        exp_samples: []
+  - name: ZnodedSessionExpirations on a new Prometheus
+    interval: 1m
+    input_series:
+      - series: 'znoded_stale_sessions_expired_total{job="bad"}'
+        values: '0+2x20 60+20x9'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedSessionExpirations", alertstate="firing"}[1d])
+        eval_time: 20m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedSessionExpirations", alertstate="firing"}
+        eval_time: 25m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedSessionExpirations", alertstate="firing", severity="warning", job="bad"}'
             value: 1
@@ -344,6 +538,84 @@ tests:
         eval_time: 8m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedQuotaExceeded", alertstate="firing", severity="warning", job="bad"}'
+            value: 1
+  - name: ZnodedTenantThrottled
+    interval: 1m
+    input_series:
+      - series: 'znoded_tenant_throttled_total{job="znoded", tenant="bursts", kind="write"}'
+        values: '500 600x3 700x3 800x3 900x3'
+      - series: 'znoded_tenant_throttled_total{job="znoded", tenant="bad", kind="write", instance="a"}'
+        values: '0+60x15'
+      - series: 'znoded_tenant_throttled_total{job="znoded", tenant="bad", kind="write", instance="b"}'
+        values: '0x15'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedTenantThrottled", alertstate="firing"}[1d])
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedTenantThrottled", alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedTenantThrottled", alertstate="firing", severity="warning", job="znoded", tenant="bad", kind="write"}'
+            value: 1
+  - name: ZnodedTenantQuota
+    interval: 1m
+    input_series:
+      - series: 'znoded_tenant_znodes{job="znoded", tenant="good", instance="a"}'
+        values: '90x15'
+      - series: 'znoded_tenant_znodes{job="znoded", tenant="good", instance="b"}'
+        values: '90x15'
+      - series: 'znoded_tenant_limit{job="znoded", tenant="good", limit="max_znodes"}'
+        values: '100x15'
+      - series: 'znoded_tenant_znodes{job="znoded", tenant="znodes", instance="a"}'
+        values: '92x15'
+      - series: 'znoded_tenant_znodes{job="znoded", tenant="znodes", instance="b"}'
+        values: '92x15'
+      - series: 'znoded_tenant_limit{job="znoded", tenant="znodes", limit="max_znodes"}'
+        values: '100x15'
+      - series: 'znoded_tenant_bytes{job="znoded", tenant="good", instance="a"}'
+        values: '90x15'
+      - series: 'znoded_tenant_bytes{job="znoded", tenant="good", instance="b"}'
+        values: '90x15'
+      - series: 'znoded_tenant_limit{job="znoded", tenant="good", limit="max_bytes"}'
+        values: '100x15'
+      - series: 'znoded_tenant_bytes{job="znoded", tenant="bytes", instance="a"}'
+        values: '92x15'
+      - series: 'znoded_tenant_bytes{job="znoded", tenant="bytes", instance="b"}'
+        values: '92x15'
+      - series: 'znoded_tenant_limit{job="znoded", tenant="bytes", limit="max_bytes"}'
+        values: '100x15'
+      - series: 'znoded_tenant_watches{job="znoded", tenant="good", instance="a"}'
+        values: '45x15'
+      - series: 'znoded_tenant_watches{job="znoded", tenant="good", instance="b"}'
+        values: '45x15'
+      - series: 'znoded_tenant_limit{job="znoded", tenant="good", limit="max_watches"}'
+        values: '100x15'
+      - series: 'znoded_tenant_watches{job="znoded", tenant="watches", instance="a"}'
+        values: '46x15'
+      - series: 'znoded_tenant_watches{job="znoded", tenant="watches", instance="b"}'
+        values: '46x15'
+      - series: 'znoded_tenant_limit{job="znoded", tenant="watches", limit="max_watches"}'
+        values: '100x15'
+      - series: 'znoded_tenant_znodes{job="znoded", tenant="unlimited"}'
+        values: '999x15'
+      - series: 'znoded_tenant_quota_refusals_total{job="znoded", tenant="good"}'
+        values: '7 8x14'
+      - series: 'znoded_tenant_quota_refusals_total{job="znoded", tenant="refused"}'
+        values: '0+1x15'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="ZnodedTenantQuota", alertstate="firing"}[1d])
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertname="ZnodedTenantQuota", alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ZnodedTenantQuota", alertstate="firing", severity="warning", job="znoded", tenant="znodes"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedTenantQuota", alertstate="firing", severity="warning", job="znoded", tenant="bytes"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedTenantQuota", alertstate="firing", severity="warning", job="znoded", tenant="watches"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedTenantQuota", alertstate="firing", severity="warning", job="znoded", tenant="refused"}'
             value: 1
   - name: ZnodedSequenceCounter
     interval: 1m

@@ -28,7 +28,7 @@ def promtool(parts: Parts) -> Promtool:
 
 def test_each_alert_fires_beyond_its_threshold_and_not_inside(promtool: Promtool) -> None:
     alerts = re.findall(r"- alert: (\w+)", (ROOT / "conf/prometheus-alerts.yml").read_text())
-    assert re.findall(r"- name: (\w+)", CASES.read_text()) == alerts
+    assert re.findall(r"- name: (\w+)\n", CASES.read_text()) == alerts
     done = promtool("test", "rules", CASES)
     assert done.returncode == 0, done.stdout
 
