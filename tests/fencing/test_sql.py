@@ -347,7 +347,9 @@ def test_a_table_without_transactions_is_refused_until_it_is_converted(guard, co
 @pytest.mark.parametrize(("name", "token"), [("ACCOUNT", 4), ("account ", 6), ("a" * 20, 5), ("account", 1 << 40)])
 def test_a_table_of_the_users_own_that_changes_a_name_or_a_token_is_named(guard, connection, name, token) -> None:
     execute(connection, "SET sql_mode = ''")
-    execute(connection, "ALTER TABLE fencing_tokens MODIFY object VARCHAR(10) CHARSET utf8mb4, MODIFY token INT")
+    execute(
+        connection, "ALTER TABLE fencing_tokens MODIFY object VARCHAR(10) COLLATE utf8mb4_general_ci, MODIFY token INT"
+    )
     guard.check(connection, "account", 5)
     with pytest.raises(ValueError, match="too narrow, or the collation"):
         guard.check(connection, name, token)
