@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from tests.fencing.databases import MYSQLD, NAMES, Database, execute, only, sqlite
-from znoded.fencing import FencingGuard, OutsideTransaction, StaleToken
+from znoded.fencing import FencingGuard, OutsideTransaction, StaleSnapshot, StaleToken
 
 
 @pytest.fixture(
@@ -389,3 +389,18 @@ def test_what_is_no_connection_is_refused(thing: Any) -> None:
 def test_a_stale_token_can_be_reported_by_another_process() -> None:
     copy = pickle.loads(pickle.dumps(StaleToken("account", 5, 6)))
     assert (copy.object_name, copy.token, copy.highest) == ("account", 5, 6)
+
+
+@only("mariadb")
+@pytest.mark.parametrize("key_type", ["INT", "BIGINT UNSIGNED", "VARCHAR(10)"])
+def test_a_table_of_the_users_own_refuses_an_old_snapshot(guard, database, connection, key_type) -> None:
+    execute(connection, f"ALTER TABLE fencing_tokens MODIFY object {key_type}")
+    with closing(database.connect()) as late:
+        for _ in range(2):
+            guard.highest(late, 42)
+            guard.check(connection, 42, 5)
+            connection.commit()
+            with pytest.raises(StaleSnapshot):
+                guard.check(late, 42, 6)
+            late.rollback()
+        guard.check(late, 42, 6)

@@ -169,18 +169,14 @@ class _MariaDB:
             if not _is_about_savepoint(error):
                 raise
             raise OutsideTransaction(_NO_TRANSACTION) from None
-        counter = f"CAST(CONCAT('#', LEFT(TO_BASE64(UNHEX(SHA2({name}, 256))), 9)) AS BINARY)"
-        # Lock before any read: in MySQL, even one of information_schema takes the snapshot. Change no row yet: a
-        # transaction always sees the rows that it changed.
-        await self._sql.run(
-            f"INSERT INTO {self._table} (object, token) VALUES ({name}, 0), ({counter}, 0)"
-            " ON DUPLICATE KEY UPDATE token = token"
-        )
+        await self._lock(name)  # before any read: in MySQL, even one of information_schema takes the snapshot
         if not await self._is_innodb():
             raise OutsideTransaction(
                 f"{self._table} must be an InnoDB table to take part in the transaction:"
                 f" ALTER TABLE {self._table} ENGINE=InnoDB"
             )
+        counter = await self._counter_of(name)
+        await self._lock(counter)
         highest, checks = await self._read_latest(name), await self._read_latest(counter)
         if highest is None or checks is None:
             return None
@@ -193,6 +189,19 @@ class _MariaDB:
             return highest
         await self._sql.run(f"UPDATE {self._table} SET token = {token} WHERE object = {name}")
         return await self.read(name)
+
+    async def _lock(self, name: str) -> None:
+        """Create or lock a row without changing it: a transaction always sees the rows that it changed."""
+        await self._sql.run(
+            f"INSERT INTO {self._table} (object, token) VALUES ({name}, 0) ON DUPLICATE KEY UPDATE token = token"
+        )
+
+    async def _counter_of(self, name: str) -> str:
+        """The key of the row that counts an object's checks. A table that a user made may have numbers as keys."""
+        query = f"SELECT object = CONCAT('0', object) AS is_number FROM {self._table} WHERE object = {name} FOR UPDATE"
+        if _number(await self._sql.value(query)):
+            return f"(2147483647 - CRC32({name}) MOD 1000000)"
+        return f"CAST(CONCAT('#', LEFT(TO_BASE64(UNHEX(SHA2({name}, 256))), 9)) AS BINARY)"
 
     async def _read_latest(self, name: str) -> int | None:
         """The row's value, whatever the transaction's snapshot."""
