@@ -85,3 +85,13 @@ def test_a_live_session_prolongs_a_jeopardy_but_does_not_end_it() -> None:
     assert held.ends_s == 122.0
     held.heard(116.0, 117.0)
     assert held.standing(117.0) is Standing.SAFE
+
+
+def test_one_that_survives_an_outage_has_the_whole_grace_but_no_more_certainty() -> None:
+    lease = Tenure(100.0, 10.0, 45.0, survive_outage=True)
+    assert (lease.certain_until_s, lease.ends_s) == (110.0, 150.0)
+    lease.heard(sent_s=103.0, now_s=140.0)
+    assert lease.standing(140.0) is Standing.JEOPARDY, "an answer from before the outage"
+    lease.heard(sent_s=140.0, now_s=141.0)
+    assert lease.standing(141.0) is Standing.SAFE
+    assert lease.standing(190.0) is Standing.LOST

@@ -23,6 +23,12 @@ def _ops(data: bytes) -> Iterator[int]:
         at += 4 + max(length, 0)
 
 
+def _close(each: socket.socket) -> None:
+    with contextlib.suppress(OSError):
+        each.shutdown(socket.SHUT_RDWR)
+    each.close()
+
+
 class Proxy:
     """Clients connect to `address`. As a context manager it ends with the block."""
 
@@ -37,6 +43,9 @@ class Proxy:
         #: If set, answers trickle: a hundred bytes at a time, after this pause.
         self.pause_s = 0.0
         self._op_to_lose: int | None = None
+        self._marker: bytes | None = None
+        #: The clients' sockets that get no more answers.
+        self._deaf: set[socket.socket] = set()
         self.lost_answer = threading.Event()
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -50,8 +59,14 @@ class Proxy:
         self._goes.clear()
 
     def mend(self) -> None:
-        self._is_cut = False
+        self._is_cut, self._marker = False, None
         self._goes.set()
+
+    def drop_answers(self, marker: bytes) -> None:
+        """Drop all answers on a connection from the request with these bytes on; if there are none, at once."""
+        self._marker = marker
+        if not marker:
+            self._deaf.update(self._sockets)
 
     def lose_answer_to(self, op: int) -> None:
         """Pass the next request of this kind on, and end its connection before the answer."""
@@ -68,11 +83,8 @@ class Proxy:
         self._close_all()
 
     def _close_all(self) -> None:
-        for each in self._sockets:
-            with contextlib.suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
-            each.close()
-        self._sockets.clear()
+        while self._sockets:
+            _close(self._sockets.pop())
 
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
@@ -81,7 +93,11 @@ class Proxy:
                 if self._is_cut:
                     near.close()
                     continue
-                far = socket.create_connection(("127.0.0.1", self._server_port))
+                try:
+                    far = socket.create_connection(("127.0.0.1", self._server_port))
+                except ConnectionError:
+                    near.close()
+                    continue
                 self._sockets += [near, far]
                 for source, target, is_request in ((near, far, True), (far, near, False)):
                     threading.Thread(target=self._pass, args=(source, target, is_request), daemon=True).start()
@@ -92,6 +108,11 @@ class Proxy:
                 if self.pause_s and not is_request:
                     time.sleep(self.pause_s)
                 self._goes.wait()
+                if is_request and (marker := self._marker) is not None and marker in data:
+                    self._deaf.add(source)
+                elif not is_request and target in self._deaf:
+                    self.lost_answer.set()
+                    continue
                 loses = is_request and self._op_to_lose in _ops(data)
                 if loses:
                     with contextlib.suppress(OSError):
@@ -100,6 +121,7 @@ class Proxy:
                 target.sendall(data)
                 if loses:
                     self.lost_answer.set()
+                    return  # the answer finds the connection closed
+        self._goes.wait()
         for each in (source, target):
-            with contextlib.suppress(OSError):
-                each.close()
+            _close(each)

@@ -51,6 +51,34 @@ def test_a_holder_is_in_jeopardy_without_contact_and_safe_with_it(connect: Conne
     assert told.is_empty
 
 
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_a_paused_holder_is_woken_with_the_outcome(connect, client, proxy, path, is_kept) -> None:
+    with FencedLock(connect(proxy.address), path, survive_outage=True) as lease:
+        assert lease.wait_until_safe()
+        assert lease.remaining_s <= lease.session_timeout_s
+        proxy.cut()
+        wait_until(lambda: not lease.wait_until_safe(0.01))
+        paused = [InThread(lease.wait_until_safe) for _ in range(2)]
+        if not is_kept:
+            client.delete(lease.node)
+        proxy.mend()
+        assert [each.result() for each in paused] == [is_kept] * 2
+
+
+@pytest.mark.parametrize(("retry", "is_capped"), [(None, True), ({"max_tries": -1, "max_delay": 20}, False)])
+def test_only_kazoos_default_backoff_is_capped(proxy, path, retry, is_capped) -> None:
+    client, pauses = KazooClient(proxy.address, timeout=30, connection_retry=retry), []
+    policy = client._connection.retry_sleeper
+    policy.interrupt, policy.sleep_func = None, pauses.append
+    client.start(WAIT_TIMEOUT_S)
+    with FencedLock(client, path):
+        proxy.cut()
+        wait_until(lambda: len(pauses) > 30)
+    client.stop()
+    client.close()
+    assert (max(pauses) < 2) == is_capped
+
+
 def test_silence_is_jeopardy_although_no_connection_broke(connect: Connect, proxy: Proxy, path: str) -> None:
     told = Told()
     with FencedLock(connect(proxy.address, TIMEOUT_S), path, on_standing=told).acquire():

@@ -71,6 +71,7 @@ class Worker(Client):
         self._locks = simulation
         #: The session timeout that the member gave.
         self._granted_s = 0.0
+        self._survives_outage = number == FIRST_WORKER
         self._own_id = ""
         self._node = b""
         self._token = 0
@@ -192,7 +193,7 @@ class Worker(Client):
         now_s = self.world.now_s
         stat = None if call.error else Stat.decode(Reader(call.body))
         if self.phase is Phase.WAITING and stat is not None:
-            self._tenure = Tenure(sent_s, self._granted_s, GRACE_S)
+            self._tenure = Tenure(sent_s, self._granted_s, GRACE_S, self._survives_outage)
             self._token = stat.czxid
             self.phase = Phase.INSIDE
             self._locks.got(self._token, self._tenure)
@@ -202,6 +203,7 @@ class Worker(Client):
                 self._tenure.end()
             else:
                 self._tenure.heard(sent_s, now_s)
+                self._locks.confirmed(self._token, self._tenure)
 
     # ---- what it does with it
 
@@ -220,6 +222,10 @@ class Worker(Client):
         """Write, if it has the lock as far as it knows, or does not ask. The request may be on its way for long."""
         assert self._tenure is not None
         chance = self.world.chance
+        if self._survives_outage and self._tenure.standing(self.world.now_s) is Standing.JEOPARDY:
+            self._locks.reached["paused beyond a timeout"] += self.world.now_s >= self._tenure.certain_until_s
+            self._soon(partial(self._decide, plain, guarded), POLL_S)
+            return
         is_careless = chance.random() < 0.5
         if not is_careless and self._tenure.standing(self.world.now_s) is Standing.LOST:
             self._leave()
@@ -263,25 +269,34 @@ class LockSimulation(Simulation):
         self.world.at(1.0, "workers", self._start_workers)
 
     def got(self, token: int, tenure: Tenure) -> None:
-        """A worker is told that it has the lock: all that had it before know that they do not have it any more.
+        """A worker is told that it has the lock: all that had it before know that they may not have it any more.
 
         It may have been paused for so long before it read that, that it knows the same of itself.
         """
-        now_s = self.world.now_s
-        if tenure.standing(now_s) is Standing.LOST:
+        if not self._is_certain(tenure):
             self.reached["told too late"] += 1
             return
         newest = max(self._tokens, default=0)
         require(token > newest, "tokens grow", f"token {token} after {newest}")
         for before, other in zip(self._tokens, self._tenures, strict=True):
-            is_lost = other.standing(now_s) is Standing.LOST
             require(
-                is_lost,
+                not self._is_certain(other),
                 "one lock holder",
-                f"token {token} is given, and token {before} is not lost before {other.ends_s:.3f} s",
+                f"token {token} is given, and token {before} is certain until {other.certain_until_s:.3f} s",
             )
         self._tokens.append(token)
         self._tenures.append(tenure)
+
+    def confirmed(self, token: int, tenure: Tenure) -> None:
+        """A worker is told that it still has the lock, possibly after an outage: nobody has had it since."""
+        if not self._is_certain(tenure):
+            return
+        if tenure not in self._tenures:
+            self.got(token, tenure)
+        require(token == self._tokens[-1], "one lock holder", f"token {token} is confirmed after {self._tokens[-1]}")
+
+    def _is_certain(self, tenure: Tenure) -> bool:
+        return tenure.standing(self.world.now_s) is not Standing.LOST and self.world.now_s < tenure.certain_until_s
 
     def _drawn_trouble(self) -> Trouble:
         return replace(super()._drawn_trouble(), members=3, clients=2, lasts_s=LASTS_S, pause_s=CELL_TROUBLE_S)

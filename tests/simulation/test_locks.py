@@ -27,6 +27,7 @@ def test_the_guard_accepts_no_token_out_of_order_and_plain_locks_lose_writes() -
         missing = unreached("plain-locks-lose", rare, lambda seed: +locks.run(seed).reached, range(SEEDS, SEEDS + 100))
         assert not missing, "the test would not see what fencing prevents"
     assert reached["accepted"] > reached["rejected"]
+    assert reached["paused beyond a timeout"]
 
 
 @pytest.mark.slow
@@ -61,5 +62,5 @@ def test_a_lock_that_lets_everybody_in_is_seen(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_holder_that_trusts_its_lease_for_too_long_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(locks, "Tenure", lambda heard_s, timeout_s, grace_s: Tenure(heard_s, 1.5 * timeout_s, grace_s))
+    monkeypatch.setattr(locks, "Tenure", lambda heard_s, timeout_s, *rest: Tenure(heard_s, 1.5 * timeout_s, *rest))
     assert is_found("lease-is-trusted-too-long", "one lock holder", range(28, 88))  # about one seed in eight shows it
