@@ -215,6 +215,7 @@ def test_a_pure_package_touches_nothing_outside_its_arguments() -> None:
 #: How a second copy of a shared part would read, and the files that may have that text.
 ONE_OF_EACH = {
     r"os\.replace\(": {"atomic_file.py", "log_writer.py"},  # the second rotates a log
+    r"\{9,10\}": {"lock_queue.py"},  # a sequence number
     r"x509\.CertificateBuilder": {"certificates.py"},
     r'f"\[\{[^"]*" if ":" in': {"addresses.py"},
     r'sendall\((word|b"srvr")': {"word_client.py"},
@@ -223,7 +224,7 @@ ONE_OF_EACH = {
 
 
 def test_a_shared_part_has_no_second_copy() -> None:
-    """Use atomic_file, testing.certificates, addresses, word_client or backoff."""
+    """Use atomic_file, testing.certificates, addresses, word_client, lock_queue or backoff."""
     texts = [(path.name, path.read_text()) for path in SOURCES]
     found = {pattern: {name for name, text in texts if re.search(pattern, text)} for pattern in ONE_OF_EACH}
     assert found == ONE_OF_EACH

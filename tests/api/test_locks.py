@@ -300,7 +300,7 @@ def test_a_waiter_is_answered_in_time_although_it_cannot_leave_the_queue_yet(
 
 def test_one_half_of_a_contender_of_the_recipes_is_none(house: ApiHouse) -> None:
     """They remove its two znodes one after the other where they cannot do it at once."""
-    pair = [f"{LOCK}/fenced-x__lock__0000000001", f"{LOCK}/fenced-x__lock__lock-0000000002"]
+    pair = [f"{LOCK}/fenced-x__lock__0000000000", f"{LOCK}/fenced-x__lock__lock-0000000001"]
     house.put(LOCK)
     house.done("txn", {"then": [{"op": "put", "key": key, "value": ""} for key in pair]})
     house.done("txn", {"then": [{"op": "delete", "key": pair[0]}]})
@@ -559,7 +559,7 @@ def test_a_member_that_stops_has_nobody_left_in_line(house: ApiHouse, session: s
 
 def pair_in_line(house: ApiHouse) -> tuple[list[str], int]:
     """The two znodes of a FencedLock that holds, and its token."""
-    pair = [f"{LOCK}/fenced-x__lock__0000000001", f"{LOCK}/fenced-x__lock__lock-0000000002"]
+    pair = [f"{LOCK}/fenced-x__lock__0000000000", f"{LOCK}/fenced-x__lock__lock-0000000001"]
     house.put(LOCK)
     return pair, house.done("txn", {"then": [{"op": "put", "key": key, "value": ""} for key in pair]})["revision"]
 

@@ -14,10 +14,13 @@ from znoded.access.auth import AuthFailed
 from znoded.access.operator import OperatorAccess
 from znoded.access.viewer import Viewers
 from znoded.admin.ui.tree import WINDOW
-from znoded.api.lock_kinds import recipe_of, states_of
+from znoded.cli.lock.locks import _queue
+from znoded.cli.znodes.tree_reader import Znode
 from znoded.config import parse
 from znoded.http.reads import SLICE
+from znoded.recipes.names import Queue, holder
 from znoded.tree.acl import SUPER, digest_id
+from znoded.tree.znode import parsed_stat
 
 ANN = "ann:pw"
 ONLY_ANN = [{"scheme": "digest", "id": digest_id(b"ann:pw").decode(), "perms": ["read"]}]
@@ -118,9 +121,52 @@ def test_an_unreadable_holder_has_no_value_token_or_session(member):
         ("a__rlock__ b__READ__ c__WRIT__ d__READ__", "holds holds waits waits"),
         ("kept-a__lock__ b__lock__", "delayed waits"),
         ("kept-a__rlock__ b__rlock__", "delayed holds"),
+        ("kept-a__lock__ kept-a__lock__lock- b__lock__ b__lock__lock-", "delayed - waits -"),
+        ("kept-a__lock__lock- b__lock__", "delayed waits"),
+        ("a__lock__lock- a__lock__lock-__WRIT__ b__rlock__", "delayed - waits"),
+        ("a__lock__lock-__WRIT__", "delayed"),
+        ("a__rlock__lock- b__rlock__ b__rlock__lock- c__rlock__ d-lock-", "delayed holds - holds waits"),
+        ("a__rlock__ b__lock__lock- c__rlock__", "holds delayed waits"),
+        ("a__rlock__ kept-b__rlock__ c__lock__", "holds delayed waits"),
+        ("persistent- a__lock__", "holds waits"),
+        ("z-latch- a-latch-", "holds waits"),
     ],
 )
-def test_readers_hold_together_and_a_lock_delay_holds_nothing(names, states):
-    paths = [f"/l/{name}{number:010}".encode() for number, name in enumerate(names.split())]
-    assert all(map(recipe_of, paths))
-    assert states_of(paths) == states.split()
+@pytest.mark.parametrize("first", [0, 2**31 - 1, -1])
+def test_every_view_of_a_queue_agrees(member, names, states, first):
+    """A dash stands for a znode that is not shown. They are created backwards: only the numbers count."""
+    names = [f"{name}{(number + 2**31) % 2**32 - 2**31:010}" for number, name in enumerate(names.split(), first)]
+    expected = [each for each in zip(names, states.split(), strict=True) if each[1] != "-"]
+    holding, waiting = ([f"/l/{name}" for name, state in expected if state == each] for each in ("holds", "waits"))
+    leader, session, tokens = next(iter(holding), None), member.session(), {}
+    member.put("/l/no-number")
+    for name in reversed(names):
+        op = {"op": "create", "key": f"/l/{name}", "value": "", "ephemeral": "persistent" not in name}
+        tokens[op["key"]] = member.done("txn", {"session": session, "then": [op]})["revision"]
+
+    page, [overview] = look(member, "lock", path="/l"), look(member, "locks")["locks"]
+    assert [(each["name"], each["state"]) for each in page["queue"]] == expected
+    assert (page["length"], page["holders"], page["waiting"]) == (len(expected), len(holding), len(waiting))
+    assert overview["queue"][0]["state"] == ("holds" if holding else "delayed")
+
+    def read(paths, full):
+        return [Znode(path, parsed_stat(member.member.tree.nodes[path.encode()])) for path in paths]
+
+    assert [(each.name, state) for each, state in _queue(SimpleNamespace(read=read), "/l", sorted(names))] == expected
+
+    info = member.done("lock/info", {"lock": "/l"})
+    assert [each["key"] for each in info["readers"] or filter(None, [info["holder"]])] == holding
+    assert [each["key"] for each in info["waiters"]] == waiting
+    assert (info["holding"], info["waiting"]) == (len(holding), len(waiting))
+    for key, token in tokens.items():
+        checked = member.done("fence/check", {"lock": "/l", "token": token})
+        assert (checked["valid"], checked["holder"]) == (key in holding, tokens.get(leader))
+        assert checked["shared"] == bool(info["readers"])
+    observer = member.dial()
+    observer.send("election/observe?election=/l")
+    member.settle()
+    assert [line["leader"] and line["leader"]["key"] for line in observer.lines()] == [leader]
+
+    queue = Queue(names)
+    assert [f"/l/{each.name}" for each in queue if each.can_hold and not queue.predecessor(each)] == holding
+    assert (holder(names) and f"/l/{holder(names).name}") == leader

@@ -144,7 +144,7 @@ def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_loo
     wide.commit()
     firsts = []
     for _ in range(20):
-        firsts.append(wide.site.locks.queues.first_now(LOCK.encode()))
+        firsts.append(wide.site.locks.queues.holder_now(LOCK.encode()))
         wide.turn()
     assert tree.kept
     assert {first.token for first in firsts if first is not None} <= {held}

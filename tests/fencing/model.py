@@ -328,7 +328,7 @@ class Worker:
         mine = own(children, own_id)
         if not mine:
             return "itself"
-        ahead = Queue(children).predecessor(own_id, mine[0])
+        ahead = Queue(children).predecessor(mine[0])
         if ahead is not None:
             return ahead
         token = self._model.house.stat(LOCK + b"/" + mine[0].name.encode()).czxid

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import random
 
-from znoded.recipes.names import Queue, ahead_by, own, parse, prefixes, queue
+from znoded.lock_queue import distance, sequence_of
+from znoded.recipes.names import Queue, own, prefixes, queue
 
 ME = "0123456789abcdef0123456789abcdef"
 OTHER = "fedcba9876543210fedcba9876543210"
@@ -17,7 +18,7 @@ def pair(own_id: str, sequence: int, is_shared: bool = False) -> list[str]:
 def ahead(children: list[str], is_shared: bool = False) -> str | None:
     mine = own(children, ME)[0]
     assert mine.is_shared is is_shared
-    return Queue(children).predecessor(ME, mine)
+    return Queue(children).predecessor(mine)
 
 
 def test_the_last_one_ahead_is_waited_for_and_nobody_else() -> None:
@@ -50,9 +51,9 @@ def test_readers_wait_for_writers_only() -> None:
 
 
 def test_numbers_go_on_behind_the_greatest() -> None:
-    assert ahead_by(2147483647, -2147483648) == 1
-    assert ahead_by(-2147483648, 2147483647) == 0
-    assert ahead_by(5, 5) == 0
+    assert distance(2147483647, -2147483648) == -1
+    assert distance(-2147483648, 2147483647) == 1
+    assert distance(5, 5) == 0
 
 
 def test_a_queue_goes_on_behind_the_greatest_number() -> None:
@@ -71,13 +72,11 @@ def test_numbers_are_read_as_the_server_writes_them() -> None:
     numbers = {"__lock__0000000007": 7, "__lock__-2147483648": -2147483648, "__lock__-000000001": -1}
     numbers |= {"-lock-0000000007": 7, "-lock--2147483648": -2147483648, "-lock--000000001": -1}
     for name, sequence in numbers.items():
-        contender = parse(name)
-        assert contender is not None
-        assert contender.sequence == sequence
+        assert sequence_of(name.encode()) == sequence
 
 
 def test_a_queue_has_each_contender_once() -> None:
-    assert [each.sequence for each in queue([*pair(ME, 4), *pair(OTHER, 0), "x-lock-0000000002"])] == [0, 2, 4]
+    assert [each.position for each in queue([*pair(ME, 4), *pair(OTHER, 0), "x-lock-0000000002"])] == [0, 2, 4]
 
 
 def test_an_earlier_queue_does_not_change_who_is_ahead() -> None:
@@ -89,4 +88,4 @@ def test_an_earlier_queue_does_not_change_who_is_ahead() -> None:
         children = rng.sample(names, rng.randrange(len(names)))
         fresh, earlier = Queue(children), Queue(children, earlier)
         for mine in queue(children):
-            assert earlier.predecessor(mine.name, mine) == fresh.predecessor(mine.name, mine)
+            assert earlier.predecessor(mine) == fresh.predecessor(mine)

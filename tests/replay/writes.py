@@ -27,8 +27,7 @@ from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import HEAD, HEAD_BYTES, TXN, encode_command
 from znoded.tree.migration import pieces
 from znoded.tree.options import TreeOptions
-from znoded.tree.paths import parent_of
-from znoded.tree.sequence import numbered
+from znoded.tree.paths import numbered, parent_of
 from znoded.tree.tenants.state import ROOT as POLICIES
 from znoded.tree.tree import Tree
 from znoded.tree.txn_records import Compare, Kind, TxnOp, TxnRequest

@@ -185,7 +185,7 @@ class Worker(Client):
             paths = [path_of(prefix) for prefix in prefixes(self._own_id, False)]
             ephemeral = int(CreateFlags.EPHEMERAL_SEQUENTIAL)
             self._ask_about(calls.all_or_none(*[calls.create(path, b"", ephemeral) for path in paths]))
-        elif Queue(children).predecessor(self._own_id, mine[0]) is None:
+        elif Queue(children).predecessor(mine[0]) is None:
             self._node = path_of(mine[0].name)
             self._ask_about(calls.read(Op.EXISTS, self._node, False))
 

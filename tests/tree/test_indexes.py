@@ -12,6 +12,7 @@ from tests.tree.world import EPHEMERAL, OPEN, World, check, create, delete, only
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader, encode_int
 from znoded.jute.records import Acl
+from znoded.lock_queue import distance, is_shared, sequence_of
 from znoded.tree import indexes, lock_delay, reads
 from znoded.tree.acl import SUPER, LongAcl, allowed, encode_acl, indexed, size_bytes
 from znoded.tree.commands import Command
@@ -19,7 +20,6 @@ from znoded.tree.indexes import Totals
 from znoded.tree.keyspace import acl_bytes
 from znoded.tree.migration.pieces import load_piece, removal_item
 from znoded.tree.paths import nearest
-from znoded.tree.sequence import distance, is_shared, sequence_of
 from znoded.tree.tables import take_everything
 from znoded.tree.tenants.state import ROOT
 from znoded.tree.znode import data_bytes_of, owner_of

@@ -41,7 +41,7 @@ class Attempt:
     name, until another takes it over, which its version tells. Only whose it is may take it away.
 
     Nothing tells which request is the later one: an earlier one that was held up may come to take over what its client
-    holds by now. So what was first in line when it was taken over goes only by a release, or with its session.
+    holds by now. So what had the lock when it was taken over goes only by a release, or with its session.
     """
 
     def __init__(self, wish: Wish) -> None:

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from itertools import islice
+from operator import attrgetter
 
 from znoded.api.allowance import ITEM_BYTES, Allowance
 from znoded.api.attempts import OnWait, Wish, new_contender
 from znoded.api.backend import Backend
-from znoded.api.items import Fields, acl_of, bytes_of, text_of
+from znoded.api.items import Fields, acl_of, bytes_of, contender_fields, text_of
 from znoded.api.locks import Locks
 from znoded.api.operations import LINEARIZABLE, after_barrier
 from znoded.api.sessions import Sessions
+from znoded.lock_queue import Contender
 from znoded.tree.acl import Identities
 from znoded.tree.znode import pzxid_of
 
-#: How many waiters are told by name, as long as what is told of them, in the form of the tree, is no more than this.
+#: How many holders, and how many waiters, are listed, as long as their paths and znodes have no more than this.
 WAITERS_TOLD = 1000
 TOLD_BYTES = 1024 * 1024
 
@@ -62,34 +64,49 @@ class LockOperations:
         lock = asked["lock"].encode()
         queue = await self._locks.queues.of(lock)
         self._locks.require_readable(lock, identities)
-        told: list[Fields] = []
-        told_bytes = 0
-        for contender in islice(queue, WAITERS_TOLD + 1):
-            size_bytes = len(contender.path) + len(self._backend.tree.nodes[contender.path])
-            allowance.spend(ITEM_BYTES + size_bytes)
-            told_bytes += size_bytes
-            if told and told_bytes > TOLD_BYTES:
-                break
-            told.append(self._locks.told(contender.path, identities))
-        first = queue.first
-        holder = first if first is not None and self._locks.is_held(first) else None
-        if holder is not None and pzxid_of(self._backend.tree.nodes[lock]) != holder.token:
+        holders = list(queue.holders())
+        waiters = islice(filter(attrgetter("can_hold"), queue), len(holders), None)
+        named = holders[:WAITERS_TOLD]
+        told = self._listed([*named, *islice(waiters, WAITERS_TOLD)], identities, allowance)
+        if holders and pzxid_of(self._backend.tree.nodes[lock]) != holders[0].token:
             allowance.search_history()  # for `held_since_ms`
-        waiters_from = 0 if first is None or first.is_second else 1  # a second znode is neither told nor counted
         return {
-            "holder": None if holder is None else told[0],
-            "held_since_ms": None if holder is None else self._locks.held_since_ms(holder),
-            "waiters": told[waiters_from:][:WAITERS_TOLD],
-            "waiting": len(queue) - waiters_from,
+            "holder": told[0] if holders else None,
+            "held_since_ms": self._locks.held_since_ms(holders[0]) if holders else None,
+            "readers": told[: len(named)] if holders and holders[0].is_shared else [],
+            "holding": len(holders),
+            "waiters": told[len(named) :],
+            "waiting": queue.count - len(holders),
             "revision": self._backend.revision,
             "consistency": asked["consistency"],
         }
 
+    def _listed(self, contenders: list[Contender], identities: Identities, allowance: Allowance) -> list[Fields]:
+        """The contenders that fit into a response, as the schema Contender."""
+        tree, listed_bytes = self._backend.tree, 0
+        listed: list[Fields] = []
+        for contender in contenders:
+            path, node = contender.path, tree.nodes[contender.path]
+            allowance.spend(ITEM_BYTES + len(path) + len(node))
+            listed_bytes += len(path) + len(node)
+            if listed and listed_bytes > TOLD_BYTES:
+                break
+            listed.append(contender_fields(path, node, tree.may_read(path, tree.acls.get(path), identities)))
+        return listed
+
     async def fence_check(self, asked: Fields, identities: Identities) -> Fields:
-        """Whether the holder's token is this one."""
+        """Whether a holder has this token."""
         await self._backend.fresh()
         lock = asked["lock"].encode()
-        first = await self._locks.queues.first(lock)
+        first = await self._locks.queues.holder(lock)
+        holders = [first] if first else []
+        if first and first.is_shared:
+            holders = list((await self._locks.queues.of(lock)).holders())
         self._locks.require_readable(lock, identities)
-        held = first.token if first is not None and self._locks.is_held(first) else None
-        return {"valid": held == asked["token"], "holder": held, **after_barrier(self._backend)}
+        sessionless = self._backend.tree.kept  # an import can leave such a znode under its own name until a sweep
+        return {
+            "valid": any(each.token == asked["token"] and each.path not in sessionless for each in holders),
+            "holder": holders[0].token if holders else None,
+            "shared": bool(holders) and holders[0].is_shared,
+            **after_barrier(self._backend),
+        }

@@ -2,13 +2,12 @@
 
 A contender is an ephemeral sequential znode, as in the recipes of Kazoo and Curator. Its name has its number twice,
 `CONTENDER-REQUEST-lock-NNNNNNNNNN__lock__NNNNNNNNNN`: Curator orders by what follows `lock-`, Kazoo by what follows
-`__lock__`. So either waits for a lock that was taken here. Here whoever has a number at the end of its name is in line,
-whatever recipe made it, in the order of creation; the revision of that is its fencing token.
+`__lock__`. So either waits for a lock that was taken here. The revision that created it is its fencing token.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import suppress
 from itertools import islice
 
@@ -17,16 +16,16 @@ from twisted.internet.defer import CancelledError
 from znoded.api import errors
 from znoded.api.attempts import Attempt, Held, Wish
 from znoded.api.backend import Backend, Committed
-from znoded.api.items import Fields, contender_fields, text_of
-from znoded.api.queues import SHORT, Contender, Queue, Queues, contender_of
+from znoded.api.items import text_of
+from znoded.api.queues import SHORT, Queues, contender_of
 from znoded.api.waiting import shielded
 from znoded.jute.ops import CreateFlags
+from znoded.lock_queue import Contender
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.history.block import DELETED
 from znoded.tree.history.history import CATCH_UP_BYTES
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
-from znoded.tree.sequence import is_shared
 from znoded.tree.sessions import Session
 from znoded.tree.txn_records import Compare, Kind, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import czxid_of, next_version, parsed_stat, pzxid_of, version_of
@@ -51,11 +50,6 @@ class Locks:
         #: How many wait for their turn.
         self.waiting_count = 0
         self._withdrawn_count = 0
-
-    def told(self, path: bytes, identities: Identities) -> Fields:
-        """What may be told of a contender: the schema Contender."""
-        tree = self._backend.tree
-        return contender_fields(path, tree.nodes[path], tree.may_read(path, tree.acls.get(path), identities))
 
     # ---- taking one
 
@@ -148,9 +142,9 @@ class Locks:
         try:
             done = await self._write(attempt, TxnRequest(wish.session.id, as_it_was, (op,), ()))
             if done.reply.holds:
-                first = await self.queues.first(wish.lock)
+                queue = await self.queues.of(wish.lock)
                 attempt.taken[path] = next_version(version)
-                if first is not None and first.path == path:
+                if (taken := contender_of(path, node)) and not queue.blocker_of(taken):
                     attempt.maybe_held.add(path)
         finally:
             attempt.is_taking = False
@@ -164,7 +158,7 @@ class Locks:
             if wish.session.id not in self._backend.tree.sessions or wish.session.id in self._backend.tree.moves.ending:
                 raise errors.session_expired()
             own = self._first_own(attempt)
-            ahead = queue.ahead_of(own)
+            ahead = queue.blocker_of(own)
             if ahead is None and is_confirmed:
                 if attempt.met_another and own.path not in attempt.taken:
                     self._require_current(attempt)
@@ -190,18 +184,18 @@ class Locks:
         """The contenders of this session and name, whichever request they belong to, in their order."""
         nodes = self._backend.tree.nodes
         wish = attempt.wish
-        found = self._ephemerals(wish.lock, wish.session.id, lambda queue: queue.named(wish.contender))
+        found = self._ephemerals(wish.lock, wish.session.id, wish.contender)
         named = [path for path in found if path.startswith(attempt.prefix)]
         return sorted(named, key=lambda path: (czxid_of(nodes[path]), path))
 
-    def _ephemerals(self, lock: bytes, session_id: int, look_up: Callable[[Queue], Collection[bytes]]) -> list[bytes]:
-        """The children of the lock's path that go with this session; of many, at least those that `look_up` finds."""
+    def _ephemerals(self, lock: bytes, session_id: int, key: bytes | int) -> list[bytes]:
+        """The children of the lock that go with this session; of many, at least those with this name or token."""
         session = self._backend.tree.sessions.get(session_id)
         ephemerals: Collection[bytes] = () if session is None else session.ephemerals or ()
         children = self._backend.tree.children.get(lock, ())
         paths = min(ephemerals, children, key=len)
         if len(paths) > SHORT and (queue := self.queues.now(lock)) is not None:
-            paths = look_up(queue)
+            paths = queue.find(key)
         return [path for path in paths if path in ephemerals and path in children]
 
     def _own(self, attempt: Attempt) -> list[bytes]:
@@ -266,7 +260,7 @@ class Locks:
         """Take away the session's contender with this token: whether it was there."""
         await self._backend.fresh()
         nodes = self._backend.tree.nodes
-        paths = self._ephemerals(lock, session.id, lambda queue: queue.with_token(token))
+        paths = self._ephemerals(lock, session.id, token)
         found = [contender_of(path, nodes[path]) for path in paths]
         own = sorted(contender for contender in found if contender is not None and contender.token == token)
         return await self._delete(own[0].path, token, identities) if own else False
@@ -313,13 +307,6 @@ class Locks:
 
     # ---- looking
 
-    def is_held(self, holder: Contender) -> bool:
-        """Whether the first in line holds the lock.
-
-        Not if its session expired and a lock-delay left it there, nor if it is what is left of one with two znodes.
-        """
-        return holder.path not in self._backend.tree.kept and not holder.is_second
-
     def held_since_ms(self, holder: Contender) -> int | None:
         """When it got the lock, in ms since the epoch: when it came, or when the last one went that it waited for.
 
@@ -335,7 +322,7 @@ class Locks:
                 return None
             for deletion in islice(deletions, DELETIONS_LOOKED_AT):
                 gone = contender_of(deletion.path, deletion.node)
-                if gone is not None and gone < holder and not (is_shared(gone.path) and is_shared(holder.path)):
+                if gone is not None and gone.blocks(holder):
                     return deletion.time_ms
             is_all_told = holder.token >= history.oldest and next(deletions, None) is None
         except Unreadable:

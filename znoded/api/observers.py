@@ -9,11 +9,11 @@ from znoded.api.hits import SMALL_BYTES
 from znoded.api.items import contender_fields
 from znoded.api.lines import EncodedChange, EncodedRevision, Form, line
 from znoded.api.locks import Locks
-from znoded.api.queues import Contender
 from znoded.api.replay import Portion
 from znoded.api.streams import Stream
 from znoded.api.waiting import RETRY_S
 from znoded.http.reads import has_same_value
+from znoded.lock_queue import Contender
 from znoded.tree.acl import Identities
 
 
@@ -28,7 +28,7 @@ class LeaderGroup(Group):
         self._node = b""
         self._revision = feed.position
         self._is_looking = False
-        self._tell(locks.queues.first_now(path), feed.position)
+        self._tell(locks.queues.holder_now(path), feed.position)
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
         """What has changed is seen when all is applied."""
@@ -41,7 +41,7 @@ class LeaderGroup(Group):
             for stream in list(self.streams):
                 stream.end(refusal)
             return
-        first = self._locks.queues.first_now(self.path)
+        first = self._locks.queues.holder_now(self.path)
         if first is not None or self._locks.queues.now(self.path) is not None:
             self._tell(first, position)
         elif not self._is_looking:
@@ -51,7 +51,7 @@ class LeaderGroup(Group):
     async def _look(self) -> None:
         while self.streams:
             try:
-                first = await self._locks.queues.first(self.path)
+                first = await self._locks.queues.holder(self.path)
             except errors.ApiError:
                 await self._feed.backend.waiting.sleep(RETRY_S)
                 continue
@@ -66,7 +66,7 @@ class LeaderGroup(Group):
     def _tell(self, first: Contender | None, position: int) -> None:
         """Queue a line if the leader has changed. A long one is left to the streams, each in its own turn."""
         tree, leader, node = self._feed.backend.tree, None, b""
-        if first is not None and self._locks.is_held(first):
+        if first is not None:
             leader = first, tree.may_read(first.path, tree.acls.get(first.path), self.identities)
             node = tree.nodes[first.path]
         before, self._node = self._node, node

@@ -1,4 +1,4 @@
-"""Who stands in line for a lock: every sequential child of its path, in the order of creation.
+"""The queues of the locks in a member's tree.
 
 A line of many is not looked through for each question: it is kept, and brought up to date by the changes that the
 history has since. What takes long, a first look at a line of many, is done in slices.
@@ -6,26 +6,21 @@ history has since. What takes long, a first look at a line of many, is done in s
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
-from typing import NamedTuple
+from functools import partial
 
 from znoded.api import errors
 from znoded.api.backend import Backend
+from znoded.lock_queue import Contender, LockQueue, parse
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change, Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
-from znoded.tree.sequence import sequence_of
 from znoded.tree.tree import Tree
 from znoded.tree.znode import czxid_of, pzxid_of
 
-#: In the name of the second znode that a contender of `znoded.recipes` has in line, for Curator to order.
-SECOND_ZNODE = b"__lock-"
-#: That mark is searched in so many last bytes: a name can have a megabyte.
-NAME_END_BYTES = 64
 #: A lock with so many children is looked through for each question.
 SHORT = 32
 #: One with so many is looked through at once, and one with more in slices.
@@ -36,95 +31,47 @@ QUEUES, WIDE_QUEUES = 256, 4
 CHANGES = 500
 
 
-class Contender(NamedTuple):
-    """A znode in line. They are in the order of these fields; the token is the revision that created it."""
-
-    token: int
-    sequence: int
-    path: bytes
-
-    @property
-    def is_second(self) -> bool:
-        """Whether it stands there beside another one of the same contender."""
-        return SECOND_ZNODE in self.path[-NAME_END_BYTES:].rpartition(b"/")[2]
-
-
-class Queue:
+class Queue(LockQueue):
     """The line for a lock at a revision.
 
     Before the revision `whole_from` it may lack those that went, or got another name, while it was looked through.
     """
 
-    def __init__(
-        self, lock: bytes, revision: int, whole_from: int, contenders: list[Contender], second_count: int
-    ) -> None:
+    def __init__(self, lock: bytes, revision: int, whole_from: int, contenders: list[Contender]) -> None:
+        super().__init__(contenders)
         self.lock = lock
         self.revision = revision
         self.whole_from = whole_from
-        self._contenders = contenders
-        self._second_count = second_count
-        #: The paths by the first part of their names, from when they are first asked for.
-        self._by_name: dict[bytes, dict[bytes, None]] | None = None
+        #: The paths by their tokens and by the first part of their names, from when they are first asked for.
+        self._paths: dict[bytes | int, dict[bytes, None]] | None = None
 
-    def __len__(self) -> int:
-        """How many stand in line, however many znodes they have there."""
-        return len(self._contenders) - self._second_count
+    def find(self, key: bytes | int) -> list[bytes]:
+        """The paths of those that have this token, or that the API has queued for this `contender`."""
+        if self._paths is None:
+            self._paths = {}
+            for contender in self:
+                self._index(contender, True)
+        return list(self._paths.get(key, ()))
 
-    def __iter__(self) -> Iterator[Contender]:
-        """One znode of each, the holder's first."""
-        return (contender for contender in self._contenders if not contender.is_second)
-
-    @property
-    def first(self) -> Contender | None:
-        """Whose turn it is."""
-        return self._contenders[0] if self._contenders else None
-
-    def ahead_of(self, contender: Contender) -> Contender | None:
-        """Who is directly before this one, which is in line."""
-        place = bisect_left(self._contenders, contender)
-        return self._contenders[place - 1] if place else None
-
-    def with_token(self, token: int) -> list[bytes]:
-        """The paths of those that were created at this revision."""
-        begin, end = (bisect_left(self._contenders, (each,)) for each in (token, token + 1))
-        return [contender.path for contender in self._contenders[begin:end]]
-
-    def named(self, name: bytes) -> list[bytes]:
-        """The paths of those that the API has queued for this `contender`."""
-        if self._by_name is None:
-            self._by_name = {}
-            for contender in self._contenders:
-                self._index(contender.path, True)
-        return list(self._by_name.get(name, ()))
-
-    def _index(self, path: bytes, is_there: bool) -> None:
-        if self._by_name is None:
+    def _index(self, contender: Contender, is_there: bool) -> None:
+        if self._paths is None:
             return
-        name = path.rpartition(b"/")[2].partition(b"-")[0]
-        paths = self._by_name.setdefault(name, {})
-        if is_there:
-            paths[path] = None
-        else:
-            paths.pop(path, None)
-        if not paths:
-            del self._by_name[name]
+        for key in (contender.token, contender.path.rpartition(b"/")[2].partition(b"-")[0]):
+            paths = self._paths.setdefault(key, {})
+            if is_there:
+                paths[contender.path] = None
+            else:
+                paths.pop(contender.path, None)
+            if not paths:
+                del self._paths[key]
 
     def apply(self, changes: Iterable[Change]) -> None:
         """Bring it up to date with what has changed after its revision."""
         for change in changes:
             self.revision = change.revision
-            contender = self._changed(change)
-            if contender is None:
-                continue
-            self._index(contender.path, change.kind == ChangeKind.CREATED)
-            if change.kind == ChangeKind.CREATED:
-                insort(self._contenders, contender)
-                self._second_count += contender.is_second
-                continue
-            place = bisect_left(self._contenders, contender)
-            if self._contenders[place : place + 1] == [contender]:
-                del self._contenders[place]
-                self._second_count -= contender.is_second
+            if contender := self._changed(change):
+                self._index(contender, change.kind == ChangeKind.CREATED)
+                self.change(contender, change.kind == ChangeKind.CREATED)
 
     def _changed(self, change: Change) -> Contender | None:
         """Who came or went with this change."""
@@ -152,12 +99,12 @@ class Queues:
                 await self._bring_up(lock)
             return queue
 
-    async def first(self, lock: bytes) -> Contender | None:
-        """Whose turn it is at the revision that is reached when this returns. Raises busy."""
-        return self.first_now(lock) or (await self.of(lock)).first
+    async def holder(self, lock: bytes) -> Contender | None:
+        """The first holder at the revision that is reached when this returns. Raises busy."""
+        return self.holder_now(lock) or next((await self.of(lock)).holders(), None)
 
     def now(self, lock: bytes) -> Queue | None:
-        """The same, if it is known without a long look."""
+        """The line, if it is known without a long look."""
         tree: Tree = self._backend.tree
         if self._divergences != self._backend.state.divergences:  # a repair changes the tree without a revision
             self._divergences = self._backend.state.divergences
@@ -169,8 +116,7 @@ class Queues:
             return queue
         if len(children) > NARROW:
             return None
-        contenders = sorted(self._contenders(children, tree.zxid))
-        queue = Queue(lock, tree.zxid, tree.zxid, contenders, _second_count(contenders))
+        queue = Queue(lock, tree.zxid, tree.zxid, sorted(self._contenders(children, tree.zxid)))
         if len(children) > SHORT:
             self._keep(queue)
         return queue
@@ -203,12 +149,12 @@ class Queues:
         if len(self._kept) > QUEUES:
             self._kept.popitem(last=False)
 
-    def first_now(self, lock: bytes) -> Contender | None:
-        """Who is first, if that is known without a long look: whoever was first is it until it is gone."""
+    def holder_now(self, lock: bytes) -> Contender | None:
+        """The first holder, if that is known without a long look: a holder stays one until it is gone."""
         queue = self.now(lock)
         if queue is None and (kept := self._kept.get(lock)) is not None and kept.revision >= kept.whole_from:
             queue = kept
-        first = None if queue is None else queue.first
+        first = None if queue is None else next(queue.holders(), None)
         node = None if first is None else self._backend.tree.nodes.get(first.path)
         return first if first is not None and node is not None and czxid_of(node) == first.token else None
 
@@ -226,17 +172,10 @@ class Queues:
                 await self._backend.waiting.sleep(0)
                 return
         revision = tree.zxid
-        second_count = 0
-
-        def contenders(paths: Iterable[bytes]) -> list[Contender]:
-            nonlocal second_count
-            found = self._contenders(paths, revision)
-            second_count += _second_count(found)
-            return found
-
+        contenders = partial(self._contenders, revision=revision)
         found = await self._backend.reads.sorted_in_slices(tuple(tree.children.get(lock, ())), contenders)
         whole_from = pzxid_of(tree.nodes[lock]) if lock in tree.nodes else tree.zxid
-        self._keep(Queue(lock, revision, whole_from, found, second_count))
+        self._keep(Queue(lock, revision, whole_from, found))
 
     def _contenders(self, paths: Iterable[bytes], revision: int) -> list[Contender]:
         """Those of the paths that stand in line, but for what came after the revision."""
@@ -245,11 +184,6 @@ class Queues:
         return [contender for contender in found if contender is not None and contender.token <= revision]
 
 
-def _second_count(contenders: Iterable[Contender]) -> int:
-    return sum(contender.is_second for contender in contenders)
-
-
 def contender_of(path: bytes, node: bytes) -> Contender | None:
     """A znode as a contender, if its name has a number at its end."""
-    sequence = sequence_of(path)
-    return None if sequence is None else Contender(czxid_of(node), sequence, path)
+    return parse(path, czxid_of(node))

@@ -16,6 +16,7 @@ from kazoo.exceptions import (
     SessionExpiredError,
 )
 
+from znoded.lock_queue import Contender
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, cap_backoff, per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply, Send
@@ -23,7 +24,7 @@ from znoded.recipes.errors import AcquireCancelled, AcquireTimeout
 from znoded.recipes.keeper import CONFIRMATIONS
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.listings import Listings
-from znoded.recipes.names import Contender, own, prefixes
+from znoded.recipes.names import own, prefixes
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.session import UNANSWERED, SessionTimeout
 from znoded.recipes.wakeups import Wakeups
@@ -111,7 +112,7 @@ class Attempt:
             queue = self._await(per_client(self._client, Listings).ask(wanted.path))
             if not all(each.name in queue.names for each in self._place):
                 raise _PlaceLost
-            ahead = queue.predecessor(self._own_id, self._place[0])
+            ahead = queue.predecessor(self._place[0])
             del queue  # thousands of waiters must not keep a listing each
             if ahead is None and not self._owes_handover:
                 return self._lease(session)

@@ -10,11 +10,12 @@ from typing import Any
 
 from kazoo.exceptions import NoNodeError
 
+from znoded.lock_queue import KEPT
 from znoded.recipes.clock import Event
 from znoded.recipes.connection import Removals, per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, Send
 from znoded.recipes.guarded import HELD_VERSION
-from znoded.recipes.names import KEPT, own
+from znoded.recipes.names import own
 from znoded.recipes.session import ENDED, UNANSWERED
 
 log = logging.getLogger("znoded.recipes")
@@ -64,7 +65,7 @@ def _find_and_delete(client: Any, path: str, own_id: str) -> Steps:
     listed = yield lambda: [client.sync_async(path), client.get_children_async(path)]
     with suppress(NoNodeError):
         # What a lock-delay keeps of an earlier session has to stay.
-        names = [each.name for each in own(listed.result(), own_id) if not each.name.startswith(KEPT)]
+        names = [each.name for each in own(listed.result(), own_id) if not each.path.startswith(KEPT)]
         if names:
             yield from _delete(client, [f"{path}/{name}" for name in names])
 

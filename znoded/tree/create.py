@@ -12,9 +12,8 @@ from znoded.tree import keyspace, memory, quota
 from znoded.tree.acl import CREATE, OPEN_ACL, Acls
 from znoded.tree.history.block import PARENT_END
 from znoded.tree.large_znodes import LARGE_BYTES
-from znoded.tree.paths import NUL, check_name, is_plain_name
+from znoded.tree.paths import NUL, check_name, is_plain_name, numbered
 from znoded.tree.request_fields import create_fields, create_ttl_fields
-from znoded.tree.sequence import numbered
 from znoded.tree.tenants import writes as tenant_writes
 from znoded.tree.tenants.state import BEHIND_ROOT, ROOT
 from znoded.tree.znode import BEFORE_CHILD_FIELDS, CHILD_FIELDS, EMPTY_NODE_BYTES, INT32_MAX, NO_OWNER, next_count

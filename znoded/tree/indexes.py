@@ -12,12 +12,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.jute.primitives import INT
+from znoded.lock_queue import LockQueue, parse
 from znoded.path_index import PathIndex
 from znoded.tree.acl import size_bytes
 from znoded.tree.keyspace import acl_bytes
 from znoded.tree.paths import parent_of
 from znoded.tree.pulse import paced
-from znoded.tree.sequence import Contenders
 from znoded.tree.znode import STAT_BYTES, data_bytes_of
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class Indexes:
         #: Path -> the fields of `Totals` for the znodes below it.
         self._below: dict[bytes, list[int]] = {}
         self._tops = PathIndex()
-        self._contenders: dict[bytes, Contenders] = {}
+        self._contenders: dict[bytes, LockQueue] = {}
 
     def changed(self, path: bytes, added_nodes: int, added_data_bytes: int, added_acl_bytes: int = 0) -> None:
         """A znode was created, set or deleted, or its ACL changed."""
@@ -66,8 +66,9 @@ class Indexes:
                 below[0] += added_nodes
                 below[1] += added_data_bytes
                 below[2] += added_nodes * len(path) + added_acl_bytes
-        if added_nodes and self._contenders and (contenders := self._contenders.get(parent_of(path))):
-            contenders.changed(path, added_nodes > 0)
+        queue = self._contenders.get(parent_of(path)) if added_nodes and self._contenders else None
+        if queue is not None and (contender := parse(path)):
+            queue.change(contender, added_nodes > 0)
 
     def totals(self, top: bytes) -> Totals:
         """The totals of a subtree; all 0 if `top` is not there."""
@@ -78,12 +79,12 @@ class Indexes:
         own_bytes = len(top) + acl_bytes(tree.acls.get(top))
         return Totals(nodes + 1, data_bytes + data_bytes_of(tree.nodes[top]), other_bytes + own_bytes)
 
-    def contenders(self, parent: bytes) -> Contenders:
+    def contenders(self, parent: bytes) -> LockQueue:
         """The contenders among the children of a znode that has children. Valid until the tree changes."""
         found = self._contenders.get(parent)
         if found is None:
             children = self._tree.children[parent]
-            found = Contenders(paced(children, self._tree.pulse))
+            found = LockQueue.of(paced(children, self._tree.pulse))
             if _steps(children) >= KEPT_FROM_STEPS:
                 self._contenders[parent] = found
                 self.credit += _steps(children)

@@ -12,14 +12,15 @@ What is kept is an ephemeral whose session is gone, so the znodes alone say it, 
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING
 
 from znoded.jute.ops import EventType
+from znoded.lock_queue import KEPT, distance, is_shared, sequence_of
 from znoded.tree import quota
 from znoded.tree.delete import remove_node
 from znoded.tree.moves.state import Phase
 from znoded.tree.paths import parent_of
-from znoded.tree.sequence import distance, is_shared, sequence_of
 from znoded.tree.znode import (
     CHILD_FIELDS,
     STAT_BYTES,
@@ -40,8 +41,6 @@ if TYPE_CHECKING:
 ROOT = b"/zookeeper/lock_delay"
 #: The longest delay, as in Chubby and Consul; a longer one is cut to it.
 MAX_DELAY_MS = 60_000
-#: In front of the name of what is kept.
-KEPT = b"kept-"
 
 _MAX_DELAY_DIGITS = len(str(MAX_DELAY_MS))
 _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
@@ -136,10 +135,10 @@ def _holding(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> 
     if not numbered:
         return []
     origin, _ = min(numbered)  # `paths` come from a set, and on a circle the order depends on where one starts
-    contenders = tree.indexes.contenders(parent)
+    queue = tree.indexes.contenders(parent)
     #: Of the others: the place of the first that excludes one that is alone, or one that shares.
-    first = {
-        shares: contenders.first(origin, shares, lambda path: owner_of(tree.nodes[path]) != session_id)
-        for shares in (False, True)
-    }
+    first = {}
+    for shares in (False, True):
+        others = (each for each in queue.around(origin, shares) if owner_of(tree.nodes[each.path]) != session_id)
+        first[shares] = next((distance(each.position, origin) for each in others), math.inf)
     return [path for sequence, path in numbered if distance(sequence, origin) <= first[is_shared(path)]]

@@ -65,3 +65,8 @@ def nearest(path: bytes, nodes: Container[bytes]) -> bytes:
 def names_bytes(parent: bytes, paths: Collection[bytes]) -> int:
     """The lengths of the names of a znode's children together."""
     return sum(map(len, paths)) - len(paths) * (len(parent) + 1 if parent != b"/" else 1)
+
+
+def numbered(path: bytes, created: int) -> bytes:
+    """The path with the number of the next child behind it: 10 digits, as ZooKeeper writes a signed int."""
+    return path + b"%010d" % created

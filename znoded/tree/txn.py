@@ -17,8 +17,7 @@ from znoded.tree.acl import READ, Acls
 from znoded.tree.create import create_node
 from znoded.tree.delete import delete_node
 from znoded.tree.history.authors import Cause, with_cause
-from znoded.tree.paths import nearest, parent_of
-from znoded.tree.sequence import numbered
+from znoded.tree.paths import nearest, numbered, parent_of
 from znoded.tree.set_data import set_data
 from znoded.tree.txn_records import (
     NO_REVISION,

@@ -10,11 +10,11 @@ from znoded.access.viewer import Viewer
 from znoded.admin.ui.tree import path_of
 from znoded.admin.ui.views import containing, tree_view
 from znoded.api.items import session_id_of, text_of
-from znoded.api.lock_kinds import recipe_of, states_of
 from znoded.api.locks import Locks
-from znoded.api.queues import Contender, Queue
+from znoded.api.queues import Queue
 from znoded.http.reads import SLICE, Reads, first_paths
 from znoded.http.route import Answer, Call
+from znoded.lock_queue import DELAYED, HOLDS, Contender, recipe_of
 from znoded.tree.paths import parent_of
 from znoded.tree.znode import data_of, parsed_stat
 
@@ -64,28 +64,24 @@ class LockViews:
         return self._described(queue, viewer, CONTENDERS_SHOWN)
 
     def _described(self, queue: Queue, viewer: Viewer, count: int) -> Answer:
-        first = queue.first
-        # What is left of a contender with two znodes blocks the queue too.
-        leftover = [first] if first is not None and first.is_second else []
-        paths = first_paths((contender.path for contender in queue), CONTENDERS_SHOWN)
-        contenders = leftover + list(islice(queue, len(paths)))
-        states = states_of([contender.path for contender in contenders])
-        if leftover:
-            states = ["delayed"] + ["waits"] * (len(states) - 1)
-        is_shown = first is not None and states[0] == "holds" and viewer.may_read(self.reads.tree, first.path)
+        paths = first_paths((contender.path for contender, _ in queue.states()), CONTENDERS_SHOWN)
+        states, holders = list(islice(queue.states(), len(paths))), list(queue.holders())
+        is_shown = holders and viewer.may_read(self.reads.tree, holders[0].path)
+        # The overview has one contender, which must be a holder if there is any.
+        shown = [(holders[0], HOLDS)] if holders and count == 1 else states[:count]
         return {
             "path": text_of(queue.lock),
-            "recipe": next(filter(None, (recipe_of(contender.path) for contender in contenders)), None),
-            "length": len(queue) + len(leftover),
-            "holders": states.count("holds"),
-            "waiting": len(queue) + len(leftover) - states.count("holds") - states.count("delayed"),
-            "held_since_ms": self._locks.held_since_ms(contenders[0]) if is_shown else None,
-            "queue": [self._contender(*each, viewer) for each in zip(contenders[:count], states, strict=False)],
+            "recipe": next(filter(None, map(recipe_of, paths)), None),
+            "length": queue.count + sum(state == DELAYED for _, state in states),
+            "holders": len(holders),
+            "waiting": queue.count - len(holders),
+            "held_since_ms": self._locks.held_since_ms(holders[0]) if is_shown else None,
+            "queue": [self._contender(*each, viewer) for each in shown],
         }
 
     def _contender(self, contender: Contender, state: str, viewer: Viewer) -> Answer:
         tree = self.reads.tree
-        shown: Answer = {"name": text_of(contender.path.rpartition(b"/")[2]), "state": state}
+        shown: Answer = {"name": contender.name, "state": state}
         if not viewer.may_read(tree, contender.path):
             return shown
         node = tree.nodes[contender.path]

@@ -14,9 +14,9 @@ from znoded.cli.output import printable
 from znoded.cli.znodes.acl_text import lacks_hash
 from znoded.cli.znodes.tree_reader import Znode, parent_path
 from znoded.jute.stat import Stat
+from znoded.lock_queue import sequence_of
 from znoded.tree.acl import ADMIN, CREATE, DELETE, WRITE
 from znoded.tree.create import CONTAINER
-from znoded.tree.sequence import sequence_of
 from znoded.tree.znode import created_count
 
 #: By path, parents first. The children of a znode that cannot be read are missing.

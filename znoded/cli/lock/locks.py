@@ -7,7 +7,6 @@ from typing import Any
 
 import click
 
-from znoded.api.lock_kinds import recipe_of, states_of
 from znoded.cli.connection.zk_client import path_argument
 from znoded.cli.output import (
     Coloured,
@@ -20,11 +19,9 @@ from znoded.cli.output import (
     value_fields,
 )
 from znoded.cli.znodes.tree_reader import TreeReader, Walk, Znode, child_path, reader_options
+from znoded.lock_queue import DELAYED, HOLDS, WAITS, LockQueue, recipe_of
 
-#: In the name of the second znode that a contender of `znoded.recipes` has, for Curator to order.
-SECOND_ZNODE = "__lock-"
-SEQUENCE_DIGITS = 10
-_COLOURS = {"holds": "green", "waits": "", "delayed": "yellow"}
+_COLOURS = {HOLDS: "green", WAITS: "", DELAYED: "yellow"}
 
 
 @click.command()
@@ -45,23 +42,24 @@ def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
 
 
 def _queue(tree: TreeReader, lock: str, names: list[str]) -> list[tuple[Znode, str]]:
-    """The contenders in order, each with its state. One that cannot be read still has its place."""
-    paths = [child_path(lock, name) for name in names if recipe_of(name.encode()) and SECOND_ZNODE not in name]
-    znodes = [znode for znode in tree.read(paths, full=True) if znode.stat is None or znode.stat.ephemeral_owner]
-    znodes.sort(key=lambda znode: znode.name[-SEQUENCE_DIGITS:])
-    if all(znode.stat for znode in znodes):  # czxids are in order also after the sequence numbers have wrapped
-        znodes.sort(key=lambda znode: znode.stat.czxid if znode.stat else 0)
-    return list(zip(znodes, states_of([znode.path.encode() for znode in znodes]), strict=True))
+    """The contenders in order, readable or not, each with its state; none if the znode is no lock."""
+    children = [name.encode() for name in names]
+    if not any(map(recipe_of, children)):
+        return []
+    states = {child_path(lock, each.name): state for each, state in LockQueue.of(children).states()}
+    znodes = list(tree.read(states, full=True))
+    is_lock = any(recipe_of(each.path.encode()) for each in znodes if each.stat is None or each.stat.ephemeral_owner)
+    return [(znode, states[znode.path]) for znode in znodes] if is_lock else []
 
 
 def _rows(lock: str, queue: list[tuple[Znode, str]], with_waiters: bool) -> Iterator[tuple[object, ...]]:
-    waiting = sum(state == "waits" for _, state in queue)
+    waiting = sum(state == WAITS for _, state in queue)
     for znode, state in queue:
-        if state == "waits" and not with_waiters:
+        if state == WAITS and not with_waiters:
             continue
         stat, owner = znode.stat, preview(znode.value) if znode.value else znode.name
         details = (stat.czxid, time_text(stat.ctime), session_text(stat.ephemeral_owner)) if stat else (None,) * 3
-        yield lock, Coloured(state, _COLOURS[state]), owner, *details, None if state == "waits" else waiting
+        yield lock, Coloured(state, _COLOURS[state]), owner, *details, None if state == WAITS else waiting
 
 
 def _fields(lock: str, queue: list[tuple[Znode, str]]) -> dict[str, Any]:
@@ -72,4 +70,5 @@ def _fields(lock: str, queue: list[tuple[Znode, str]]) -> dict[str, Any]:
             contender |= {"token": stat.czxid, "since_ms": stat.ctime, "session": session_text(stat.ephemeral_owner)}
             contender |= value_fields(znode.value)
         contenders.append(contender)
-    return {"path": lock, "recipe": recipe_of(queue[0][0].path.encode()), "contenders": contenders}
+    recipe = next(filter(None, (recipe_of(znode.path.encode()) for znode, _ in queue)))
+    return {"path": lock, "recipe": recipe, "contenders": contenders}
