@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left, insort
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import takewhile
 from operator import attrgetter
 from typing import NamedTuple
@@ -30,6 +30,7 @@ _RECIPES = tuple(
     (re.compile(pattern + rb"-?[0-9]{9,10}\Z"), recipe)
     for pattern, recipe in (
         (rb"fenced-.*__r?lock__(?:lock-)?", "znoded lock or election"),
+        (rb"-lock--?[0-9]+__rlock__", "API shared lock"),
         (rb"__rlock__", "Kazoo read-write lock"),
         (rb"__lock__", "Kazoo or API lock or election"),
         (rb"__(?:READ|WRIT)__", "Curator read-write lock"),
@@ -94,7 +95,7 @@ def parse(path: bytes, token: int = 0) -> Contender | None:
         return None
     is_second = _SECOND in name[-_NAME_END_BYTES:]
     can_hold = not is_second and not name.startswith(KEPT)
-    return Contender(sequence % _SEQUENCES, path, is_shared(name), is_second, can_hold, token)
+    return Contender(sequence % _SEQUENCES, path, is_shared(name[-_NAME_END_BYTES:]), is_second, can_hold, token)
 
 
 class LockQueue:
@@ -106,11 +107,6 @@ class LockQueue:
         self._writers = [each for each in contenders if not each.is_shared]
         #: How many hold or wait.
         self.count: int = sum(map(attrgetter("can_hold"), contenders))
-
-    @staticmethod
-    def of(paths: Iterable[bytes]) -> LockQueue:
-        """The queue among the children of a lock, given as paths or as names."""
-        return LockQueue(sorted(filter(None, map(parse, paths))))
 
     def change(self, contender: Contender, is_created: bool) -> None:
         """Add a znode, or remove it if it is there."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.jute.primitives import INT
-from znoded.lock_queue import LockQueue, parse
+from znoded.lock_queue import Contender, LockQueue, is_shared, parse
 from znoded.path_index import PathIndex
 from znoded.tree.acl import size_bytes
 from znoded.tree.keyspace import acl_bytes
@@ -67,7 +67,7 @@ class Indexes:
                 below[1] += added_data_bytes
                 below[2] += added_nodes * len(path) + added_acl_bytes
         queue = self._contenders.get(parent_of(path)) if added_nodes and self._contenders else None
-        if queue is not None and (contender := parse(path)):
+        if queue is not None and (contender := _contender(path)):
             queue.change(contender, added_nodes > 0)
 
     def totals(self, top: bytes) -> Totals:
@@ -84,7 +84,7 @@ class Indexes:
         found = self._contenders.get(parent)
         if found is None:
             children = self._tree.children[parent]
-            found = LockQueue.of(paced(children, self._tree.pulse))
+            found = LockQueue(sorted(filter(None, map(_contender, paced(children, self._tree.pulse)))))
             if _steps(children) >= KEPT_FROM_STEPS:
                 self._contenders[parent] = found
                 self.credit += _steps(children)
@@ -141,6 +141,12 @@ class _Walk:
         self.below[1] += below[1]
         self.below[2] += below[2]
         self.steps += steps
+
+
+def _contender(path: bytes) -> Contender | None:
+    """A child as a lock-delay sees it. As in every release, a reader's mark counts anywhere in a very long name."""
+    contender = parse(path)
+    return contender._replace(is_shared=True) if contender and is_shared(path) else contender
 
 
 def _steps(children: dict[bytes, None]) -> int:

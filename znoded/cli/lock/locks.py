@@ -19,7 +19,8 @@ from znoded.cli.output import (
     value_fields,
 )
 from znoded.cli.znodes.tree_reader import TreeReader, Walk, Znode, child_path, reader_options
-from znoded.lock_queue import DELAYED, HOLDS, WAITS, LockQueue, recipe_of
+from znoded.lock_queue import DELAYED, HOLDS, WAITS, recipe_of
+from znoded.recipes.names import Queue
 
 _COLOURS = {HOLDS: "green", WAITS: "", DELAYED: "yellow"}
 
@@ -43,10 +44,9 @@ def locks(tree: TreeReader, path: str, waiters: bool, as_json: bool) -> int:
 
 def _queue(tree: TreeReader, lock: str, names: list[str]) -> list[tuple[Znode, str]]:
     """The contenders in order, readable or not, each with its state; none if the znode is no lock."""
-    children = [name.encode() for name in names]
-    if not any(map(recipe_of, children)):
+    if not any(recipe_of(name.encode()) for name in names):
         return []
-    states = {child_path(lock, each.name): state for each, state in LockQueue.of(children).states()}
+    states = {child_path(lock, each.name): state for each, state in Queue(names).states()}
     znodes = list(tree.read(states, full=True))
     is_lock = any(recipe_of(each.path.encode()) for each in znodes if each.stat is None or each.stat.ephemeral_owner)
     return [(znode, states[znode.path]) for znode in znodes] if is_lock else []
