@@ -29,7 +29,7 @@ class Level(IntEnum):
     #: znoded 0.5: reports of disk faults and snapshot progress, the repair of one of two voters in any term,
     #: the memory limit.
     HEALING = 5
-    #: znoded 0.6: process ids in the handshake, and the comparison of commits at the start of a link.
+    #: znoded 0.6: process ids in the handshake, the comparison of commits at the start of a link, ephemeral puts.
     LINEAGE = 6
 
 

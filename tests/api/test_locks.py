@@ -177,9 +177,9 @@ def test_a_superseded_attempt_is_not_reported_as_having_left_the_queue(
     assert first.answer()[1]["error"]["code"] == "superseded"
 
 
-def break_off_while_taking_over(house: ApiHouse, session: str) -> None:
+def break_off_while_taking_over(house: ApiHouse, session: str, **fields: Any) -> None:
     client = house.dial()
-    client.send("lock/acquire", {"session": session, "lock": LOCK, "contender": contender(1)})
+    client.send("lock/acquire", {"session": session, "lock": LOCK, "contender": contender(1), **fields})
     assert house.replica.collected
     client.drop()
     house.settle()
@@ -587,6 +587,61 @@ def test_half_a_contender_holds_nothing_and_is_waited_for(house: ApiHouse, other
     assert token(waiting) > held
 
 
+# ---- shared locks
+
+
+def test_readers_share_a_lock_and_do_not_pass_a_waiting_writer(house: ApiHouse, session: str, other: str) -> None:
+    readers = [token(acquire(house, session, shared=True)) for _ in range(2)]
+    writer, late = acquire(house, other), [acquire(house, session, shared=True) for _ in range(2)]
+    assert [each["token"] for each in info(house)["readers"]] == readers
+    for reader in reversed(readers):
+        assert not writer.is_answered
+        assert house.done("fence/check", {"lock": LOCK, "token": reader})["valid"]
+        release(house, session, reader)
+    assert not any(each.is_answered for each in late)
+    release(house, other, token(writer))
+    assert all(map(token, late))
+
+
+@pytest.mark.parametrize("name", [b"x__rlock__", b"_c_0-__READ__", b"x__lock__", b"_c_0-__WRIT__", b"_c_0-lock-"])
+def test_a_reader_waits_only_for_the_writers_of_other_recipes(house: ApiHouse, session: str, name: bytes) -> None:
+    zookeeper_contender(house, name)
+    assert acquire(house, session, shared=True).is_answered == name.endswith((b"__rlock__", b"__READ__"))
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_retry_cannot_change_between_reader_and_writer(house: ApiHouse, session: str, shared: bool) -> None:
+    held = token(acquire(house, session, contender=contender(1), shared=shared))
+    assert acquire(house, session, contender=contender(1), shared=not shared).answer()[1]["error"]["field"] == "shared"
+    assert token(acquire(house, session, contender=contender(1), shared=shared)) == held
+
+
+def test_a_late_request_never_takes_the_lock_from_a_second_reader(house: ApiHouse, session: str, other: str) -> None:
+    token(acquire(house, other, shared=True))
+    held = token(acquire(house, session, contender=contender(1), shared=True))
+    break_off_while_taking_over(house, session, shared=True)
+    assert release(house, session, held)
+
+
+def test_the_lock_delay_of_a_reader_blocks_only_writers(house: ApiHouse, session: str) -> None:
+    house.put(f"/zookeeper/lock_delay{LOCK}", b"10000")
+    first = token(acquire(house, session, shared=True))
+    token(acquire(house, house.session(4_000), shared=True))
+    house.pass_time(8)
+    release(house, session, first)
+    release(house, session, token(acquire(house, session, shared=True)))
+    writer = acquire(house, session)
+    assert not writer.is_answered
+    house.pass_time(12)
+    assert token(writer)
+
+
+def test_the_token_of_a_znode_without_a_session_is_not_valid(house: ApiHouse, session: str) -> None:
+    held = token(acquire(house, session))
+    house.member.tree.kept[children(house)[0]] = 1
+    assert not house.done("fence/check", {"lock": LOCK, "token": held})["valid"]
+
+
 @pytest.mark.usefixtures("_all_wide")
 class TestLocksAreTheSame:
     """Locks behave the same when their parent counts as wide."""
@@ -597,6 +652,7 @@ class TestLocksAreTheSame:
     test_taken_over = staticmethod(test_a_repeated_attempt_takes_the_place_over)
     test_deleted = staticmethod(test_a_contender_that_somebody_deletes_hears_of_it)
     test_recipes = staticmethod(test_kazoo_and_curator_wait_for_a_lock_taken_here)
+    test_shared = staticmethod(test_readers_share_a_lock_and_do_not_pass_a_waiting_writer)
     test_two_znodes = staticmethod(test_a_contender_with_two_znodes_is_reported_once)
 
 

@@ -321,3 +321,12 @@ def test_no_such_key_carries_the_revision_of_the_read(house: ApiHouse) -> None:
     error = house.ask("get", {"key": "/none"})[1]["error"]
     assert error["code"] == "no_such_key"
     assert (error["revision"], error["consistency"]) == (house.member.state.zxid, "linearizable")
+
+
+def test_a_put_binds_a_key_to_its_session_from_feature_level_6(house: ApiHouse) -> None:
+    put = {"session": house.session(), "then": [{"op": "put", "key": "/here", "text": "", "ephemeral": True}]}
+    assert house.done("txn", put)["results"][0]["item"]["session"]
+    assert house.refused("txn", put | {"session": house.session()}) == "key_exists"
+    house.member.tree.level = 5
+    assert "needs feature level 6" in house.ask("txn", put)[1]["error"]["message"]
+    house.put("/here")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -15,7 +16,7 @@ from tests.client.conftest import api_table
 from tests.support.server_process import ServerProcess, free_port
 from znoded.client import ApiError, Client
 from znoded.client.asyncio_io import asyncio_client
-from znoded.recipes import FencedLock
+from znoded.recipes import FencedLock, FencedReadLock
 
 Taken = Callable[[], Any]
 
@@ -41,8 +42,8 @@ def kazoo(member: tuple[str, tuple[str, int]]) -> Iterator[KazooClient]:
 class PlainLock:
     """Kazoo's own lock, in the words of the other."""
 
-    def __init__(self, client: KazooClient, path: str) -> None:
-        self._lock = client.Lock(path)
+    def __init__(self, client: KazooClient, path: str, kind: str = "Lock") -> None:
+        self._lock = getattr(client, kind)(path)
 
     def try_acquire(self) -> PlainLock | None:
         return self if self._lock.acquire(blocking=False) else None
@@ -100,3 +101,42 @@ def test_a_lock_delay_keeps_a_lock_whose_session_expired(
         client.close()
 
     asyncio.run(asyncio.wait_for(main(), 30))
+
+
+@pytest.mark.parametrize(
+    ("reader", "writer"),
+    [(FencedReadLock, FencedLock), (partial(PlainLock, kind="ReadLock"), partial(PlainLock, kind="WriteLock"))],
+)
+def test_readers_share_and_writers_do_not(member, kazoo, reader, writer) -> None:
+    path = f"/{uuid4().hex}"
+
+    async def main() -> None:
+        client = asyncio_client([member[1]])
+        async with await client.session() as session:
+            fields = {"session": session.secret, "lock": path, "shared": True, "timeout_ms": 0}
+            lease = writer(kazoo, path).try_acquire()
+            with pytest.raises(ApiError) as caught:
+                await client.call("lock/acquire", fields)
+            assert caught.value.code == "lock_timeout"
+            lease.release()
+            await client.call("lock/acquire", fields)
+            lease = reader(kazoo, path).try_acquire()
+            await client.call("lock/acquire", fields)
+            assert (await client.call("lock/info", {"lock": path}))["holding"] == 3
+            lease.release()
+            assert writer(kazoo, path).try_acquire() is None
+        client.close()
+
+    asyncio.run(main())
+
+
+def test_an_ephemeral_put_goes_with_its_session(member, kazoo) -> None:
+    async def main() -> None:
+        client = asyncio_client([member[1]])
+        async with await client.session() as session:
+            await client.txn(session).put("/bound", b"", ephemeral=True).commit()
+            assert kazoo.exists("/bound")
+        assert not kazoo.exists("/bound")
+        client.close()
+
+    asyncio.run(main())

@@ -12,6 +12,7 @@ from tests.jute.factory import request
 from tests.server.harness import House
 from tests.tree.tables import state
 from tests.tree.world import EPHEMERAL, EPHEMERAL_SEQUENTIAL, SEQUENTIAL, Client, World, only, world
+from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Perm
 from znoded.jute.primitives import Reader
@@ -287,3 +288,22 @@ def test_no_client_can_send_it() -> None:
     assert not house.replica.collected
     assert client.replies() == [(1, ErrorCode.UNIMPLEMENTED)]
     assert client.is_closed
+
+
+def test_an_ephemeral_put_sets_only_a_znode_of_its_owner(house: World, carrier: Client, owner: Client) -> None:
+    house.tree.level = Level.LINEAGE
+    for data in b"new", b"again":
+        assert done(txn(carrier, op(Kind.PUT, b"/own", data, EPHEMERAL), owner=owner.id)) == [(b"/own", data)]
+    done(txn(carrier, op(Kind.PUT, b"/persistent"), op(Kind.PUT, b"/foreign", flags=EPHEMERAL), owner=carrier.id))
+    for path in b"/persistent", b"/foreign":
+        put = op(Kind.PUT, path, b"x", EPHEMERAL)
+        assert refused(txn(carrier, put, owner=owner.id)) == (0, ErrorCode.NODE_EXISTS)
+        assert refused(txn(carrier, put)) == (0, ErrorCode.BAD_ARGUMENTS)
+        assert data_of(house.tree.nodes[path]) == b""
+    owner.close()
+    assert b"/own" not in house.tree.nodes
+
+
+def test_below_its_level_an_ephemeral_put_is_applied_as_released(house: World, carrier: Client, owner: Client) -> None:
+    house.tree.level = Level.HEALING
+    done(txn(carrier, op(Kind.PUT, b"/a"), op(Kind.PUT, b"/a", flags=EPHEMERAL), owner=owner.id))

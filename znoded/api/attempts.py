@@ -31,6 +31,7 @@ class Wish(NamedTuple):
     acl: Acls | None = None
     asked_at: int | None = None
     on_wait: OnWait = lambda: None
+    is_shared: bool = False
 
 
 class Attempt:

@@ -276,7 +276,7 @@ _BY_ERROR: dict[int, Callable[[str], ApiError]] = {
     ErrorCode.NOT_READ_ONLY: tenant_moving,
     ErrorCode.SESSION_EXPIRED: lambda _key: session_expired(),
     ErrorCode.SYSTEM_ERROR: lambda _key: disk_full(),
-    ErrorCode.NODE_EXISTS: _conflict("key_exists", "the key already exists", "Use put or set, or another key."),
+    ErrorCode.NODE_EXISTS: _conflict("key_exists", "the key already exists", "Set or delete it, or use another key."),
     ErrorCode.BAD_VERSION: _conflict("bad_version", "the key has a different version", "Read the key again and retry."),
     ErrorCode.NOT_EMPTY: _conflict(
         "not_empty", "the key has children", 'Delete them first, or use /v1/delete with "recursive": true.'

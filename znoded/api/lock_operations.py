@@ -41,8 +41,8 @@ class LockOperations:
         asked_at = self._backend.revision if "contender" in asked else None
         session = await self._sessions.opened_by(asked["session"])
         contender = asked["contender"].encode() if "contender" in asked else new_contender()
-        acl, value = acl_of(asked.get("acl")), bytes_of(asked)
-        wish = Wish(lock.encode(), session, contender, identities, value, acl, asked_at, on_wait)
+        acl, value, is_shared = acl_of(asked.get("acl")), bytes_of(asked), asked.get("shared", False)
+        wish = Wish(lock.encode(), session, contender, identities, value, acl, asked_at, on_wait, is_shared)
         held = await self._locks.acquire(wish, asked["timeout_ms"] / 1000)
         told = {called: held.token, "key": text_of(held.path), "contender": contender.decode()}
         return {**told, **after_barrier(self._backend)}

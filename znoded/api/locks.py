@@ -2,7 +2,7 @@
 
 A contender is an ephemeral sequential znode, as in the recipes of Kazoo and Curator. Its name has its number twice,
 `CONTENDER-REQUEST-lock-NNNNNNNNNN__lock__NNNNNNNNNN`: Curator orders by what follows `lock-`, Kazoo by what follows
-`__lock__`. So either waits for a lock that was taken here. The revision that created it is its fencing token.
+`__lock__`, or a reader's `__rlock__`. So either waits for a lock that was taken here. Its czxid is its fencing token.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from znoded.api.items import text_of
 from znoded.api.queues import SHORT, Queues, contender_of
 from znoded.api.waiting import shielded
 from znoded.jute.ops import CreateFlags
-from znoded.lock_queue import Contender
+from znoded.lock_queue import Contender, is_shared
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.history.block import DELETED
 from znoded.tree.history.history import CATCH_UP_BYTES
@@ -30,7 +30,6 @@ from znoded.tree.sessions import Session
 from znoded.tree.txn_records import Compare, Kind, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import czxid_of, next_version, parsed_stat, pzxid_of, version_of
 
-INFIX = b"__lock__"
 #: How long until a contender that could not be withdrawn is tried again.
 WITHDRAW_RETRY_S = 1.0
 #: How long an answer waits for that. A member without a quorum withdraws it when there is one again.
@@ -82,8 +81,8 @@ class Locks:
 
     async def _enqueue(self, attempt: Attempt) -> None:
         wish = attempt.wish
-        flags = CreateFlags.EPHEMERAL_SEQUENTIAL
-        op = TxnOp(Kind.CREATE, attempt.path, wish.value, wish.acl, flags, -1, INFIX, parents=True)
+        flags, infix = CreateFlags.EPHEMERAL_SEQUENTIAL, b"__rlock__" if wish.is_shared else b"__lock__"
+        op = TxnOp(Kind.CREATE, attempt.path, wish.value, wish.acl, flags, -1, infix, parents=True)
         await self._write(attempt, TxnRequest(wish.session.id, (), (op,), ()))
         self._require_current(attempt)
 
@@ -131,6 +130,8 @@ class Locks:
                 continue
             if attempt.had(path):
                 raise errors.superseded(text_of(attempt.wish.lock))
+            if is_shared(path) != attempt.wish.is_shared:
+                raise errors.bad_request("this contender is already queued with another value of shared", "shared")
             await shielded(self._take(attempt, path, node))  # or one that is cancelled would not know what it has
 
     async def _take(self, attempt: Attempt, path: bytes, node: bytes) -> None:
@@ -290,8 +291,8 @@ class Locks:
         except errors.ApiError as error:
             if error.code in ("key_exists", "no_such_key"):  # a parent came or went meanwhile
                 await self._record_withdrawal(attempt)
-            elif "op" not in error.body:  # the tree would refuse an acquire likewise, as for a quota or an ACL
-                raise
+            elif "op" not in error.body or error.code == "tenant_moving":
+                raise  # but a quota or an ACL refuses an acquire likewise
 
     async def _delete(self, path: bytes, token: int, identities: Identities, version: int = -1) -> bool:
         """Whether it was there, in this version. Who may not read it may still delete it, though not compare."""

@@ -15,6 +15,7 @@ from znoded.api.sessions import Sessions, secret_of
 from znoded.api.subtree_delete import delete_subtree
 from znoded.api.waiting import PATIENCE_S
 from znoded.config.memory import buffer_bytes
+from znoded.feature_level import Level
 from znoded.http.errors import RouteError
 from znoded.http.reads import may_read_version
 from znoded.jute.ops import CreateFlags
@@ -154,6 +155,10 @@ class Operations:
 
     async def txn(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """Compare, then do one list of ops or the other."""
+        level = self._backend.tree.level
+        if level < Level.LINEAGE and any(op["op"] == "put" and op["ephemeral"] for op in asked["then"] + asked["else"]):
+            needed = f"put with ephemeral needs feature level {Level.LINEAGE:d}, and the cluster is at {level:d}"
+            raise errors.bad_request(f"{needed}; finish the upgrade, or use create", "ephemeral")
         owner = 0
         if "session" in asked:
             owner = (await self._sessions.opened_by(asked["session"])).id

@@ -84,9 +84,12 @@ class Txn:
         """Read it."""
         return self._op("get", key)
 
-    def put(self, key: str, value: bytes, *, parents: bool = False, acl: Acl | None = None) -> Self:
-        """Set it, or create it."""
-        return self._op("put", key, value=encoded(value), parents=parents, acl=acl)
+    def put(
+        self, key: str, value: bytes, *, ephemeral: bool = False, parents: bool = False, acl: Acl | None = None
+    ) -> Self:
+        """Set it, or create it. With `ephemeral` it goes with the session: any other existing key is `key_exists`."""
+        # Servers before 0.6 refuse the field even if it is false.
+        return self._op("put", key, value=encoded(value), ephemeral=ephemeral or None, parents=parents, acl=acl)
 
     def create(
         self,

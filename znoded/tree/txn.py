@@ -9,6 +9,7 @@ import operator
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import CreateFlags
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
@@ -33,7 +34,7 @@ from znoded.tree.txn_records import (
     TxnRequest,
 )
 from znoded.tree.undo import Undo
-from znoded.tree.znode import STAT_BYTES, czxid_of, mzxid_of, version_of
+from znoded.tree.znode import STAT_BYTES, czxid_of, mzxid_of, owner_of, version_of
 
 if TYPE_CHECKING:
     from znoded.tree.sessions import Session
@@ -129,6 +130,9 @@ def _carry_out(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -
         return OpResult(path, tree.large.current(path))
     if op.kind == Kind.SET or (op.kind == Kind.PUT and path in tree.nodes):
         set_data(tree, session, SetDataRequest(path, op.data, op.version).encode(), 0)
+        is_bound = op.kind == Kind.PUT and op.flags in _EPHEMERAL and tree.level >= Level.LINEAGE
+        if is_bound and (owner is None or owner_of(tree.nodes[path]) != owner.id):  # after the checks of permission
+            raise Refused(ErrorCode.BAD_ARGUMENTS if owner is None else ErrorCode.NODE_EXISTS)
         return OpResult(path, tree.nodes[path])
     if op.kind == Kind.DELETE:
         delete_node(tree, path, op.version)

@@ -40,7 +40,7 @@ class Relation(IntEnum):
 
 
 class Kind(IntEnum):
-    """What an op does. PUT sets the data, or creates the znode if it is not there."""
+    """What an op does. PUT sets the data, or creates the znode; an ephemeral PUT sets only its owner's znode."""
 
     GET = 0
     CREATE = 1

@@ -159,7 +159,14 @@ def test_an_api_session_belongs_to_one_cell(tier):
     session = answer["session"]
     assert (cell, tier.api("session/create")[0]) == ("west", "east")
     assert tier.api("session/keepalive", session=session)[0] == "west"
-    assert tier.api("lock/acquire", session=session, lock="/billing/lock")[0] == "west"
+    cell, held = tier.api("lock/acquire", session=session, lock="/billing/lock")
+    assert cell == "west"
+    keys = [held["key"], "/search"]
+    assert tier.api("session/keepalive", session=session, keys=keys)[1]["missing"] == ["/search"]
+    for released in (True, False):
+        _, answer = tier.api("lock/release", session=session, lock="/billing/lock", contender=held["contender"])
+        assert answer["released"] == released
+    assert tier.api("session/keepalives", sessions=[session], tenant="billing", keys=keys)[1]["missing"] == keys
     for lock in ("/search/lock", "/cell"):
         code, answer = tier.api("lock/acquire", session=session, lock=lock)
         assert code == "cross_cell"
