@@ -2,8 +2,10 @@
 
 The sessions, keep-alives and locks are the product's own; only HTTP is left out. What has to hold:
 
-- tokens grow: fencing tokens grow
-- one lock holder: nobody gets the lock while the lease of another holder lasts
+- tokens grow: a writer's token is above all earlier ones, and a reader's above those of earlier writers
+- one lock holder: nobody gets the lock while the lease of another holder lasts, unless both are readers
+- withdrawn: after a confirmed release or withdrawal, a keep-alive reports the holder's key as missing
+- bound put: the key of an ephemeral put that succeeds belongs to its session
 - full session timeout: a session whose keep-alive was answered has its whole timeout from when that was sent
 """
 
@@ -19,6 +21,7 @@ from twisted.python.failure import Failure
 
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
+from znoded.api.allowance import Allowance
 from znoded.api.backend import Backend
 from znoded.api.errors import ApiError
 from znoded.api.items import Fields
@@ -54,6 +57,7 @@ class Routes:
         sessions, locks = Operations(backend), LockOperations(backend, Locks(backend))
         self.create, self.keepalive = sessions.session_create, sessions.session_keepalive
         self.acquire, self.release = partial(locks.lock_acquire, on_wait=lambda: None), locks.lock_release
+        self.txn = partial(sessions.txn, allowance=Allowance())
 
 
 class ApiHolders:
@@ -63,7 +67,7 @@ class ApiHolders:
         self._simulation = simulation
         self.are_wanted = random.Random(f"{simulation.seed} holders").random() < ODDS
         self.holders: list[Holder] = []
-        self.last_token = 0
+        self.last_token = self.last_writer_token = 0
         self._routes: dict[Process | None, Routes] = {}
 
     def start(self) -> None:
@@ -84,7 +88,7 @@ class ApiHolders:
 
 
 class Holder:
-    """When it does not know what became of a request for the lock, it lets its session expire and opens another."""
+    """When it does not know what became of a request for the lock, it withdraws it, or lets its session expire."""
 
     def __init__(self, simulation: Simulation, api: ApiHolders, number: int) -> None:
         self._simulation = simulation
@@ -96,6 +100,8 @@ class Holder:
         self._secret = ""
         self._lease_ends_s = 0.0
         self._token = 0
+        self._session_id = self._contender = ""
+        self.is_shared = False
         self._world.at(self._chance.random(), self._name, self._begin)
 
     @property
@@ -146,7 +152,7 @@ class Holder:
         if isinstance(answer, str):
             self._later(self._begin)
             return
-        self._secret = answer["session"]
+        self._secret, self._session_id = answer["session"], answer["id"]
         self._keep_alive(self._secret)
         self._later(self._acquire)
 
@@ -169,34 +175,59 @@ class Holder:
         if self._simulation.is_calm or not self._secret:
             self._begin()
         else:
-            self._ask("acquire", {"session": self._secret, "lock": LOCK, "timeout_ms": WAIT_MS}, self._acquired)
+            self._contender, self.is_shared = self._chance.randbytes(16).hex(), self._chance.random() < 0.4
+            asked = {"session": self._secret, "lock": LOCK, "contender": self._contender, "shared": self.is_shared}
+            self._ask("acquire", asked | {"timeout_ms": WAIT_MS}, self._acquired)
 
     def _acquired(self, answer: Fields | str) -> None:
         api = self._api
         if isinstance(answer, str):
-            self._later(self._acquire if answer == "lock_timeout" else self._begin)
+            give_up = self._chance.choice((self._begin, partial(self._release, {"contender": self._contender}, [])))
+            self._later(self._acquire if answer == "lock_timeout" else give_up)
             return
         token = answer["token"]
         if self._world.now_s < self._lease_ends_s:
-            require(
-                not any(each.holds for each in api.holders), "one lock holder", f"token {token} while the lock is held"
-            )
-            require(token > api.last_token, "tokens grow", f"token {token} after {api.last_token}")
-            self._token = api.last_token = token
-            self._simulation.reached["API lock held"] += 1
+            sharing = [self.is_shared and each.is_shared for each in api.holders if each.holds]
+            require(all(sharing), "one lock holder", f"token {token} while the lock is held")
+            last = api.last_writer_token if self.is_shared else api.last_token
+            require(token > last, "tokens grow", f"token {token} after {last}")
+            self._token, api.last_token = token, max(token, api.last_token)
+            if not self.is_shared:
+                api.last_writer_token = token
+            self._simulation.reached["API lock shared" if sharing else "API lock held"] += 1
+            self._put()
         # Now and then it stops without a release, and holds the lock for as long as its lease lasts.
         if self._chance.random() < 0.2:
             self._secret = ""
             self._world.at(self._timeout_ms / 1000, self._name, self._begin)
         else:
-            self._later(partial(self._release, token))
+            which = self._chance.choice(({"token": token}, {"contender": self._contender}))
+            self._later(partial(self._release, which, [answer["key"]]))
 
-    def _release(self, token: int) -> None:
+    def _put(self) -> None:
+        put = {"op": "put", "key": "/api-bound", "ephemeral": True}
+        asked = {"session": self._secret, "compare": [], "then": [put], "else": []}
+        self._ask("txn", asked, partial(self._was_put, self._session_id))
+
+    def _was_put(self, session_id: str, answer: Fields | str) -> None:
+        if not isinstance(answer, str):
+            owner = answer["results"][0]["item"]["session"]
+            require(owner == session_id, "bound put", f"the key of {session_id} belongs to {owner}")
+            self._simulation.reached["API put bound"] += 1
+
+    def _release(self, which: Fields, keys: list[str]) -> None:
         self._token = 0
         if self._secret:
-            self._ask("release", {"session": self._secret, "lock": LOCK, "token": token}, self._released)
+            self._ask("release", {"session": self._secret, "lock": LOCK, **which}, partial(self._released, keys))
         else:
             self._begin()
 
-    def _released(self, answer: Fields | str) -> None:
+    def _released(self, keys: list[str], answer: Fields | str) -> None:
+        if keys and self._secret and not isinstance(answer, str):
+            self._ask("keepalive", {"session": self._secret, "keys": keys}, partial(self._require_missing, keys))
         self._later(self._begin if isinstance(answer, str) else self._acquire)
+
+    def _require_missing(self, keys: list[str], answer: Fields | str) -> None:
+        if not isinstance(answer, str):
+            require(answer["missing"] == keys, "withdrawn", f"{keys} is still there")
+            self._simulation.reached["API key missing"] += 1
