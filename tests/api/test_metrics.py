@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from unittest.mock import Mock
 
+import pytest
 from prometheus_client import CollectorRegistry
 from prometheus_client.exposition import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHouse, Connection
 from tests.api.streams import MIB, block_after_each_write, watch
+from znoded.api import feed
 from znoded.api.site import ApiSite
 from znoded.daemon.common_features import http_api
 from znoded.status.prometheus import MetricCollector
@@ -100,6 +102,23 @@ def test_a_stream_that_catches_up_lags(house: ApiHouse) -> None:
     assert metrics(house.site)["stream_lag",] == 1
     house.settle()
     assert metrics(house.site)["stream_lag",] == 0
+
+
+@pytest.mark.parametrize("acl", [{}, {"acl": [{"perms": ["read"], "scheme": "ip", "id": "127.0.0.1"}]}])
+@pytest.mark.parametrize("target", ["watch?prefix=/a", "election/observe?election=/a"])
+def test_events_count_in_the_watch_delay_and_a_replay_does_not(
+    house: ApiHouse, monkeypatch: pytest.MonkeyPatch, target: str, acl: dict[str, object]
+) -> None:
+    delays, after = house.member.state.stats.watch_delays, house.put("/a")
+    monkeypatch.setattr(feed, "wall_ms", lambda: house.member.tree.time_ms + 2000)
+    house.dial().send(target)
+    Connection(house).send(target)
+    house.done("election/campaign", {"election": "/a", "session": house.session(), **acl})
+    assert (sum(delays.counts), delays.sum_s) == (2, 4)
+    assert watch(house, f"prefix=/a&after={after}").lines()[0]["events"]
+    house.dial().send(target)
+    house.pass_time(1)
+    assert sum(delays.counts) == 2
 
 
 def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:

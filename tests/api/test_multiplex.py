@@ -9,46 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.api.harness import ApiHouse, Fields
+from tests.api.harness import ApiHouse, Connection
 from znoded import multiplex
 from znoded.api import locks, multiplexer, replay, reservations
 from znoded.api.calls import CALL_BYTES
 from znoded.net.http.channel import REQUEST_TIMEOUT_S
 from znoded.net.reactor.scheduler import scheduler_of
-
-
-class Connection:
-    def __init__(self, house: ApiHouse, host: str = "127.0.0.1", user: str = "") -> None:
-        self.house = house
-        self.http = house.dial(host)
-        self.http.send("multiplex", headers={"Connection": "Upgrade", "Upgrade": multiplex.PROTOCOL}, user=user)
-        house.settle()
-        assert self.http.answer() == (101, {})
-        self._count = 0
-
-    def send(self, path: str, fields: Fields | None = None) -> int:
-        self._count += 1
-        request = f"GET /v1/{path}\n" if fields is None else f"POST /v1/{path}\n{json.dumps(fields)}"
-        self.write(self._count, multiplex.REQUEST, request.encode())
-        return self._count
-
-    def write(self, call: int, kind: int, payload: bytes = b"") -> None:
-        self.http.channel.dataReceived(multiplex.encode(call, kind, payload))
-
-    def frames(self) -> list[multiplex.Frame]:
-        self.house.settle()
-        data = self.http.transport.value()
-        self.http.transport.clear()
-        return list(multiplex.Decoder().feed(data))
-
-    def results(self) -> dict[int, str]:
-        """Of the calls that have ended: `ok`, or the code of the error."""
-        ended = [frame for frame in self.frames() if frame.kind >= 200]
-        return {f.call: "ok" if f.kind == 200 else json.loads(f.payload or b"")["error"]["code"] for f in ended}
-
-    @property
-    def is_closed(self) -> bool:
-        return bool(self.http.transport.disconnecting)
 
 
 @given(st.lists(st.binary(max_size=20), max_size=5), st.integers(1, 50))

@@ -44,7 +44,7 @@ def _quotas_refuse_nothing() -> list[Plant]:
 
 
 def _a_tenant_always_has_room() -> list[Plant]:
-    return [(Tenant, "has_room", _returns(True))]
+    return [(Tenant, "exceeded", _returns(None))]
 
 
 def _everybody_has_every_role() -> list[Plant]:

@@ -11,7 +11,9 @@ from tests.api.harness import ApiHouse
 from tests.jute.factory import i4, request, string
 from tests.server.harness import Client, create, set_data
 from znoded.jute.ops import Op
+from znoded.tenants.tenancy import TICK_S
 from znoded.tree.acl import digest_id
+from znoded.zab_raft.peers.wire import FrameKind
 
 POLICIES = b"/zookeeper/tenants"
 
@@ -42,6 +44,31 @@ class TenantHouse(ApiHouse):
     def policy(self, name: bytes = b"t", **fields: Any) -> None:
         path = POLICIES + b"/" + name
         self.write((set_data if path in self.member.tree.nodes else create)(1, path, json.dumps(fields).encode()))
+
+
+def house_with(**policy):
+    house = TenantHouse()
+    house.write(create(1, b"/t"), create(1, b"/t/n"), create(1, b"/other"))
+    house.policy(**policy)
+    return house
+
+
+def run(time_s, *houses):
+    for _ in range(round(time_s / TICK_S)):
+        for house in houses:
+            house.pass_time(TICK_S)
+
+
+def cluster_of(count, **policy):
+    """Members with the same policy that exchange reports, and nothing else."""
+    houses = [house_with(**policy) for _ in range(count)]
+    for number, house in enumerate(houses):
+        house.replica.standalone = False
+        others = [other.member for other in houses if other is not house]
+        house.replica.tell_members = lambda report, number=number, others=others: [
+            member.backend.bus.deliver(number, FrameKind.USAGE, report) for member in others
+        ]
+    return houses
 
 
 def is_watch_refused(client, path):

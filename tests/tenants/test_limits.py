@@ -11,41 +11,15 @@ from tests.api.harness import b64
 from tests.jute.factory import i4, i8, multi, request, string, strings
 from tests.server.harness import create, exists, get_data, ping, set_data
 from tests.support.server_process import ROOT
-from tests.tenants.harness import POLICIES, TenantHouse
+from tests.tenants.harness import POLICIES, TenantHouse, cluster_of, house_with, run
 from tests.tree.tenants import PEM
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.status.prometheus import MetricCollector
 from znoded.tenants import metrics as tenant_metrics
 from znoded.tenants.tenancy import TICK_S
-from znoded.zab_raft.peers.wire import FrameKind
 
 PONG, FULL = (-2, 0), ErrorCode.QUOTA_EXCEEDED
-
-
-def house_with(**policy):
-    house = TenantHouse()
-    house.write(create(1, b"/t"), create(1, b"/t/n"), create(1, b"/other"))
-    house.policy(**policy)
-    return house
-
-
-def run(time_s, *houses):
-    for _ in range(round(time_s / TICK_S)):
-        for house in houses:
-            house.pass_time(TICK_S)
-
-
-def cluster_of(count, **policy):
-    """Members with the same policy that exchange reports, and nothing else."""
-    houses = [house_with(**policy) for _ in range(count)]
-    for number, house in enumerate(houses):
-        house.replica.standalone = False
-        others = [other.member for other in houses if other is not house]
-        house.replica.tell_members = lambda report, number=number, others=others: [
-            member.backend.bus.deliver(number, FrameKind.USAGE, report) for member in others
-        ]
-    return houses
 
 
 @pytest.mark.parametrize(("key", "make"), [("writes_per_second", set_data), ("reads_per_second", get_data)])
@@ -139,41 +113,50 @@ def test_a_stranger_uses_up_neither_the_rate_nor_the_watches():
 
 
 def test_the_api_answers_429_and_shares_the_rate_with_the_wire():
-    house = house_with(writes_per_second=4, reads_per_second=1)
-    lock = {"lock": "/t", "session": house.session()}
+    house = house_with(writes_per_second=0.2, reads_per_second=0.2)
+    lock = {"lock": "/t", "session": house.session(40_000)}
     token = house.done("lock/acquire", lock)["token"]
+    run(5.1, house)
     house.write(set_data(1, b"/t"))
     client = house.dial()
     client.send("txn", {"then": [{"op": "put", "key": "/t/a", "value": ""}]})
-    assert b"retry-after: 1\r\n" in client.transport.value().lower()
+    assert b"retry-after: 5\r\n" in client.transport.value().lower()
     status, answer = client.answer()
-    assert (status, answer["error"]["code"], answer["error"]["retry_after_ms"]) == (429, "rate_limited", 250)
+    assert (status, answer["error"]["code"], answer["error"]["retry_after_ms"]) == (429, "rate_limited", 5000)
+    assert "writes_per_second is 0.2" in answer["error"]["message"]
     assert house.done("lock/release", {**lock, "token": token})["released"]
     house.done("get", {"key": "/t"})
     assert house.refused("range", {"prefix": "/t"}) == "rate_limited"
-    run(1, house)
+    run(10.1, house)
     house.put("/t/a")
 
 
 def test_a_sequential_create_beside_a_forbidden_prefix_counts():
-    house = house_with(writes_per_second=2, prefixes={"/t/n": {"roles": {"reader": []}}})
+    house = house_with(writes_per_second=0.1, prefixes={"/t/n": {"roles": {"reader": []}}})
     client = house.client()
     client.send(*[create(1, b"/t/n", flags=2)] * 20)
     run(2, house)
-    assert 1 <= len(client.replies()) <= 5
+    assert len(client.replies()) == 1
     sequential = {"op": "create", "key": "/t/n", "value": "", "sequential": True}
     assert house.refused("txn", {"then": [sequential]}) == "rate_limited"
 
 
 def test_a_range_of_the_root_counts_for_the_tenants_that_it_returns():
-    house = house_with(reads_per_second=1)
+    house = house_with(reads_per_second=0.2)
     assert "/t/n" in [item["key"] for item in house.done("range", {"prefix": "/"})["items"]]
     assert house.refused("range", {"prefix": "/", "after": "/other"}) == "rate_limited"
     house.done("range", {"prefix": "/", "limit": 2})
+    run(2, house)
+    client = house.dial()
+    client.send("range", {"prefix": "/"})
+    run(2, house)
+    assert not client.is_answered
+    run(1.1, house)
+    assert "/t/n" in [item["key"] for item in client.answer()[1]["items"]]
 
 
 def test_a_write_to_one_tenant_does_not_make_the_reads_of_another_free():
-    house = house_with(reads_per_second=1)
+    house = house_with(reads_per_second=0.2)
     house.policy(b"other", writes_per_second=1000)
     ops = {"then": [{"op": "put", "key": "/other", "value": ""}, {"op": "get", "key": "/t/n"}]}
     house.done("txn", ops)

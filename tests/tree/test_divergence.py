@@ -28,6 +28,7 @@ LOCAL = {
     "shown_config",
     "refusals",
     "quota_refusals",
+    "txn_refusals",
     "keyspace_refusals",
     "history",
     "jumps",

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from twisted.internet.defer import Deferred
 
 from znoded.api import errors
 from znoded.api.errors import named_errors
-from znoded.api.items import Fields
+from znoded.api.items import Fields, text_of
 from znoded.api.waiting import PATIENCE_S, Waiting
 from znoded.http.reads import READ_LANE, Reads
 from znoded.http.turns import WAKE_LANE
@@ -27,6 +29,9 @@ from znoded.tree.history.history import History
 from znoded.tree.tenants.writes import explain
 from znoded.tree.txn_records import NONE_FAILED, TxnReply, TxnRequest
 
+if TYPE_CHECKING:
+    from znoded.api.calls import Call
+
 #: A transaction has these bytes, and the identities, beside its record.
 COMMAND_BYTES = 64
 
@@ -41,13 +46,13 @@ class Committed(NamedTuple):
 class TenantRules(Protocol):
     """What tenants add to a request. The first three methods raise ApiError."""
 
-    def charge(self, operation: str, asked: Fields, identities: Identities) -> None: ...
+    async def charge(self, call: Call, operation: str, asked: Fields, identities: Identities) -> None: ...
 
-    def charge_root_range(self, items: list[Fields], identities: Identities) -> None: ...
+    def charge_root_range(self, call: Call, items: list[Fields], identities: Identities) -> Deferred[float]: ...
 
     def count_stream(self, path: bytes, on_end: Callable[[Callable[[], object]], None]) -> None: ...
 
-    def explained(self, error: errors.ApiError) -> errors.ApiError: ...
+    def explained(self, error: errors.ApiError, operation: str, identities: Identities) -> errors.ApiError: ...
 
 
 class Backend:
@@ -154,6 +159,10 @@ class Backend:
             raise errors.outcome_unknown() from None
         if written.error == ErrorCode.UNIMPLEMENTED and self.availability.follows:
             raise errors.migrating()
+        if written.error == ErrorCode.NO_AUTH:
+            compared = (compare.path or b"" for compare in request.compares or ())
+            denied = (path for path in compared if not self.tree.may_read(path, self.tree.acls.get(path), identities))
+            raise errors.no_auth(text_of(next(denied, b"")))
         if written.error:
             raise errors.of_refusal(written.error)
         reply = TxnReply.decode(Reader(written.body))
@@ -167,5 +176,5 @@ class Backend:
                 and (why := explain(self.tree, path, value))
             ):
                 raise errors.refused_value(why, key, reply.failed)
-            raise errors.of_refusal(reply.err, key, reply.failed)
+            raise errors.of_refusal(reply.err, key, reply.failed, dict(self.tree.txn_refusals).get(written.zxid, ()))
         return Committed(reply, written.zxid)

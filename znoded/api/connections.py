@@ -26,6 +26,8 @@ class ApiChannel(LimitedChannel):
     site: ApiSite
     #: How many of its calls wait for a turn.
     delayed_count = 0
+    #: What those count for that wait for a tenant's rate.
+    throttled_bytes = 0
     _drained: Deferred[None] | None = None
     _is_draining = False
     _multiplexer: Multiplexer | None = None

@@ -141,14 +141,20 @@ class Api(Resource):
         act, load, caller = self._acts[operation], self._backend.state.load, Caller(request.channel.host, identities)
         try:
             observe(load, caller, operation, asked)
+            asked["arrived_at"] = self._backend.revision  # before any wait for a rate
             if self._backend.tree.tenants is not None:
-                self._backend.tenants.charge(operation, asked, identities)
+                await self._backend.tenants.charge(request, operation, asked, identities)
             if operation in STREAMS:
                 await act(request, asked, identities)
             else:
-                answer = await _run(request, operation, asked, partial(act, asked, identities))
+                run = partial(_run, request, operation, asked, partial(act, asked, identities))
+                answer = await run()
                 if operation == "range" and asked["prefix"] == "/" and self._backend.tree.tenants is not None:
-                    self._backend.tenants.charge_root_range(answer["items"], identities)
+                    paid = self._backend.tenants.charge_root_range(request, answer["items"], identities)
+                    if not paid.called:
+                        answer.clear()  # too large to keep while it waits
+                    await paid
+                    answer = answer or await run()
                 if asked.get("with_text"):
                     answer = with_text(answer)
                 body = json.dumps(answer).encode() + b"\n"
@@ -158,7 +164,7 @@ class Api(Resource):
             self._count(operation, SUCCESS)
             return
         except errors.ApiError as refusal:
-            error = self._backend.tenants.explained(refusal)
+            error = self._backend.tenants.explained(refusal, operation, identities)
         except CancelledError:
             error = errors.stopping()
         except Exception:

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from znoded.http.errors import RouteError
 from znoded.http.reads import history_errors
 from znoded.jute.errors import ErrorCode
+from znoded.tree.acl import READ
 from znoded.tree.history.history import Compacted, FutureRevision
 from znoded.tree.history.segment import Unreadable
 
@@ -96,7 +97,19 @@ def auth_failed(message: str) -> ApiError:
 
 def no_auth(key: str = "") -> ApiError:
     """An ACL forbids it."""
-    return ApiError("no_auth", 403, "permission denied by the ACL of a key", "Authenticate with HTTP Basic.", key=key)
+    action = "Authenticate as an identity that the ACL allows."
+    return ApiError("no_auth", 403, "permission denied by the ACL of a key", action, key=key)
+
+
+def no_role(key: str, is_write: bool) -> ApiError:
+    """A tenant's roles forbid it. The text follows from the request alone, so it tells a stranger nothing."""
+    if f"{key}/".startswith(("/zookeeper/tenants/", "/zookeeper/quota/zookeeper/")):
+        message = "permission denied: this needs the superuser; the role admin may only read a policy and set its roles"
+        return ApiError("no_auth", 403, message, "Authenticate as the superuser, or ask the operator.", key=key)
+    writer = "admin" if key.startswith("/zookeeper/quota/") else "writer"
+    message = f"permission denied by the tenant's policy: this needs the role {writer if is_write else 'reader'}"
+    action = "Authenticate as an identity with that role, or have the tenant's admin grant it (znoded tenant set)."
+    return ApiError("no_auth", 403, message, action, key=key)
 
 
 def no_such_key(key: str = "") -> ApiError:
@@ -155,11 +168,34 @@ def busy() -> ApiError:
     return ApiError("busy", 429, message, "Retry in 1 s, or use another member.")
 
 
-def rate_limited(tenant: str, wait_s: float) -> ApiError:
-    """A tenant is over its rate."""
+def rate_limited(tenant: str, limit: str, rate: float, wait_s: float) -> ApiError:
+    """A client is over its share of a tenant's rate."""
+    message = f"the tenant {tenant} is over its rate ({limit} is {rate:g})"
     wait_ms = math.ceil(wait_s * 1000)
     action = "Retry after retry_after_ms. The rate is for the whole cluster, so another member does not help."
-    return ApiError("rate_limited", 429, f"the tenant {tenant} is over its rate", action, retry_after_ms=wait_ms)
+    return ApiError("rate_limited", 429, message, action, retry_after_ms=wait_ms)
+
+
+_IN_POLICY = "or have the operator raise the tenant's limit (znoded tenant set)."
+_QUOTA_ACTIONS = {
+    "max_value_bytes": f"Send a smaller value, {_IN_POLICY}",
+    "max_znodes": f"Delete keys, {_IN_POLICY}",
+    "max_bytes": f"Delete keys, shorten values, {_IN_POLICY}",
+    "max_watches": f"Close other watches and streams, {_IN_POLICY}",
+    "path_and_acl_bytes": "Delete keys, or use shorter paths and ACLs. The limit grows with the tenant's max_znodes.",
+    "setting_bytes": "Send a smaller value.",
+    "tree_memory_bytes": "Delete keys, or give the members more memory.",
+    "limits.acl_entries": "Send a shorter ACL, or raise the limit.",
+    **dict.fromkeys(("countHardLimit", "byteHardLimit"), "Delete keys, or raise the quota below /zookeeper/quota."),
+    **dict.fromkeys(("txn_levels", "txn_read_bytes", "txn_acl_entries"), "Split the transaction."),
+}
+
+
+def quota_exceeded(key: str, limit: str, value: int) -> ApiError:
+    """The limit of this name refuses a write or a watch."""
+    message = f"the request would exceed the limit {limit}, which is {value}"
+    action = _QUOTA_ACTIONS.get(limit, "Delete keys, or raise the limit.")
+    return ApiError("quota_exceeded", 507, message, action, key=key, limit=limit, limit_value=value)
 
 
 def tenant_moving(key: str) -> ApiError:
@@ -293,9 +329,12 @@ _BY_ERROR: dict[int, Callable[[str], ApiError]] = {
 }  # fmt: skip
 
 
-def of_refusal(error: int, key: str = "", op: int | None = None) -> ApiError:
-    """What a refusal of the tree is called. `op`: which op of a transaction was refused."""
-    made = _BY_ERROR[error](key) if error in _BY_ERROR else internal()
+def of_refusal(error: int, key: str = "", op: int | None = None, rule: tuple[str, int] | tuple[()] = ()) -> ApiError:
+    """What a refusal of the tree is called. `op`: which op of a transaction was refused. `rule`: see `Refused`."""
+    if rule:
+        made = no_role(key, rule[1] != READ) if error == ErrorCode.NO_AUTH else quota_exceeded(key, *rule)
+    else:
+        made = _BY_ERROR[error](key) if error in _BY_ERROR else internal()
     if op is not None:
         made.body["op"] = op
     return made

@@ -29,7 +29,7 @@ from znoded.api.lines import EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
 from znoded.net.http.backpressure import Unread
-from znoded.net.reactor.interface import looping_call
+from znoded.net.reactor.interface import looping_call, wall_ms
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.path_index import PathIndex
 from znoded.tree.history.history import Compacted, LargeRevision
@@ -66,6 +66,10 @@ class Feed:
         #: The groups with lines in their queues.
         self.unwritten: dict[Group, None] = {}
         self._ready: deque[Stream] = deque()
+        #: How many turns streams have had.
+        self._turns = 0
+        #: Events on their way: the number of turns after which they are sent, their timestamp, and how many they are.
+        self._unsent: deque[tuple[int, int, int]] = deque()
         self._is_running = False
         #: Whether the streams have their turn before more is put into the queues.
         self._is_held_up = False
@@ -143,6 +147,14 @@ class Feed:
             self._ready.append(stream)
             self._run_later()
 
+    def time_events(self, group: Group, count: int) -> None:
+        """Measure the delay of a group's new events, until the streams that wait for a turn now have had it.
+
+        So neither a replay nor a client that does not read adds to it.
+        """
+        if self._ready and group.changed_ms is not None:
+            self._unsent.append((self._turns + len(self._ready), group.changed_ms, count * len(group.streams)))
+
     def _run_later(self) -> None:
         if not self._is_running:
             self._is_running = True
@@ -159,6 +171,7 @@ class Feed:
         while self._ready:
             stream = self._ready.popleft()
             stream.is_ready = False
+            self._turns += 1
             try:
                 stream.write()
             except Exception:
@@ -166,6 +179,9 @@ class Feed:
                 stream.end(errors.internal())
             if time.monotonic() > end_s:
                 break
+        while self._unsent and self._unsent[0][0] <= self._turns:
+            _, time_ms, count = self._unsent.popleft()
+            self.backend.state.stats.watch_delays.observe(max(0, wall_ms() - time_ms) / 1000, count)
         if self._ready:
             self._run_later()
         else:
@@ -194,6 +210,7 @@ class Feed:
                 # A snapshot has replaced the state, or a revision was larger than the history.
                 self.position = self.backend.revision
                 for group in list(self._groups.values()):  # some of whose streams may end
+                    group.changed_ms = None
                     group.catch_up()
                 break
             except Unreadable:
@@ -250,6 +267,7 @@ class Feed:
         for watched, last_first in hits.changes.items():
             changes = last_first[::-1]
             for group in list(self._by_path[watched]):
+                group.changed_ms = hits.time_ms
                 spent_bytes += len(changes) * HIT_BYTES
                 if changes and hits.has_room(watched, spent_bytes + encoded.size_bytes):
                     group.queue(encoded, changes)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -32,6 +31,8 @@ class Group:
         self.form = form
         self.identities = identities
         self.streams: dict[Stream, None] = {}
+        #: The timestamp of the last watched change, if it is known.
+        self.changed_ms: int | None = None
         self._feed = feed
         self._limit_bytes = feed.backend.state.limits.queued_bytes_per_connection
         #: Each with the revision up to which all is told with it.
@@ -95,11 +96,12 @@ class Group:
             if not stream.is_blocked:
                 write_later(stream)
 
-    def count_events(self, paths: Iterable[bytes]) -> None:
-        """Each stream is told of these, which `znoded top` shows."""
+    def count_events(self, paths: list[bytes]) -> None:
+        """Count events that each stream is sent, for the delay metric and `znoded top`."""
+        self._feed.time_events(self, len(paths))
         load = self._feed.backend.state.load
         if load.recording.slices:
-            load.events(list(paths), [stream.caller for stream in self.streams])
+            load.events(paths, [stream.caller for stream in self.streams])
 
     def _drop_first(self) -> None:
         _, encoded = self._lines.popleft()
@@ -162,9 +164,10 @@ class ChangeGroup(Group):
         encoded = revision.line(self.form, changes, self.identities)
         if encoded is not None:
             self.append(revision.revision, encoded)
-            self.count_events(change.path for change in changes)
+            self.count_events([change.path for change in changes if change.may_be_told(self.identities)])
 
     def catch_up(self) -> None:
         """Each stream looks for itself what it missed; or hears that it is not known any more."""
         for stream in self.streams:
             stream.fall_behind()
+        self._feed.time_events(self, 1)

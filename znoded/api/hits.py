@@ -28,6 +28,8 @@ class Hits:
         self._prefixes = prefixes
         #: A list is empty if there was no room for all of it.
         self.changes: dict[Watched, list[EncodedChange]] = {}
+        #: The timestamp of the revision.
+        self.time_ms = 0
         self._sizes_bytes: dict[Watched, int] = {}
         self._held_bytes = 0
         self._dropped_prefixes: set[bytes] = set()
@@ -43,6 +45,7 @@ class Hits:
     def add(self, changes: Iterable[Change]) -> None:
         """Append each change to the lists that it belongs to."""
         for change in changes:
+            self.time_ms = change.time_ms
             encoded, key = None, (change.path, False)
             prefixes = [(top, True) for top in reversed(self._prefixes.at_or_above(change.path))]
             for watched in [key, *prefixes] if key in self._watched else prefixes:

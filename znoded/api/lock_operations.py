@@ -38,7 +38,7 @@ class LockOperations:
         return await self._acquire(asked, asked["election"], "epoch", identities, on_wait)
 
     async def _acquire(self, asked: Fields, lock: str, called: str, identities: Identities, on_wait: OnWait) -> Fields:
-        asked_at = self._backend.revision if "contender" in asked else None
+        asked_at = asked["arrived_at"] if "contender" in asked else None
         session = await self._sessions.opened_by(asked["session"])
         contender = asked["contender"].encode() if "contender" in asked else new_contender()
         acl, value, is_shared = acl_of(asked.get("acl")), bytes_of(asked), asked.get("shared", False)

@@ -105,6 +105,7 @@ class Stream:
         self._has_ended = True
         self._feed.leave(self, self._key)
         if error is not None and self._sink is not None:
+            error = self._feed.backend.tenants.explained(error, "watch", self.caller.identities)
             self._sink.send(line(self._form, "error", {"error": error.body}) + self._form.end)
             self._sink.finish()
 

@@ -41,9 +41,12 @@ class ErrorCode(IntEnum):
 
 
 class Refused(Exception):
-    """`Refused(err)`: the request is not carried out and changes nothing."""
+    """`Refused(err)`: the request is not carried out and changes nothing.
 
-    args: tuple[ErrorCode]
+    `Refused(err, rule, number)` also names a limit and its value, or "role" and the right that is missing.
+    """
+
+    args: tuple[ErrorCode] | tuple[ErrorCode, str, int]
 
     @property
     def err(self) -> ErrorCode:

@@ -4,15 +4,27 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 
+from twisted.internet.defer import CancelledError, Deferred, TimeoutError
+
+from znoded.access.rates import Claim, Flow
 from znoded.api import errors
+from znoded.api.calls import CALL_BYTES, Call
 from znoded.api.items import Fields, text_of
-from znoded.api.schema import PATH_FIELDS, WRITES
-from znoded.jute.errors import ErrorCode
+from znoded.api.multiplexer import ACTIVE_BYTES
+from znoded.api.schema import PATH_FIELDS, WAITS, WRITES
 from znoded.tenants.tenancy import Costs, Tenancy
 from znoded.tree.acl import READ, WRITE, Identities
 from znoded.tree.moves.state import Phase
 from znoded.tree.tree import Tree
+
+#: How long a call waits for a rate. With the 10 s that a write may take, this is within a client's 15 s.
+MAX_WAIT_S = 4.0
+#: What the waiting calls of a connection may count for, so that it can still start a release or a keep-alive.
+WAITING_BYTES = ACTIVE_BYTES // 2
+#: Only a call of this size waits once half of the memory for calls is used. The rest is for other tenants.
+SMALL_BYTES = 2 * CALL_BYTES
 
 
 class ApiRules:
@@ -22,8 +34,8 @@ class ApiRules:
         self._tree = tree
         self._tenancy = tenancy
 
-    def charge(self, operation: str, asked: Fields, identities: Identities) -> None:
-        """Count a request against the rates of the tenants that it names, or raise rate_limited.
+    async def charge(self, call: Call, operation: str, asked: Fields, identities: Identities) -> None:
+        """Wait until the rates of the tenants that a call names allow it, or raise rate_limited.
 
         A transaction counts as its longer branch, and at least once for each tenant. A lock can always be released.
         """
@@ -35,16 +47,50 @@ class ApiRules:
             writes, reads = tenancy.costs(WRITE, branch, identities), tenancy.costs(READ, branch, identities)
             written = {usage for usage, _ in writes}
             costs |= writes + Counter({key: count for key, count in reads.items() if key[0] not in written})
-        if operation != "lock_release":
-            _require_tokens(costs)
-        tenancy.charge(costs)
+        if operation == "lock_release":
+            for usage, bucket in costs:
+                if bucket.level > -bucket.capacity:  # or a flood of releases would stop all other writes
+                    bucket.take(1)
+                    tenancy.activate(usage)
+            return
+        try:
+            waited_s = await self._pay(call, costs, identities)
+        except CancelledError:
+            raise errors.withdrawn() if operation in WAITS else errors.stopping() from None
+        if operation in WAITS:
+            asked["timeout_ms"] = max(0, asked["timeout_ms"] - int(waited_s * 1000))
 
-    def charge_root_range(self, items: list[Fields], identities: Identities) -> None:
-        """A range of the root names no tenant, so it counts once for each that it returns. Raises rate_limited."""
+    def charge_root_range(self, call: Call, items: list[Fields], identities: Identities) -> Deferred[float]:
+        """Charge a range of the root, which names no tenant, once to each that it returns. Fails with rate_limited."""
         by_top = {item["key"].split("/")[1]: item["key"].encode() for item in items}
         costs = self._tenancy.costs(READ, Counter(by_top.values()), identities)
-        _require_tokens(costs)
-        self._tenancy.charge(costs)
+        return Deferred.fromCoroutine(self._pay(call, costs, identities))
+
+    async def _pay(self, call: Call, costs: Costs, identities: Identities) -> float:
+        """Take the tokens, in the same queue as ZooKeeper clients. Returns how long that took."""
+        flow = "HTTP", identities, call.channel
+        for _, bucket in costs:
+            if bucket.level < 1:
+                bucket.throttled += 1
+                if bucket.wait_s(flow) > MAX_WAIT_S or not _has_room(call):
+                    raise _rate_limited(costs, flow)
+        claims = self._tenancy.claim(costs, flow)
+        if not claims:
+            return 0.0
+        channel, reactor = call.channel, call.channel.site.reactor
+        began_s = reactor.seconds()
+        channel.throttled_bytes += call.size_bytes
+        try:
+            await Deferred.fromCoroutine(_granted(claims)).addTimeout(MAX_WAIT_S, reactor)
+        except TimeoutError:
+            raise _rate_limited(costs, flow[:-1]) from None
+        finally:
+            channel.throttled_bytes -= call.size_bytes
+            for claim in claims:
+                claim.bucket.withdraw(claim)
+        with channel.delayed():  # it goes on outside the refill, and before the later calls of its connection
+            await channel.site.backend.waiting.sleep(0)
+        return reactor.seconds() - began_s
 
     def count_stream(self, path: bytes, on_end: Callable[[Callable[[], object]], None]) -> None:
         """Count a stream as a watch of its tenant until it ends, or raise quota_exceeded."""
@@ -52,8 +98,8 @@ class ApiRules:
         tenant = None if tenants is None else tenants.of(path)
         if tenant is None:
             return
-        if not tenancy.may_watch((path,)):
-            raise errors.of_refusal(ErrorCode.QUOTA_EXCEEDED, text_of(path))
+        if tenant.policy.max_watches is not None and not tenancy.may_watch((path,)):
+            raise errors.quota_exceeded(text_of(path), "max_watches", tenant.policy.max_watches)
         usage = tenancy.of(tenant)
         usage.streams += 1
 
@@ -62,21 +108,41 @@ class ApiRules:
 
         on_end(ended)
 
-    def explained(self, error: errors.ApiError) -> errors.ApiError:
-        """The tree refuses a tenant that is leaving or arriving as if by its roles. The API can tell the cause."""
+    def explained(self, error: errors.ApiError, operation: str, identities: Identities) -> errors.ApiError:
+        """Name the cause of a no_auth that is not an ACL: a tenant that is leaving or arriving, or a missing role."""
         if error.code != "no_auth":
             return error
         key = str(error.body["key"])
-        placement = self._tree.moves.at(key.encode(errors="replace"))
-        if placement.phase in (Phase.SETTLED, Phase.FROZEN):
-            return error
-        told = errors.tenant_moved(key) if placement.has_left else errors.tenant_moving(key)
+        path = key.encode(errors="replace")
+        placement = self._tree.moves.at(path)
+        if placement.phase not in (Phase.SETTLED, Phase.FROZEN):
+            told = errors.tenant_moved(key) if placement.has_left else errors.tenant_moving(key)
+        elif "op" in error.body or self._tree.roles_let_read(path, identities):
+            return error  # the tree has named the cause for an op
+        else:
+            told = errors.no_role(key, is_write=operation in WRITES and operation != "txn")
         told.body = error.body | told.body
         return told
 
 
-def _require_tokens(costs: Costs) -> None:
-    for usage, bucket in costs:
-        if bucket.level < 1:
-            bucket.throttled += 1
-            raise errors.rate_limited(text_of(usage.name), bucket.wait_s)
+async def _granted(claims: list[Claim]) -> None:
+    for claim in claims:
+        if not claim.is_granted:
+            granted: Deferred[None] = Deferred()
+            claim.on_granted = partial(granted.callback, None)
+            await granted
+
+
+def _has_room(call: Call) -> bool:
+    """Whether there is memory for a call to wait."""
+    site, waiting_bytes = call.channel.site, call.channel.throttled_bytes
+    if site.bodies_bytes > site.bodies_limit_bytes // 2:
+        return waiting_bytes + call.size_bytes <= SMALL_BYTES
+    return not waiting_bytes or waiting_bytes + call.size_bytes <= WAITING_BYTES
+
+
+def _rate_limited(costs: Costs, flow: Flow) -> errors.ApiError:
+    """The refusal by the rate that takes longest to serve what this flow has queued."""
+    usage, bucket = max(costs, key=lambda key: key[1].wait_s(flow))
+    limit = "reads_per_second" if bucket is usage.reads else "writes_per_second"
+    return errors.rate_limited(text_of(usage.name), limit, bucket.rate, bucket.wait_s(flow))

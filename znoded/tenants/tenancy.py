@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from twisted.logger import Logger
 
-from znoded.access.rates import Bucket
+from znoded.access.rates import Bucket, Claim, Flow
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import Reactor
@@ -116,11 +116,12 @@ class Tenancy(TreeObserver):
                     costs[usage, bucket] += count
         return costs
 
-    def charge(self, costs: Costs) -> None:
-        """Take the tokens, whether they are there or not."""
-        for (usage, bucket), count in costs.items():
-            bucket.take(count)
+    def claim(self, costs: Costs, flow: Flow) -> list[Claim]:
+        """Ask for the tokens of a request. Returns the claims that it has to wait for."""
+        for usage, _ in costs:
             self.activate(usage)
+        claims = [bucket.claim(flow, count) for (_, bucket), count in costs.items()]
+        return [claim for claim in claims if not claim.is_granted]
 
     def state_replaced(self) -> None:
         self.before_replies()
@@ -136,7 +137,7 @@ class Tenancy(TreeObserver):
                 if name in tenants.by_name:
                     self.of(tenants.by_name[name])
                 else:
-                    usage.reads = usage.writes = None
+                    usage.reads, usage.writes = _with_rate(usage.reads, None), _with_rate(usage.writes, None)
                     self._watched.discard(self.usage.pop(name))
         while tenants.findings:
             path, kind, is_refused = tenants.findings.popleft()
@@ -266,8 +267,12 @@ def is_charged(tenants: Tenants, tenant: Tenant, perm: int, path: bytes, identit
 
 
 def _with_rate(bucket: Bucket | None, rate: float | None) -> Bucket | None:
-    if rate is None or bucket is None:
+    if bucket is None:
         return None if rate is None else Bucket(rate)
+    if rate is None:
+        bucket.lift()
+        return None
+    bucket.level = max(bucket.level, bucket.level * min(1, rate / bucket.rate))  # a lower rate must not prolong a debt
     bucket.rate = rate
     bucket.refill(0)
     return bucket

@@ -5,10 +5,11 @@ Whatever its connection sends behind it waits too, since a session's requests ke
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass
 
-from znoded.access.rates import Bucket
+from znoded.access.rates import BURST_S, Claim, Flow
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError
@@ -17,7 +18,7 @@ from znoded.server.hooks import GRANTED, GRANTED_ONCE, HELD, UNCHECKED, UNLIMITE
 from znoded.server.requests.queue import HeldPings
 from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState
-from znoded.tenants.tenancy import TICK_S, Tenancy, Usage, is_charged
+from znoded.tenants.tenancy import TICK_S, Tenancy, is_charged
 from znoded.tree.acl import READ, WRITE
 from znoded.tree.reads import reads_in
 from znoded.tree.request_fields import multi_ops
@@ -36,10 +37,10 @@ _unpack_int = INT.unpack_from
 
 @dataclass(slots=True)
 class _Held:
-    """A connection that waits for `count` tokens."""
+    """What a connection waits for. That pays for `count` requests at `paid_at`: a bucket, or _MULTIS for a multi."""
 
-    connection: ClientConnection
-    ticket: float
+    claims: list[Claim]
+    paid_at: object
     count: int
     pings: HeldPings
 
@@ -51,7 +52,7 @@ class Throttle:
         self._state = state
         self._leases = leases
         self._tenancy = tenancy
-        self._queues: dict[tuple[Usage, Bucket], deque[_Held]] = {}
+        self._held: dict[ClientConnection, _Held] = {}
         self._kept_alive_ms = 0
 
     def admit(
@@ -85,10 +86,15 @@ class Throttle:
             bucket.served += 1
             if usage not in tenancy.active:
                 tenancy.activate(usage)
+        elif op == Op.EXISTS and self._owns(connection, (path,)):
+            return GRANTED_ONCE  # the keep-alive of a lock's holder
         else:
             # Tokens for a tick's worth of its queue: each release copies the queue, and in a cluster asks the leader.
-            count = max(1, min((len(data) - start) // (end - start), int(bucket.rate * TICK_S)))
-            self._hold(connection, usage, bucket, count, data[start:])
+            # Many connections get less, since their claims are granted at about the same time.
+            worth_s = min(TICK_S, BURST_S / (len(self._held) + 1))
+            count = max(1, min((len(data) - start) // (end - start), int(bucket.rate * worth_s)))
+            claims = tenancy.claim(Counter({(usage, bucket): count}), self._flow(connection, (path,)))
+            self._hold(connection, claims, bucket, count, data[start:])
             return _HELD
         if end == len(data) or tenant.policy.prefixes:
             return GRANTED_ONCE
@@ -97,7 +103,10 @@ class Throttle:
     def _admit_multi(
         self, tenants: Tenants, connection: ClientConnection, op: int, data: bytes, start: int, end: int
     ) -> Verdict:
-        """Each operation counts. A multi waits for one token of the tenant that is most in debt, and owes the rest."""
+        """Charge each operation of a multi to its tenant."""
+        if connection.prepaid and connection.prepaid_at is _MULTIS:
+            connection.prepaid = 0
+            return _UNCHECKED
         perm = WRITE if op == Op.MULTI else READ
         record = data[start + 12 : end]
         try:
@@ -109,25 +118,28 @@ class Throttle:
             return _UNCHECKED
         paths = Counter([path or b"" for path in named])
         costs = self._tenancy.costs(perm, paths, connection.identities)
-        paid = next((key for key in costs if connection.prepaid and connection.prepaid_at is key[1]), None)
-        if paid is not None:
-            connection.prepaid -= 1
-            costs[paid] -= 1
-        elif costs:
-            usage, bucket = max(costs, key=lambda key: key[1].wait_s)
-            if bucket.level < 1:
-                self._hold(connection, usage, bucket, 1, data[start:])
-                return _HELD
-        self._tenancy.charge(costs)
+        if costs and (claims := self._tenancy.claim(costs, self._flow(connection, paths))):
+            self._hold(connection, claims, _MULTIS, 1, data[start:])
+            return _HELD
         return _UNCHECKED
 
-    def _hold(self, connection: ClientConnection, usage: Usage, bucket: Bucket, count: int, data: bytes) -> None:
+    def _owns(self, connection: ClientConnection, paths: Iterable[bytes]) -> bool:
+        """Whether all of these are ephemerals of the connection's session."""
+        session = self._state.tree.sessions.get(connection.session_id)
+        return session is not None and all(path in (session.ephemerals or ()) for path in paths)
+
+    def _flow(self, connection: ClientConnection, paths: Iterable[bytes]) -> Flow:
+        """A request's place in the queue. A lock's holder reads and releases it without waiting behind the rest."""
+        return "own ephemerals" if self._owns(connection, paths) else "ZooKeeper", connection.host, connection
+
+    def _hold(
+        self, connection: ClientConnection, claims: list[Claim], paid_at: object, count: int, data: bytes
+    ) -> None:
         connection.keep(data, UNTIL_CONFIRMED)
-        bucket.throttled += count
-        held = _Held(connection, bucket.reserve(count), count, HeldPings(connection))
-        self._queues.setdefault((usage, bucket), deque()).append(held)
+        for claim in claims:
+            claim.bucket.throttled += count
+        self._held[connection] = _Held(claims, paid_at, count, HeldPings(connection))
         self._tenancy.waiting.add(self._go_on)
-        self._tenancy.activate(usage)
         if connection.is_stalled():
             connection.stop_reading()
 
@@ -139,20 +151,18 @@ class Throttle:
         if is_keep_alive_due:
             self._kept_alive_ms = now_ms
         due = []
-        for (usage, bucket), queue in list(self._queues.items()):
-            for held in queue:
-                if held.connection.kept and held.connection.state is OPEN:
-                    held.pings.answer(self._state.zxid, is_keep_alive_due)
-            is_lifted = bucket is not usage.reads and bucket is not usage.writes
-            while queue and (is_lifted or bucket.is_due(queue[0].ticket)):
-                held = queue.popleft()
-                held.connection.prepaid_at, held.connection.prepaid = bucket, held.count
-                due.append(held.connection)
-            if not queue:
-                del self._queues[usage, bucket]
+        for connection, held in list(self._held.items()):
+            if connection.kept and connection.state is OPEN:
+                held.pings.answer(self._state.zxid, is_keep_alive_due)
+                if not all(claim.is_granted for claim in held.claims):
+                    continue
+                connection.prepaid_at, connection.prepaid = held.paid_at, held.count
+                due.append(connection)
+            for claim in self._held.pop(connection).claims:
+                claim.bucket.withdraw(claim)
         due = [connection for connection in due if connection.kept and connection.state is OPEN]
         if due:
             due[0].server.pipeline.serve([(connection, connection.take_kept()) for connection in due], was_kept=True)
         for connection in due:
             connection.go_on()
-        return bool(self._queues)
+        return bool(self._held)

@@ -208,7 +208,7 @@ def fix_acl(acl: Acls | None, identities: Iterable[Identity], options: TreeOptio
         else:
             raise Refused(ErrorCode.INVALID_ACL)
         if len(fixed) > options.acl_entries:
-            raise Refused(ErrorCode.QUOTA_EXCEEDED)
+            raise Refused(ErrorCode.QUOTA_EXCEEDED, "limits.acl_entries", options.acl_entries)
     if not fixed:
         raise Refused(ErrorCode.INVALID_ACL)
     return indexed(tuple(fixed))

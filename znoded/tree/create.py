@@ -172,7 +172,7 @@ def check_limits(tree: Tree, path: bytes, owner: int) -> None:
     """Refuse a create that exceeds a limit in `TreeOptions`."""
     for limit in tree.options.exceeded_by_create(tree, path, owner):
         tree.refusals[limit] += 1
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+        raise Refused(ErrorCode.QUOTA_EXCEEDED, f"limits.{limit}", getattr(tree.options, limit))
 
 
 def _check_ttl(tree: Tree, flags: int, ttl_ms: int | None) -> None:

@@ -37,13 +37,13 @@ def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
     is_freed = undo is not None and total_bytes <= undo.keyspace_bytes
     if added_bytes > 0 and total_bytes > tree.keyspace_limit_bytes and not is_freed:
         tree.keyspace_refusals += 1
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+        raise Refused(ErrorCode.QUOTA_EXCEEDED, "limits.keyspace_bytes", tree.keyspace_limit_bytes)
     added_bytes += added_overhead_bytes
     total_bytes += tree.overhead_bytes + added_overhead_bytes
     is_freed = undo is not None and total_bytes <= undo.keyspace_bytes + undo.overhead_bytes
     if added_bytes > 0 and total_bytes > tree.memory_limit_bytes and not is_freed:
         tree.refusals["memory_bytes"] += 1
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+        raise Refused(ErrorCode.QUOTA_EXCEEDED, "tree_memory_bytes", tree.memory_limit_bytes)
 
 
 def set_limit(tree: Tree, setting_bytes: int) -> None:

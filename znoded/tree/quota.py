@@ -54,7 +54,9 @@ def check(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
     """Refuse a change of `path` that would take its quota above a hard limit. What shrinks is never refused."""
     if tree.options.enforce_quota and (top := exceeded(tree, path, added_nodes, added_bytes)):
         tree.quota_refusals[namespace_of(top)] += 1
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+        if exceeded(tree, path, added_nodes, 0):
+            raise Refused(ErrorCode.QUOTA_EXCEEDED, "countHardLimit", tree.quotas[top].nodes)
+        raise Refused(ErrorCode.QUOTA_EXCEEDED, "byteHardLimit", tree.quotas[top].data_bytes)
 
 
 def exceeded(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> bytes | None:

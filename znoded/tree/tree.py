@@ -6,7 +6,7 @@ same commands holds the same state, gives the same replies and fires the same ev
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
@@ -126,6 +126,8 @@ class Tree:
         self.refusals: Counter[str] = Counter()
         #: By the name of a top-level znode, those that it saw refused by a hard quota; not replicated.
         self.quota_refusals: Counter[bytes] = Counter()
+        #: The zxids of the last refused transactions, with the rule that each broke (see `Refused`); not replicated.
+        self.txn_refusals: deque[tuple[int, tuple[str, int] | tuple[()]]] = deque(maxlen=1024)
         self.history = History(self, read_stored)
         #: The events of what was applied, in firing order; whoever delivers them clears the list.
         self.events: list[Event] = []
@@ -315,7 +317,7 @@ class Tree:
             if undo is not None and stored is not None:
                 undo.added_acl_entries += max(0, len(stored) - len(acl or ()))
             if undo is not None and undo.added_acl_entries > MAX_ADDED_ACL_ENTRIES and self.level >= Level.HEALING:
-                raise Refused(ErrorCode.QUOTA_EXCEEDED)
+                raise Refused(ErrorCode.QUOTA_EXCEEDED, "txn_acl_entries", MAX_ADDED_ACL_ENTRIES)
             return stored
         except Refused as refused:
             self.refusals["acl_entries"] += refused.err == ErrorCode.QUOTA_EXCEEDED
@@ -332,7 +334,7 @@ class Tree:
             is_reserved = perm != READ and is_policy_path(path) and self.level >= Level.ONE_ENGINE
             is_allowed = not is_reserved or SUPER in self.sender()
         if not is_allowed:
-            raise Refused(ErrorCode.NO_AUTH)
+            raise Refused(ErrorCode.NO_AUTH, "role", perm)
         if self.moves.frozen:
             check_frozen(self, perm, path)
 

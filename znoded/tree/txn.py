@@ -79,11 +79,14 @@ def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
                 if op.kind == Kind.GET:
                     tree.require_role(READ, op.path or b"")
                     read_bytes += len(tree.nodes.get(op.path or b"", b""))
-                if levels > LEVELS_MOST or (read_bytes > READ_BYTES and results):
-                    raise Refused(ErrorCode.QUOTA_EXCEEDED)
+                if levels > LEVELS_MOST:
+                    raise Refused(ErrorCode.QUOTA_EXCEEDED, "txn_levels", LEVELS_MOST)
+                if read_bytes > READ_BYTES and results:
+                    raise Refused(ErrorCode.QUOTA_EXCEEDED, "txn_read_bytes", READ_BYTES)
                 result = _carry_out(tree, owner, session, op)
                 results.append(result)
     except Refused as refused:
+        tree.txn_refusals.append((tree.zxid, refused.args[1:]))
         return TxnReply(holds, len(results), refused.err, ()).encode()
     finally:
         tree.author = sender

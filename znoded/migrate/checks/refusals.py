@@ -101,7 +101,7 @@ class Rules:
             yield "keyspace_bytes"
         if tree.tenants is not None:
             tenant = tree.tenants.of(path)
-            is_full = tenant is not None and not tenant.has_room(len(value), added_nodes, added_bytes)
+            is_full = tenant is not None and tenant.exceeded(len(value), added_nodes, added_bytes)
             if is_full or tenant_writes.overdrawn(tree, path, added_nodes, acl_bytes, len(value)):
                 yield "tenant_quota"
             if tenant_writes.explain(tree, path, value):

@@ -57,14 +57,16 @@ class Tenant:
         self.policy = policy
         self.znodes = self.data_bytes = self.overhead_bytes = self.quota_refusals = self.secrets_found = 0
 
-    def has_room(self, value_bytes: int, added_nodes: int, added_bytes: int) -> bool:
-        """Whether the quotas allow a write. Above a total, what does not add to it is allowed."""
+    def exceeded(self, value_bytes: int, added_nodes: int, added_bytes: int) -> tuple[str, int] | None:
+        """The quota that refuses a write, and its value. Above a total, what does not add to it is allowed."""
         policy = self.policy
-        return (
-            (policy.max_value_bytes is None or value_bytes <= policy.max_value_bytes)
-            and (added_nodes <= 0 or policy.max_znodes is None or self.znodes + added_nodes <= policy.max_znodes)
-            and (added_bytes <= 0 or policy.max_bytes is None or self.data_bytes + added_bytes <= policy.max_bytes)
-        )
+        if policy.max_value_bytes is not None and value_bytes > policy.max_value_bytes:
+            return "max_value_bytes", policy.max_value_bytes
+        if added_nodes > 0 and policy.max_znodes is not None and self.znodes + added_nodes > policy.max_znodes:
+            return "max_znodes", policy.max_znodes
+        if added_bytes > 0 and policy.max_bytes is not None and self.data_bytes + added_bytes > policy.max_bytes:
+            return "max_bytes", policy.max_bytes
+        return None
 
     def overhead_limit(self, keyspace_limit_bytes: int) -> int | None:
         """None for a tenant whose policy limits no total."""

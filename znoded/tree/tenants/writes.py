@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.tree import memory
-from znoded.tree.acl import DELETE, READ, SUPER
+from znoded.tree.acl import DELETE, READ, SUPER, WRITE
 from znoded.tree.moves.state import tenant_of
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
 from znoded.tree.tenants.scanner import find_secret
@@ -35,9 +35,9 @@ def check(tree: Tree, path: bytes, value: bytes, added_nodes: int, added_bytes: 
     """
     tenants = tree.tenants
     if tenants is not None and (tenant := tenants.of(path)) is not None:
-        if not tenant.has_room(len(value), added_nodes, added_bytes):
+        if limit := tenant.exceeded(len(value), added_nodes, added_bytes):
             tenant.quota_refusals += 1
-            raise Refused(ErrorCode.QUOTA_EXCEEDED)
+            raise Refused(ErrorCode.QUOTA_EXCEEDED, *limit)
         _scan(tenants, tenant, path, value)
     elif is_policy_path(path) and tree.level >= Level.ONE_ENGINE:
         if not is_plain:
@@ -53,26 +53,29 @@ def check_overhead(
 
     `added_memory_bytes` is the growth of `Tree.overhead_bytes`.
     """
-    if tenant := overdrawn(tree, path, added_nodes, added_acl_bytes, value_bytes, added_memory_bytes):
+    if found := overdrawn(tree, path, added_nodes, added_acl_bytes, value_bytes, added_memory_bytes):
+        tenant, limit, limit_bytes = found
         tenant.quota_refusals += 1
-        raise Refused(ErrorCode.QUOTA_EXCEEDED)
+        raise Refused(ErrorCode.QUOTA_EXCEEDED, limit, limit_bytes)
 
 
 def overdrawn(
     tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
-) -> Tenant | None:
-    """The tenant for whose sake `check_overhead` refuses, if it does."""
+) -> tuple[Tenant, str, int] | None:
+    """The tenant for whose sake `check_overhead` refuses, if it does, with the limit and its value."""
     tenant = tree.tenants.charged_for(path) if tree.tenants is not None and tree.level >= Level.SAFETY else None
     if tenant is None or (limit_bytes := tenant.overhead_limit(tree.keyspace_limit_bytes)) is None:
         return None
     added_bytes = overhead_bytes(path, added_nodes, added_acl_bytes)
     total_bytes = tenant.overhead_bytes + added_bytes
-    is_full = added_bytes > 0 and total_bytes > limit_bytes
+    if added_bytes > 0 and total_bytes > limit_bytes:
+        return tenant, "path_and_acl_bytes", limit_bytes
     if added_bytes > 0 or added_memory_bytes > 0:
         # A byte of overhead takes from one to dozens of bytes of memory, so no fixed share of it would leave room.
         free_bytes = tree.memory_limit_bytes - memory.estimate(tree) - added_bytes - added_memory_bytes
-        is_full = is_full or total_bytes > free_bytes
-    return tenant if is_full or (value_bytes > SETTING_BYTES and is_setting(path)) else None
+        if total_bytes > free_bytes:
+            return tenant, "tree_memory_bytes", tree.memory_limit_bytes
+    return (tenant, "setting_bytes", SETTING_BYTES) if value_bytes > SETTING_BYTES and is_setting(path) else None
 
 
 def check_frozen(tree: Tree, perm: int, path: bytes) -> None:
@@ -116,4 +119,4 @@ def _check_policy(tree: Tree, name: bytes, text: bytes) -> None:
     if tree.tenants is None:
         tree.tenants = Tenants(tree, tree.zxid)
     elif SUPER not in tree.sender() and policy.limits != tree.tenants.by_name[name].policy.limits:
-        raise Refused(ErrorCode.NO_AUTH)
+        raise Refused(ErrorCode.NO_AUTH, "role", WRITE)
