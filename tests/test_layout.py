@@ -31,7 +31,7 @@ MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 OTHER_TEST_FOLDERS = {
     "support",  # shared helpers
     "simulation", "model", "mutants", "replay",  # methods that cover several packages
-    "crash", "damaged", "drill", "hostile", "partitions", "soak",  # faults and bad input
+    "contract", "crash", "damaged", "drill", "hostile", "partitions", "soak",  # faults and bad input
     "consumers", "interop", "kubernetes", "platforms", "upgrade",  # other programs, systems and releases
     "bench", "docs", "examples",  # the repository's other folders
 }  # fmt: skip

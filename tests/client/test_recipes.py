@@ -11,9 +11,11 @@ from uuid import uuid4
 
 import pytest
 from kazoo.client import KazooClient
+from kazoo.security import OPEN_ACL_UNSAFE, make_acl
 
 from tests.client.conftest import api_table
 from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
 from znoded.client import ApiError, Client
 from znoded.client.asyncio_io import asyncio_client
 from znoded.recipes import FencedLock, FencedReadLock
@@ -140,3 +142,17 @@ def test_an_ephemeral_put_goes_with_its_session(member, kazoo) -> None:
         client.close()
 
     asyncio.run(main())
+
+
+def test_a_waiter_that_times_out_without_the_right_to_leave_does_so_once_it_has_it(member, kazoo) -> None:
+    async def time_out():
+        async with asyncio_client([member[1]]) as client:
+            session = await client.session()
+            with pytest.raises(ApiError, match=r"lock_timeout.*still queued"):
+                await client.lock(session, "/no-delete", timeout_s=0)
+            kazoo.set_acls("/no-delete", OPEN_ACL_UNSAFE)
+            await asyncio.to_thread(wait_until, lambda: len(kazoo.get_children("/no-delete")) == 1)
+
+    kazoo.create("/no-delete", acl=[make_acl("world", "anyone", read=True, create=True, admin=True)])
+    with kazoo.Lock("/no-delete"):
+        asyncio.run(time_out())

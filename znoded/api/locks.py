@@ -77,6 +77,9 @@ class Locks:
         except Exception as error:
             if not await self._leave(attempt):
                 raise errors.outcome_unknown() from error  # it goes on, but not if this member ends
+            if isinstance(error, errors.ApiError) and attempt.may_be_in_line and self._own(attempt):
+                action = "This contender is still queued: withdraw it with lock/release, or close the session."
+                error.body |= {"withdrawn": False, "action": action}
             raise
 
     async def _enqueue(self, attempt: Attempt) -> None:
@@ -244,7 +247,7 @@ class Locks:
                     return
             except errors.ApiError as error:
                 if error.code == "no_auth":
-                    return  # nor could its client take it away: it goes with the session
+                    return  # its client is told, and can withdraw it once it has the right
             await self._backend.waiting.sleep(WITHDRAW_RETRY_S)
 
     async def _delete_withdrawable(self, attempt: Attempt) -> None:

@@ -140,7 +140,7 @@ async def acquire(
             try:
                 answer = await _ask(client, session, fields, client.io.now_s(), sent)
             except ApiError as error:
-                if error.code != "lock_timeout":
+                if error.code != "lock_timeout" or not _has_left(error, sent):
                     raise
                 sent.clear()
         answer = answer or await _ask(client, session, fields, deadline_s, sent)
@@ -148,12 +148,19 @@ async def acquire(
         if not await held.wait_until_safe():  # the answer may be older than the session's end
             raise ApiError(410, MAY_HAVE_EXPIRED) if session.is_lost else ApiError(409, KEY_DELETED)
     except BaseException as error:
-        has_left = answer is None and isinstance(error, ApiError) and (error.code in NOT_IN_LINE or len(sent) == 1)
+        has_left = answer is None and _has_left(error, sent)
         if sent and not has_left and not session.origin.is_inherited:
             _clean_up(client, session, partial(_withdraw, client, session, fields, sent))
         raise
     held.on_standing = on_standing
     return held
+
+
+def _has_left(error: BaseException, sent: list[Call]) -> bool:
+    """Whether an acquire's error shows that none of its requests has left a contender in the queue."""
+    if not isinstance(error, ApiError) or error.details.get("withdrawn") is False:
+        return False
+    return error.code in NOT_IN_LINE or len(sent) == 1
 
 
 def _clean_up(client: Client, session: Session, request: Callable[[], Awaitable[Fields]]) -> Cleanup:

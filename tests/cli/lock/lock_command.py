@@ -148,11 +148,11 @@ class LockCommand(LockFixtures):
         assert not any(is_free(kind(path)) for kind in (client.Lock, client.ReadLock, client.WriteLock))
 
 
-def start_holder(start, script, hosts):
+def start_holder(start, script, hosts, *options):
     """With a short session. On a busy machine it may time out before the command has started, and is started again."""
 
     def started():
-        holder = start(script, hosts=hosts, timeout_s=4)
+        holder = start(script, *options, hosts=hosts, timeout_s=4)
         line = holder.stdout.readline()
         return line and (holder, *map(int, line.split()))
 

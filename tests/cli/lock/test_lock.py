@@ -3,6 +3,7 @@
 import os
 import signal
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -18,7 +19,7 @@ from tests.cli.lock.lock_command import (
 from tests.cli.running import Znoded
 from tests.recipes.proxy import Proxy
 from tests.support.server_process import ServerProcess
-from tests.support.waiting import wait_until
+from tests.support.waiting import InThread, wait_until
 from znoded.testing import Cluster
 
 #: Runs the Python command line that follows, so that Kazoo tries the hosts in their order.
@@ -32,6 +33,27 @@ def hosts(tmp_path_factory):
 
 
 class TestLock(LockCommand):
+    def test_a_paused_command_ends_without_running_again(self, start, hosts, client):
+        script = "trap 'echo ran' TERM CONT; echo $$ $PPID; read line"
+        endings = {
+            "terminated": lambda holder, _watchdog: holder.terminate(),
+            "killed": lambda holder, _watchdog: holder.kill(),
+            "holder-killed": lambda _holder, watchdog: os.kill(parent_of(watchdog), signal.SIGKILL),
+            "watchdog-killed": lambda _holder, watchdog: os.kill(watchdog, signal.SIGKILL),
+        }
+
+        def end(name):
+            client.ensure_path(f"/{name}")
+            with Proxy(int(hosts.rpartition(":")[2])) as proxy:
+                holder, command, watchdog = start_holder(start, script, f"{proxy.address}/{name}", "--grace=10m")
+                proxy.cut()
+                wait_until(lambda: Path(f"/proc/{command}/stat").read_text().split()[2] == "T")
+                endings[name](holder, watchdog)
+                assert finish(holder)[:2] == (-signal.SIGKILL if name == "killed" else 76, ""), name
+
+        for running in [InThread(lambda name=name: end(name)) for name in endings]:
+            running.result()
+
     def test_a_command_that_cannot_run_is_reported_as_by_a_shell(self, start, tmp_path):
         (tmp_path / "plain").write_text("exit 3\n")
         assert finish(start(["no-such-command"])) == (127, "", "no-such-command: command not found\n")
