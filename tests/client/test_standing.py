@@ -130,3 +130,18 @@ def test_a_refused_release_is_repeated_while_that_can_help_and_the_session_lasts
     holder.let_pass(2)
     assert not holder.clock.getDelayedCalls()
     assert (holder.held.standing, holder.told) == (LOST, [])
+
+
+def test_closing_a_lost_session_does_not_wait_for_the_outage_to_end():
+    holder = Holder()
+    holder.outage(11)
+    holder.result(holder.session.close(), 2)
+    holder.answer()
+    holder.let_pass(2)
+    assert len(holder.requests("session/close")) == 1
+
+
+@pytest.mark.parametrize("grace_s", [-1, float("nan")])
+def test_a_grace_period_that_is_no_duration_is_refused(grace_s):
+    with pytest.raises(ValueError, match="grace_s"):
+        Holder(grace_s=grace_s)

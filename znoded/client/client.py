@@ -216,8 +216,10 @@ class Client:
 
         It is lost one timeout after its last confirmation, or after `grace_s` in jeopardy. With `survive_outage` only
         `grace_s` counts, by default 45 s, and the holders of its locks must pause in jeopardy.
-        Through a proxy with several cells, it is opened in the cell of `tenant`.
+        Through a proxy with several cells, it is opened in the cell of `tenant`. Raises ValueError.
         """
+        if grace_s is not None and not grace_s >= 0:
+            raise ValueError(f"grace_s is {grace_s:g}; it must be 0 or more")
         asked_s = self.io.now_s()
         answer = await self.call("session/create", {"timeout_ms": timeout_ms, **({"tenant": tenant} if tenant else {})})
         if self.io.now_s() - asked_s > answer["timeout_ms"] / 1000 / KEEP_ALIVES:

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 #: It is kept alive so many times within its timeout.
 KEEP_ALIVES = 3
+#: How long `close` waits for a session that was lost before, so that a program can exit during an outage.
+CLOSE_LOST_TIMEOUT_S = 1.5
 
 log = logging.getLogger("znoded.client")
 
@@ -82,14 +84,16 @@ class Session:
     async def close(self) -> None:
         """End it: what it held is free. In a forked child it does nothing.
 
-        If no member answers within the client's `patience_s`, it returns, and goes on in the background.
+        If no member answers in time, it returns, and goes on in the background.
         """
         if self.origin.is_inherited:
             return
         self._stop()
         self.on_lost = []
-        with suppress(ApiError, Unavailable):
-            await self._end().result()
+        was_lost = self.is_lost
+        closed = self._end().result()
+        with suppress(ApiError, Unavailable, TimeoutError):
+            await (self._client.io.within(CLOSE_LOST_TIMEOUT_S, closed) if was_lost else closed)
 
     def _end(self) -> Cleanup:
         """Tell the application, and then the cluster, which may have kept the session through an outage."""
