@@ -119,6 +119,7 @@ class Holder:
 
         def serve(server: Server) -> None:
             routes = self._api.routes_of(server)
+            asked["arrived_at"] = routes.backend.revision  # as the dispatcher does
             working = Deferred.fromCoroutine(getattr(routes, route)(asked, IDENTITIES)).addErrback(self._code_of)
             working.addCallbacks(lambda result: world.at(LATENCY_S, self._name, partial(answer, result)), self._failed)
 

@@ -176,3 +176,25 @@ def test_an_acquire_that_waited_for_the_rate_does_not_retake_a_lock_that_its_cli
     run(3, house)
     assert late.results() == {1: "superseded"}
     assert b"/t/n" not in house.member.tree.children
+
+
+def test_transactions_that_time_out_waste_no_tokens():
+    house = house_with(writes_per_second=50)
+    connections = [burst(house, 1, "txn", {"then": PUT["then"] * 10}) for _ in range(40)]
+    run(MAX_WAIT_S + 0.1, house)
+    assert 10 * [each.results() for each in connections].count({1: "ok"}) == pytest.approx(225, rel=0.1)
+
+
+def test_a_large_transaction_passes_a_flood_of_large_multis():
+    house = house_with(writes_per_second=20)
+    flood(house, sets(500), count=3)
+    connection = burst(house, 1, "txn", {"then": PUT["then"] * 120})
+    run(0.4, house)
+    assert connection.results() == {1: "ok"}
+
+
+def test_withdrawals_of_nothing_succeed_and_write_no_more_than_the_rate():
+    house = house_with(writes_per_second=10)
+    withdrawal = {"lock": "/t/n", "session": house.session(), "contender": "a" * 32}
+    revisions = {house.done("lock/release", withdrawal)["revision"] for _ in range(50)}
+    assert 1 < len(revisions) <= 12

@@ -25,6 +25,7 @@ class Claim:
     bucket: Bucket
     flow: Flow
     count: int
+    paid: int = 0
     is_granted: bool = False
     on_granted: Callable[[], object] = lambda: None
 
@@ -47,7 +48,7 @@ class _Queue:
 class Bucket:
     """`level` is the tokens left: negative in debt, and below 1 while a claim waits. The counters are this member's."""
 
-    __slots__ = ("_credit", "_overdraft", "_queue", "level", "rate", "reported", "served", "throttled")
+    __slots__ = ("_credit", "_overdrafts", "_queue", "level", "rate", "reported", "served", "throttled")
 
     def __init__(self, rate: float) -> None:
         self.rate = rate
@@ -56,8 +57,8 @@ class Bucket:
         self._queue = _Queue()
         #: What the queue may take, even in debt.
         self._credit = 0.0
-        #: One claim at a time is granted at its first token, and keeps its place until it has paid the rest.
-        self._overdraft: Claim | None = None
+        #: One claim of each protocol is granted at its first token, and keeps its place until it has paid the rest.
+        self._overdrafts: dict[Hashable, Claim] = {}
 
     @property
     def capacity(self) -> float:
@@ -88,13 +89,14 @@ class Bucket:
             return Claim(self, flow, 0, is_granted=True)
         claim = Claim(self, flow, 0)
         self._change(claim, count)
-        self._share(self._queue, int(self.level))
+        self._spend(int(self.level))
         return claim
 
     def withdraw(self, claim: Claim) -> None:
-        """Take a claim out of the queue, unless it was granted."""
+        """Take a claim out of the queue, unless it was granted. What it has paid goes to the others of its protocol."""
         if not claim.is_granted:
             self._change(claim, -claim.count)
+            self._share(self._queue.groups.get(claim.flow[0], self._queue), claim.paid)
 
     def refill(self, elapsed_s: float) -> None:
         """Add the tokens of this time, and share them among the claims."""
@@ -102,11 +104,15 @@ class Bucket:
         self.level = min(self.capacity, self.level + added)
         credit = min(self.capacity, max(self.level, self._credit + added * speed)) if self._queue.count else 0.0
         self._credit = credit % 1
-        self._share(self._queue, int(credit))
+        self._spend(int(credit))
 
     def lift(self) -> None:
         """Grant all claims, because the rate no longer applies."""
-        self._share(self._queue, self._queue.count)
+        self._spend(self._queue.count)
+
+    def _spend(self, count: int) -> None:
+        self.take(max(0, min(count, self._queue.count)))
+        self._share(self._queue, count)
 
     def _share(self, queue: _Queue, count: int) -> None:
         """Give up to `count` tokens to the claims in a queue."""
@@ -121,11 +127,12 @@ class Bucket:
 
     def _pay(self, claim: Claim, most: int) -> None:
         count = min(claim.count, most)
-        self.take(count)
+        claim.paid += count
         self._change(claim, -count)
-        if claim is self._overdraft or self._overdraft is None:
-            self._overdraft = claim if claim.count else None
-        if claim is self._overdraft or not claim.count:
+        is_overdraft = self._overdrafts.setdefault(claim.flow[0], claim) is claim
+        if is_overdraft and not claim.count:
+            del self._overdrafts[claim.flow[0]]
+        if is_overdraft or not claim.count:
             claim.grant()
 
     def _change(self, claim: Claim, added: int) -> None:

@@ -312,7 +312,10 @@ _BY_ERROR: dict[int, Callable[[str], ApiError]] = {
     ErrorCode.NOT_READ_ONLY: tenant_moving,
     ErrorCode.SESSION_EXPIRED: lambda _key: session_expired(),
     ErrorCode.SYSTEM_ERROR: lambda _key: disk_full(),
-    ErrorCode.NODE_EXISTS: _conflict("key_exists", "the key already exists", "Set or delete it, or use another key."),
+    ErrorCode.NODE_EXISTS: _conflict(
+        "key_exists", "the key already exists",
+        "Use put, or another key. An ephemeral put needs a key that is new or its own session's: delete it first.",
+    ),
     ErrorCode.BAD_VERSION: _conflict("bad_version", "the key has a different version", "Read the key again and retry."),
     ErrorCode.NOT_EMPTY: _conflict(
         "not_empty", "the key has children", 'Delete them first, or use /v1/delete with "recursive": true.'

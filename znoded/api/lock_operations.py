@@ -54,7 +54,8 @@ class LockOperations:
         if "token" in asked:
             released = await self._locks.release(lock, session, asked["token"], identities)
         else:
-            released = await self._locks.withdraw(Wish(lock, session, asked["contender"].encode(), identities))
+            wish = Wish(lock, session, asked["contender"].encode(), identities)
+            released = await self._locks.withdraw(wish, may_record="is_over_rate" not in asked)
         return {"released": released, **after_barrier(self._backend)}
 
     async def lock_info(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:

@@ -269,14 +269,15 @@ class Locks:
         own = sorted(contender for contender in found if contender is not None and contender.token == token)
         return await self._delete(own[0].path, token, identities) if own else False
 
-    async def withdraw(self, wish: Wish) -> bool:
+    async def withdraw(self, wish: Wish, may_record: bool) -> bool:
         """Delete the session's contenders of this name, whichever request made them: whether there was one.
 
         An acquire that is queued later finds a deletion in the history, and gives up (`_require_current`).
+        With `may_record`, there is such a deletion even if nothing was queued.
         """
         attempt, was_queued = Attempt(wish), False
         await self._backend.fresh()
-        if not self._named(attempt):
+        if may_record and not self._named(attempt):
             await self._record_withdrawal(attempt)
         while named := self._named(attempt):
             was_queued |= await self._delete(named[0], czxid_of(self._backend.tree.nodes[named[0]]), wish.identities)

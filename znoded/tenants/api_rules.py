@@ -52,6 +52,8 @@ class ApiRules:
                 if bucket.level > -bucket.capacity:  # or a flood of releases would stop all other writes
                     bucket.take(1)
                     tenancy.activate(usage)
+                else:
+                    asked["is_over_rate"] = True
             return
         try:
             waited_s = await self._pay(call, costs, identities)
