@@ -131,9 +131,13 @@ crash: $(VENV)/installed-test ## run the slow tests of power loss and corruption
 	$(PYTEST) -m 'crash or slow' $(SIMULATED:%=--ignore=%)
 	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
 
-drill: $(VENV)/installed-test ## inject faults into three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10
+drill: $(VENV)/installed-test ## inject faults into three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10; DEPLOYMENT=reference takes zones from five voters instead
+ifeq ($(DEPLOYMENT),reference)
+	$(BIN)/python -m tests.drill --reference --seed $(FIRST_SEED)
+else
 	$(BIN)/python -m tests.drill --kills $(KILLS) --pauses $(PAUSES) --cuts $(CUTS) --proxy-faults $(PROXY_FAULTS) \
 		--wipes $(WIPES) --slow-disks $(SLOW_DISKS) --disk-pauses $(DISK_PAUSES) --seed $(FIRST_SEED)
+endif
 
 soak: $(VENV)/installed-test ## overload three members and a proxy for MINUTES=20 with MEMORY_MB=700 each, then fill and empty the tree
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --memory-mb $(MEMORY_MB) $(ARGS)

@@ -6,6 +6,7 @@
     python -m tests.drill --slow-disks 20 --disk-pauses 10      fsyncs are slow, or do not return; needs gcc
     python -m tests.drill --membership 5                        members join and leave, so many times around
     python -m tests.drill --catch-up 1000000                    a member comes back, or anew, to so many znodes
+    python -m tests.drill --reference                           five voters lose zones under an elected scheduler
 
 All of it under load, with real processes; see `load` for what is checked. Ends with status 1 when something is wrong,
 and keeps data and logs of the members then.
@@ -29,6 +30,7 @@ from tests.drill.faults import chance
 from tests.drill.leaders import drill_leaders
 from tests.drill.membership import drill_membership
 from tests.drill.proxy_faults import PROXY_FAULTS
+from tests.drill.reference.drill import drill_reference
 
 
 def main() -> None:
@@ -42,6 +44,7 @@ def main() -> None:
     parser.add_argument("--disk-pauses", type=int, default=0, help="how often the disks of a majority pause for 25 s")
     parser.add_argument("--membership", type=int, default=0, help="how often members join and leave, all around")
     parser.add_argument("--catch-up", type=int, default=0, metavar="ZNODES", help="how much a wiped member has to get")
+    parser.add_argument("--reference", action="store_true", help="the reference deployment loses one zone, and two")
     parser.add_argument("--base-port", type=int, default=26_000, help="the drill takes some of the 500 ports from here")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the faults and their order")
     arguments = parser.parse_args()
@@ -64,6 +67,8 @@ def main() -> None:
             asyncio.run(drill_membership(directory / "membership", arguments.base_port, arguments.membership))
         if arguments.catch_up:
             asyncio.run(drill_catch_up(directory / "catch-up", arguments.base_port, arguments.catch_up))
+        if arguments.reference:
+            drill_reference(directory)
     except BaseException as error:
         print(f"seed {arguments.seed}, data and logs in {directory}", file=sys.stderr)
         if isinstance(error, AssertionError):
