@@ -41,6 +41,17 @@ def test_after_a_quiet_time_an_upstream_that_hangs_is_replaced_as_fast_as_ever(n
         assert upstream.changes == changes + 1
 
 
+def test_after_many_changes_an_upstream_that_hangs_is_replaced_before_sessions_expire(net, link):
+    net.server(A, B)
+    proxy = net.proxy(A, B)
+    upstream = proxy.member.backend
+    net.wait(2)
+    for _ in range(7):
+        changes, since_s, net.pipe_of(proxy).step_bytes = upstream.changes, net.clock.seconds(), 0
+        wait_until(net, lambda changes=changes: upstream.changes > changes)
+        assert net.clock.seconds() - since_s < 5
+
+
 def test_a_snapshot_gets_through(net, link):
     server = net.server(A, B)
     server.ask(server.client(), create(1, b"/a", bytes(MB // 2)))

@@ -45,7 +45,8 @@ FAIL_READS_ELECTIONS = 3
 #: A snapshot may pause for so many before another upstream is looked for.
 SNAPSHOT_ELECTIONS = 5
 #: A new upstream is given an election timeout, and twice as long after each change that did not help, up to this.
-MAX_BACKOFF_ELECTIONS = 32
+#: Sessions must outlast it at an upstream that hangs. A frame that moves is given this time again and again.
+MAX_BACKOFF_ELECTIONS = 4
 STATUS_S = 1.0
 STOP_TIMEOUT_S = 2.0
 #: The history and the record of changes are put away when this much was applied, and with each status.
