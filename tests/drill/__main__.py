@@ -67,8 +67,9 @@ def main() -> None:
             asyncio.run(drill_membership(directory / "membership", arguments.base_port, arguments.membership))
         if arguments.catch_up:
             asyncio.run(drill_catch_up(directory / "catch-up", arguments.base_port, arguments.catch_up))
-        if arguments.reference:
-            drill_reference(directory)
+        if arguments.reference and not drill_reference(directory):
+            print(f"data and logs in {directory}")
+            return
     except BaseException as error:
         print(f"seed {arguments.seed}, data and logs in {directory}", file=sys.stderr)
         if isinstance(error, AssertionError):

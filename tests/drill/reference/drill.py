@@ -135,8 +135,8 @@ def depose(scheduler: Program, successor: Program) -> int:
     return token
 
 
-def drill_reference(directory: Path) -> None:
-    """Run the whole drill. Raises AssertionError, but not for a time above the goal."""
+def drill_reference(directory: Path) -> bool:
+    """Run the whole drill, and return whether every time met the goal. Raises AssertionError."""
     with ExitStack() as stack:
         database = stack.enter_context(closing(sqlite3.connect(directory / DATABASE)))
         with database:
@@ -172,6 +172,7 @@ def drill_reference(directory: Path) -> None:
         check_history(deployment, database, scheduler.events() + standby.events())
     missed = sum(delay_s > GOAL_S for delay_s in delays_s)
     print(f"slowest first write {max(delays_s):.1f} s; {missed} of {len(delays_s)} missed the goal of {GOAL_S:g} s")
+    return not missed
 
 
 def check_history(deployment: Deployment, database: sqlite3.Connection, events: list[Event]) -> None:
