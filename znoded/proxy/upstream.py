@@ -47,6 +47,8 @@ SNAPSHOT_ELECTIONS = 5
 #: A new upstream is given an election timeout, and twice as long after each change that did not help, up to this.
 #: Sessions must outlast it at an upstream that hangs. A frame that moves is given this time again and again.
 MAX_BACKOFF_ELECTIONS = 4
+#: An upstream before 0.5 does not report that a frame moves, so the whole frame has to arrive in this time.
+OLD_MAX_BACKOFF_ELECTIONS = 32
 STATUS_S = 1.0
 STOP_TIMEOUT_S = 2.0
 #: The history and the record of changes are put away when this much was applied, and with each status.
@@ -410,7 +412,10 @@ class Upstream:
 
     def _give_time(self) -> None:
         """A change discards a frame that is under way. On a slow link, a large one would never get through."""
-        backoff = min(1 << max(0, self._vain_changes - 1), MAX_BACKOFF_ELECTIONS)
+        is_old = self._link is not None and self._link.level < wire.NO_READ_LEVEL
+        backoff = min(
+            1 << max(0, self._vain_changes - 1), OLD_MAX_BACKOFF_ELECTIONS if is_old else MAX_BACKOFF_ELECTIONS
+        )
         elections = max(backoff, SNAPSHOT_ELECTIONS if self._copy.awaits_snapshot else 1)
         self._settled_s = self._reactor.seconds() + elections * self._election_s
 

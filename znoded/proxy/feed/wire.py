@@ -43,6 +43,8 @@ _HEAD = Struct(">iB")
 CONFIRMED = Struct(">q?qqq")
 #: A CONFIRMED with this number confirms no read: it says that the proxy's frame is still arriving.
 NO_READ = 0
+#: An upstream that supports this feature level sends it.
+NO_READ_LEVEL = Level.HEALING
 #: The cluster id, zero for a new or diverged copy; the `Position`; how many bytes of history the proxy keeps.
 SUBSCRIBE = Struct(">16sqqq")
 #: The number of the request, the attach and the timeout.
