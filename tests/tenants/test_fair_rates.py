@@ -55,6 +55,16 @@ def test_modest_http_calls_pass_a_flood_of_zookeeper_clients(frame, connections,
         assert connection.results() == {1: "ok"}
 
 
+def test_reports_that_piled_up_during_a_pause_do_not_shut_a_member_out():
+    busy, paused = cluster_of(2, writes_per_second=50)
+    flood(busy, SET, count=1000)
+    run(10, busy)
+    run(2, busy, paused)
+    connection = burst(paused, 1)
+    run(0.4, busy, paused)
+    assert connection.results() == {1: "ok"}
+
+
 @pytest.mark.parametrize("rate", [20, 200])
 def test_two_floods_get_half_of_the_rate_each(rate):
     house = house_with(writes_per_second=rate)

@@ -29,6 +29,9 @@ log = Logger()
 #: Between two refills. The timer runs only while a bucket is not full or watches are to be reported.
 TICK_S = 0.02
 REPORT_MS = 100
+#: Of a sender's reports that arrive together, only those of this time count. The refills for the others were lost in a
+#: full bucket, and their debt would last as long as the tenant stays at its rate.
+BACKLOG_MS = 1000
 WATCH_REPORT_MS = 1000
 #: A member that has not reported its watches for this long has none.
 WATCHES_FORGOTTEN_MS = 3000
@@ -47,7 +50,7 @@ class Usage:
         self.writes: Bucket | None = None
         #: Watch streams of the HTTP API.
         self.streams = 0
-        #: Member -> its watches, and when it reported them.
+        #: Member -> its watches, and when it reported them, counting at least REPORT_MS for each report.
         self.elsewhere: dict[int, tuple[int, int]] = {}
 
 
@@ -244,7 +247,10 @@ class Tenancy(TreeObserver):
                 if sender not in usage.elsewhere:  # each start of a proxy is a new sender
                     fresh_ms = now_ms - WATCHES_FORGOTTEN_MS
                     usage.elsewhere = {key: each for key, each in usage.elsewhere.items() if each[1] > fresh_ms}
-                usage.elsewhere[sender] = watches, now_ms
+                due_ms = max(now_ms, usage.elsewhere[sender][1] + REPORT_MS) if sender in usage.elsewhere else now_ms
+                usage.elsewhere[sender] = watches, min(due_ms, now_ms + BACKLOG_MS)
+                if due_ms > now_ms + BACKLOG_MS:
+                    continue
                 for bucket, count in ((usage.reads, reads), (usage.writes, writes)):
                     if bucket is not None and count:
                         bucket.level -= count
