@@ -32,7 +32,10 @@ class Dialer:
     def __init__(self, client: Any) -> None:
         #: For opening a connection. It doubles with each timeout of that address, up to the second.
         self.limit_s = self.max_limit_s = math.inf
+        self._client = client
         self._handler = client.handler
+        #: The address of the last attempt, if that timed out. Kazoo shuffles each round, so it may come again at once.
+        self._timed_out: Address | None = None
         self._timeouts: Counter[Address] = Counter()
         self._skips: Counter[Address] = Counter()
         client._connection.handler = self
@@ -50,7 +53,8 @@ class Dialer:
 
     def create_connection(self, address: Address, timeout: float, **options: Any) -> Any:
         """On Kazoo's connection thread."""
-        if self._skips[address] > 0:
+        timed_out, self._timed_out = self._timed_out, None
+        if self._skips[address] > 0 or (address == timed_out and len(self._client.hosts) > 1):
             self._skips[address] -= 1
             raise ConnectionAbortedError(0, "skipping a server that was silent")
         limit_s = max(self.limit_s, min(self.limit_s * 2 ** min(self._timeouts[address], 16), self.max_limit_s))
@@ -58,6 +62,7 @@ class Dialer:
             return self._handler.create_connection(address=address, timeout=min(timeout, limit_s), **options)
         except TimeoutError:
             self._timeouts[address] += 1
+            self._timed_out = address
             raise
 
 
