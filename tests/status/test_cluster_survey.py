@@ -219,3 +219,12 @@ def test_an_invalid_message_is_dropped(world, message):
 
 def test_fields_of_later_versions_are_ignored():
     assert decode(json.dumps(["ask", 1, "echo", "1", 9, "later"]).encode()) == Ask(1, "echo", "1", 9)
+
+
+def test_a_row_on_the_wire_has_only_the_released_fields():
+    assert json.loads(encode_rows(7, [Row("member 1", 1, "2", "", object())])) == [
+        "rows",
+        7,
+        [["member 1", 1, "2", ""]],
+    ]
+    assert decode(b'["rows",7,[["a",null,"2","","more"]]]').rows == [Row("a", None, "2", "")]

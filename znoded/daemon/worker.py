@@ -58,7 +58,7 @@ from znoded.server.listeners import Listeners
 from znoded.status.four_letter_words import TRACE_MASK_BYTES, Words
 from znoded.status.server_status import ServerStatus
 from znoded.status.slow_log import SlowLog, measured_requests
-from znoded.status.worker_report import RESET_WORDS
+from znoded.status.survey_messages import Ask, decode
 
 #: Of prctl(2).
 PR_SET_PDEATHSIG = 1
@@ -123,11 +123,12 @@ class _Process:
                     proxy.settings.inherit(json.loads(json.dumps(settings)))
             case Stop(with_drain):
                 self.stop(with_drain=with_drain)
-            case Survey(cell, number, words):
-                worker = self._front_ends[cell]
-                for word in words & RESET_WORDS:
-                    worker.words.render(word)
-                self._channel.send(SurveyAnswer(cell, number, worker.clients.report(words)))
+            case Survey(cell, encoded) if isinstance(ask := decode(encoded), Ask):
+                worker, word = self._front_ends[cell], json.loads(ask.question)
+                if word in ("srst", "crst"):
+                    worker.words.render(word.encode())
+                clients = worker.clients
+                self._channel.send(SurveyAnswer(cell, ask.number, clients.report(), clients.lists_for(word)))
             case WordAnswer(number, text):
                 self._relayed.pop(number)(text)
 

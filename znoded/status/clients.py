@@ -13,17 +13,7 @@ from znoded.metrics.metric import POOLED, SUM, Kind, Metric, MetricSource, count
 from znoded.status.load.namespaces import Namespaces
 from znoded.status.server_view import ConnectionsView, ConnectionView
 from znoded.status.stats import RequestStats, ServerStats
-from znoded.status.worker_report import (
-    CONNECTION_WORDS,
-    MAX_COMPARED_PATHS,
-    PATH_WORDS,
-    WATCH_WORDS,
-    ConnectionRow,
-    Lists,
-    LiveRow,
-    Report,
-    Watcher,
-)
+from znoded.status.worker_report import MAX_COMPARED_PATHS, ConnectionRow, Lists, LiveRow, Report, Watcher
 from znoded.watches.table import Watches
 
 
@@ -113,7 +103,7 @@ class Clients:
 
     def reported(self, number: int, report: Report) -> None:
         """A worker's report has come."""
-        self.reports[number] = report._replace(namespaces={}, lists=None)
+        self.reports[number] = report._replace(namespaces={})
         self._namespaces.add_reads(report.namespaces)
 
     def worker_ended(self, number: int) -> None:
@@ -122,19 +112,20 @@ class Clients:
             self._ended_stats.add(report.stats)
             _add(self._ended_metrics, (each for each in report.metrics if each.kind is not Kind.GAUGE))
 
-    def report(self, words: Collection[bytes] = ()) -> Report:
-        """At a worker: its counts, and the lists that these words need. It shares live objects: send it at once."""
+    def report(self) -> Report:
+        """At a worker: its counts. The report shares live objects: send it at once."""
         stats = RequestStats()
         stats.add(self._stats)
         summed = [metric for metric in self._own_metrics() if metric.workers is SUM]
         counts = len(self._connections), self._watches.data_count, self._watches.children_count
-        return Report(*counts, stats, summed, self._namespaces.take_reads(), self._lists(words) if words else None)
+        return Report(*counts, stats, summed, self._namespaces.take_reads())
 
-    def _lists(self, words: Collection[bytes]) -> Lists:
-        rows = [] if CONNECTION_WORDS.isdisjoint(words) else list(map(self._row, self._connections))
-        if WATCH_WORDS.isdisjoint(words):
+    def lists_for(self, question: str) -> Lists:
+        """At a worker: the rows that one of the `QUESTIONS` needs. They share live objects too."""
+        rows = list(map(self._row, self._connections)) if question == "cons" else []
+        if question not in ("wchc", "wchs"):
             return Lists(rows, [], [], 0)
-        watches, lists_paths = self._watches, not PATH_WORDS.isdisjoint(words)
+        watches, lists_paths = self._watches, question == "wchc"
         watchers = [
             Watcher(watcher.session_id, list(paths) if lists_paths else [])
             for watcher, paths in watches.data_paths_by_watcher()

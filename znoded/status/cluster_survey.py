@@ -91,16 +91,20 @@ class Neighbour(NamedTuple):
     send: Callable[[bytes], object]
     fault: str = ""
     member: int | None = None
+    #: Called when it misses a round, if the owner of the link decides when it is asked again.
+    on_timeout: Callable[[], None] | None = None
 
 
 @dataclass
 class _Topic:
     answer: Callable[[Any], Any]
     members_only: bool
-    #: This process' own questions, and who waits for each.
-    waiting: dict[str, list[Deferred[list[Reply]]]] = field(default_factory=dict)
+    is_paced: bool
+    #: This process' own questions with their timeouts, and who waits for each.
+    waiting: dict[tuple[str, int], list[Deferred[list[Reply]]]] = field(default_factory=dict)
+    #: The next round waits: for its time, or without pacing for the end of this one.
+    is_held: bool = False
     next_round_s: float = 0.0
-    timer: IDelayedCall | None = None
     #: A second of the clock, and the questions from below in it.
     from_below: tuple[int, int] = (0, 0)
 
@@ -128,23 +132,26 @@ class ClusterSurvey:
         self._silent: set[Hashable] = set()
         self._numbers = itertools.count(secrets.randbits(48))  # an answer may be to the process before a restart
 
-    def on(self, topic: str, answer: Callable[[Any], Any], *, members_only: bool = False) -> None:
+    def on(
+        self, topic: str, answer: Callable[[Any], Any], *, members_only: bool = False, is_paced: bool = True
+    ) -> None:
         """`answer(question)` is this process' answer.
 
         A topic that changes something must be `members_only`: only members ask it, of members and their workers.
+        Unless it `is_paced`, a round begins as soon as the last has ended. That is only for links without the log.
         """
-        self._topics[topic] = _Topic(answer, members_only)
+        self._topics[topic] = _Topic(answer, members_only, is_paced)
 
-    async def ask(self, topic: str, question: Any) -> list[Reply]:
+    async def ask(self, topic: str, question: Any, timeout_ms: int = TIMEOUT_MS) -> list[Reply]:
         """One reply for each process, within a few seconds. It never fails: under a flood, the only reply is `BUSY`."""
         waiting, text = self._topics[topic].waiting, json.dumps(question, sort_keys=True)
         assert len(text) <= QUESTION_BYTES, "the others would drop it"
-        if text not in waiting and len(waiting) >= WAITING_LIMIT:
+        if (text, timeout_ms) not in waiting and len(waiting) >= WAITING_LIMIT:
             return [_reply(self._failed(BUSY))]
         replies: Deferred[list[Reply]] = Deferred(lambda cancelled: callers.remove(cancelled))
-        callers = waiting.setdefault(text, [])
+        callers = waiting.setdefault((text, timeout_ms), [])
         callers.append(replies)
-        if self._topics[topic].timer is None:
+        if not self._topics[topic].is_held:
             self._begin_next(topic)
         return await replies
 
@@ -154,33 +161,49 @@ class ClusterSurvey:
         match decode(message):
             case Ask() as ask:
                 self._asked(source, ask)
-            case Rows(number, rows) if (begun := self._rounds.get(number)) and source.key in begun.missing:
-                begun.rows.extend(self._named(begun.missing.pop(source.key), rows))
-                if not begun.missing:
-                    begun.timer.cancel()
-                    self._end(number)
-                else:
-                    self._shorten(begun)
+            case Rows(number, rows):
+                self.answered(source.key, number, rows)
+
+    def answered(self, key: Hashable, number: int, rows: list[Row]) -> None:
+        """Add a neighbour's rows to the round with this number, if that still waits for them."""
+        if (begun := self._rounds.get(number)) and key in begun.missing:
+            begun.rows.extend(self._named(begun.missing.pop(key), rows))
+            if not begun.missing:
+                begun.timer.cancel()
+                self._end(number)
+            else:
+                self._shorten(begun)
+
+    def gone(self, key: Hashable) -> None:
+        """Stop waiting for a neighbour whose process has ended. It gets no reply."""
+        for number in list(self._rounds):
+            self.answered(key, number, [])
 
     # ---- the questions of this process
 
     def _begin_next(self, name: str) -> None:
         topic, now_s = self._topics[name], self._reactor.seconds()
-        topic.timer = None
-        if now_s >= topic.next_round_s - BURST_S:
+        topic.is_held = not topic.is_paced
+        if not topic.is_paced or now_s >= topic.next_round_s - BURST_S:
             topic.next_round_s = max(topic.next_round_s, now_s) + PAUSE_S
-            question = next(iter(topic.waiting))
-            self._begin(name, question, TIMEOUT_MS, None, partial(self._deliver, topic, topic.waiting.pop(question)))
-        if topic.waiting and topic.timer is None:  # a caller may have asked again
-            topic.timer = self._reactor.callLater(max(0, topic.next_round_s - BURST_S - now_s), self._begin_next, name)
+            question, timeout_ms = first = next(iter(topic.waiting))
+            self._begin(name, question, timeout_ms, None, partial(self._deliver, name, topic.waiting.pop(first)))
+        if topic.waiting and not topic.is_held:  # a caller may have asked again
+            topic.is_held = True
+            self._reactor.callLater(max(0, topic.next_round_s - BURST_S - now_s), self._begin_next, name)
 
-    def _deliver(self, topic: _Topic, callers: list[Deferred[list[Reply]]], rows: list[Row]) -> None:
+    def _deliver(self, name: str, callers: list[Deferred[list[Reply]]], rows: list[Row]) -> None:
+        topic = self._topics[name]
         pause_s = sum(len(row.answer) for row in rows[1:]) / ANSWER_BYTES_PER_SECOND
         now_s = self._reactor.seconds()
         topic.next_round_s = min(max(topic.next_round_s, now_s) + pause_s, now_s + BURST_S + TIMEOUT_MS / 1000)
         replies = sorted(map(_reply, rows), key=lambda each: (each.member is None, each.member, each.name))
         while callers:
             callers.pop(0).callback(list(replies))
+        if not topic.is_paced:
+            topic.is_held = False
+            if topic.waiting:
+                self._begin_next(name)
 
     # ---- the questions of others
 
@@ -240,7 +263,11 @@ class ClusterSurvey:
 
     def _end(self, number: int) -> None:
         rows, missing, _, then = self._rounds.pop(number)
-        self._silent.update(missing)
+        for each in missing.values():
+            if each.on_timeout:
+                each.on_timeout()
+            else:
+                self._silent.add(each.key)
         then([*rows, *(self._failed("did not answer in time", each) for each in missing.values())])
 
     def _own_row(self, topic: _Topic, question: str) -> Row:
@@ -273,6 +300,6 @@ def _reply(row: Row) -> Reply:
     if row.error:
         return Reply(row.name, row.member, error=row.error)
     try:
-        return Reply(row.name, row.member, json.loads(row.answer))
+        return Reply(row.name, row.member, json.loads(row.answer) if row.decoded is None else row.decoded)
     except (ValueError, RecursionError):
         return Reply(row.name, row.member, error="sent an invalid answer")

@@ -32,6 +32,8 @@ class Row(NamedTuple):
     member: int | None
     answer: str
     error: str
+    #: In the place of `answer`, where a link carries objects. It is never part of a message.
+    decoded: object = None
 
 
 class Rows(NamedTuple):
@@ -50,9 +52,9 @@ def encode_rows(number: int, rows: Iterable[Row]) -> bytes:
     parts: list[str] = []
     size_bytes = 64
     for row in rows:
-        part = json.dumps(row)
+        part = json.dumps([row.name, row.member, row.answer, row.error])
         if row.answer and size_bytes + len(part) > _ANSWERS_BYTES:
-            part = json.dumps(row._replace(answer="", error="is left out: the answers are too large together"))
+            part = json.dumps([row.name, row.member, "", "is left out: the answers are too large together"])
         size_bytes += len(part) + 1
         if size_bytes > MESSAGE_BYTES:
             break

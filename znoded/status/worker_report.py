@@ -8,13 +8,13 @@ from znoded.metrics.metric import Metric
 from znoded.status.load.namespaces import Usage
 from znoded.status.stats import RequestStats
 
-#: The words that need a row for each connection, for each watcher, and for each watch.
-CONNECTION_WORDS = frozenset((b"stat", b"cons", b"dump"))
-PATH_WORDS = frozenset((b"wchc", b"wchp"))
-WATCH_WORDS = PATH_WORDS | {b"wchs"}
-RESET_WORDS = frozenset((b"srst", b"crst"))
-#: All that are about the clients. The parent answers the others by itself.
-SURVEYED_WORDS = CONNECTION_WORDS | WATCH_WORDS | RESET_WORDS | {b"srvr", b"mntr"}
+#: The words about clients, and the word that workers are asked for each. Those that need the same share a round.
+QUESTIONS = {
+    **dict.fromkeys((b"mntr", b"srvr"), "mntr"),
+    **dict.fromkeys((b"cons", b"stat", b"dump"), "cons"),
+    **dict.fromkeys((b"wchc", b"wchp"), "wchc"),
+    **{word.encode(): word for word in ("wchs", "srst", "crst")},
+}
 #: Anybody may ask for `wchs`. Of a worker with more paths, one that is also watched elsewhere counts twice.
 MAX_COMPARED_PATHS = 10_000
 
@@ -71,4 +71,3 @@ class Report(NamedTuple):
     metrics: list[Metric]
     #: The reads since the last report.
     namespaces: dict[bytes, Usage]
-    lists: Lists | None = None

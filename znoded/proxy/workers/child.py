@@ -58,7 +58,7 @@ class Child(ProcessProtocol):
         self._events = events
         self._has_ended = False
         self._unfinished = {STDOUT: b"", STDERR: b""}
-        self._channel = Channel(self._received, self._channel_lost)
+        self._channel = Channel(self._received, self.mark_stalled)
         with ExitStack() as at_failure:
             self.mailbox, self.inbox = Mailbox.pair()
             at_failure.callback(self._close_mailboxes)
@@ -115,7 +115,8 @@ class Child(ProcessProtocol):
             self.load = sum(report.connection_count for report in message.reports) + on_the_way
         self._events.received(self, message)
 
-    def _channel_lost(self) -> None:
+    def mark_stalled(self) -> None:
+        """Give it no connections and no questions until its next heartbeat."""
         self.is_stalled = True
 
     def childDataReceived(self, childFD: int, data: bytes) -> None:

@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 
 from znoded.config import Config
 from znoded.net.reactor.interface import Reactor
-from znoded.status.worker_report import Report
+from znoded.status.worker_report import Lists, Report
 
 #: The descriptors at which a worker finds its `Channel`, its `Mailbox` and the shared memory.
 CHANNEL_DESCRIPTOR = 3
@@ -58,17 +58,17 @@ class Heartbeat(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """Asks a worker for the report that these four-letter words need."""
+    """To a worker: an encoded `Ask`, with one of the `QUESTIONS`."""
 
     cell: int
-    number: int
-    words: frozenset[bytes]
+    message: bytes
 
 
 class SurveyAnswer(NamedTuple):
     cell: int
     number: int
     report: Report
+    lists: Lists
 
 
 class Word(NamedTuple):

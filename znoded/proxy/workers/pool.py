@@ -24,15 +24,27 @@ from znoded.proxy.feed.listener import proxy_acceptor
 from znoded.proxy.feed.wire import WORKER
 from znoded.proxy.workers.child import Child
 from znoded.proxy.workers.dispatcher import Dispatcher
-from znoded.proxy.workers.messages import HEARTBEAT_S, Heartbeat, Settings, Start, Stop, SurveyAnswer, Word, WordAnswer
+from znoded.proxy.workers.messages import (
+    HEARTBEAT_S,
+    Heartbeat,
+    Settings,
+    Start,
+    Stop,
+    Survey,
+    SurveyAnswer,
+    Word,
+    WordAnswer,
+)
 from znoded.proxy.workers.progress import indexes_in, new_memory
-from znoded.proxy.workers.surveys import Surveys
 from znoded.server.availability import Availability
 from znoded.server.handshake import new_mark, sibling_mark
 from znoded.server.listeners import Listeners
 from znoded.server.state import ServerState
+from znoded.status.cluster_survey import ClusterSurvey, Neighbour, Place, Reply
 from znoded.status.four_letter_words import Words
 from znoded.status.server_status import ServerStatus
+from znoded.status.survey_messages import Row
+from znoded.status.worker_report import QUESTIONS
 from znoded.zab_raft.replica.waiters import Waiters
 
 #: A worker without a heartbeat for so long is killed. One that does not serve yet may be loading a large snapshot.
@@ -47,6 +59,9 @@ LAUNCH_S = 10.0
 STOP_S = 5.0
 #: How long clients may wait for the first workers.
 MAX_HOLD_S = 2.0
+#: How long a worker may take for its counts, and for long lists. After that its last counts are used, without lists.
+COUNTS_TIMEOUT_MS = 500
+LISTS_TIMEOUT_MS = 2_000
 
 log = Logger()
 
@@ -71,7 +86,8 @@ class _Cell(NamedTuple):
     availability: Availability
     feed: Feed
     words: Words
-    surveys: Surveys
+    #: Over the channels. Unlike the feed, they need no quorum, take any size, and keep reports and heartbeats in order.
+    survey: ClusterSurvey
 
 
 class Pool:
@@ -107,10 +123,11 @@ class Pool:
     def add_cell(self, state: ServerState, availability: Availability, feed: Feed, status: ServerStatus) -> Words:
         """In the order of `proxy.cells`. Returns the cell's four-letter words, which ask the workers first."""
         cell = len(self._cells)
-        surveys = Surveys(self._reactor, cell, status.clients, self._responsive)
-        words = Words(status, state.config.words.allow, surveys.refresh)
+        survey = ClusterSurvey(self._reactor, lambda: "parent", None, partial(self._neighbours, cell))
+        survey.on("words", lambda _question: None, is_paced=False)
+        words = Words(status, state.config.words.allow, partial(self._refresh, cell))
         status.register(partial(self._metrics, cell))
-        self._cells.append(_Cell(state, availability, feed, words, surveys))
+        self._cells.append(_Cell(state, availability, feed, words, survey))
         return words
 
     @property
@@ -223,8 +240,9 @@ class Pool:
                     self._slots[child.number - 1].is_new = False
                     self.ports.resume()
                 self._waiters.poke()
-            case SurveyAnswer(cell):
-                self._cells[cell].surveys.answered(child, message)
+            case SurveyAnswer(cell, number, report, lists):
+                self._servers[cell].clients.reported(child.number, report)
+                self._cells[cell].survey.answered(child, number, [Row("", None, "", "", decoded=lists)])
             case Word(cell, number, word, argument):
                 self._cells[cell].words.ask(word, argument, lambda text: child.send(WordAnswer(number, text)))
 
@@ -234,7 +252,7 @@ class Pool:
         child.take_back(self.ports.place)
         for cell in self._cells:
             cell.words.server.clients.worker_ended(child.number)
-            cell.surveys.forget(child)
+            cell.survey.gone(child)
         if not self._is_stopping:
             if self._reactor.seconds() - child.started_s >= STABLE_S:
                 slot.backoff.reset()
@@ -274,6 +292,31 @@ class Pool:
         return self._awaited_s() >= min(self._cells[0].state.config.session_timeout_min_ms / 2000, MAX_HOLD_S)
 
     # ---- what operators are told
+
+    def _neighbours(self, cell: int) -> list[Neighbour]:
+        def send(child: Child, message: bytes) -> None:
+            child.send(Survey(cell, message))
+
+        return [
+            Neighbour(each, Place.WORKER, f"{WORKER}{each.number}", partial(send, each), on_timeout=each.mark_stalled)
+            for each in self._responsive()
+        ]
+
+    def _refresh(self, cell: int, word: bytes, then: Callable[[], None]) -> None:
+        """Call `then` while the server has what this word needs from the workers."""
+
+        def answer(replies: list[Reply]) -> None:
+            clients = self._servers[cell].clients
+            clients.lists = [each.answer for each in replies if each.answer]
+            with log.failuresHandled("internal error while answering a four-letter word"):
+                then()
+            clients.lists = []
+
+        if question := QUESTIONS.get(word):
+            timeout_ms = LISTS_TIMEOUT_MS if question in ("cons", "wchc") else COUNTS_TIMEOUT_MS
+            Deferred.fromCoroutine(self._cells[cell].survey.ask("words", question, timeout_ms)).addCallback(answer)
+        else:
+            then()
 
     @property
     def fault(self) -> str:
