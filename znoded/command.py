@@ -2,60 +2,79 @@
 
 from __future__ import annotations
 
+import ast
 import io
 import os
 import signal
 import sys
 from functools import partial
-from pkgutil import resolve_name
+from pkgutil import get_data, resolve_name
 
 import click
+from click.shell_completion import CompletionItem
 
 from znoded import __version__
 from znoded.cli.completion import register_shells
 from znoded.cli.suggestions import with_suggestion
 from znoded.platforms import IS_POSIX, UnsupportedPlatform, require_posix
 
-#: Each is imported when it is used, so that one subcommand does not wait for the libraries of all others.
-SUBCOMMANDS = {
-    "acl": "znoded.cli.znodes.acl:acl",
-    "alarms": "znoded.cli.cluster.alarms:alarms",
-    "backup": "znoded.cli.backup.backup:backup",
-    "certs": "znoded.cli.server.certs:certs",
-    "check-config": "znoded.cli.server.check_config:check_config",
-    "create": "znoded.cli.znodes.writing:create",
-    "drill": "znoded.cli.cluster.drill:drill",
-    "du": "znoded.cli.znodes.du:du",
-    "dump": "znoded.cli.znodes.dump:dump",
-    "expire-session": "znoded.cli.cluster.sessions:expire_session",
-    "export": "znoded.cli.migrate.export:export",
-    "get": "znoded.cli.znodes.reading:get",
-    "history": "znoded.cli.history.history:history",
-    "import": "znoded.cli.migrate.import_:import_",
-    "load": "znoded.cli.znodes.load:load",
-    "lock": "znoded.cli.lock.lock:lock",
-    "locks": "znoded.cli.lock.locks:locks",
-    "ls": "znoded.cli.znodes.reading:ls",
-    "members": "znoded.cli.cluster.members:members",
-    "migrate": "znoded.cli.migrate.migrate:migrate",
-    "pre-stop": "znoded.cli.cluster.pre_stop:pre_stop",
-    "proxy": "znoded.cli.server.serve:proxy",
-    "rebalance": "znoded.cli.cluster.rebalance:rebalance",
-    "recover": "znoded.cli.backup.recover:recover",
-    "restore": "znoded.cli.backup.restore:restore",
-    "revert": "znoded.cli.history.revert:revert",
-    "rm": "znoded.cli.znodes.writing:rm",
-    "serve": "znoded.cli.server.serve:serve",
-    "sessions": "znoded.cli.cluster.sessions:sessions",
-    "set": "znoded.cli.znodes.writing:set_",
-    "stat": "znoded.cli.znodes.reading:stat",
-    "status": "znoded.cli.cluster.status:status",
-    "tenant": "znoded.cli.tenants.tenant:tenant",
-    "top": "znoded.cli.cluster.top:top",
-    "transfer-leader": "znoded.cli.cluster.transfer_leader:transfer_leader",
-    "tree": "znoded.cli.znodes.reading:tree_",
-    "watch": "znoded.cli.znodes.watch:watch",
+#: In the order of `--help`. Each is imported when it runs, so that none waits for the libraries of the others.
+COMMANDS_BY_TASK = {
+    "Run servers": {
+        "serve": "znoded.cli.server.serve:serve",
+        "proxy": "znoded.cli.server.serve:proxy",
+        "check-config": "znoded.cli.server.check_config:check_config",
+        "certs": "znoded.cli.server.certs:certs",
+        "pre-stop": "znoded.cli.cluster.pre_stop:pre_stop",
+    },
+    "Read znodes": {
+        "ls": "znoded.cli.znodes.reading:ls",
+        "tree": "znoded.cli.znodes.reading:tree_",
+        "get": "znoded.cli.znodes.reading:get",
+        "stat": "znoded.cli.znodes.reading:stat",
+        "du": "znoded.cli.znodes.du:du",
+        "watch": "znoded.cli.znodes.watch:watch",
+    },
+    "Change znodes": {
+        "create": "znoded.cli.znodes.writing:create",
+        "set": "znoded.cli.znodes.writing:set_",
+        "rm": "znoded.cli.znodes.writing:rm",
+        "acl": "znoded.cli.znodes.acl:acl",
+    },
+    "Use locks and sessions": {
+        "lock": "znoded.cli.lock.lock:lock",
+        "locks": "znoded.cli.lock.locks:locks",
+        "sessions": "znoded.cli.cluster.sessions:sessions",
+        "expire-session": "znoded.cli.cluster.sessions:expire_session",
+    },
+    "Check a cluster": {
+        "status": "znoded.cli.cluster.status:status",
+        "top": "znoded.cli.cluster.top:top",
+        "alarms": "znoded.cli.cluster.alarms:alarms",
+        "drill": "znoded.cli.cluster.drill:drill",
+    },
+    "Manage a cluster": {
+        "members": "znoded.cli.cluster.members:members",
+        "transfer-leader": "znoded.cli.cluster.transfer_leader:transfer_leader",
+        "rebalance": "znoded.cli.cluster.rebalance:rebalance",
+        "tenant": "znoded.cli.tenants.tenant:tenant",
+    },
+    "Back up, undo and recover": {
+        "history": "znoded.cli.history.history:history",
+        "revert": "znoded.cli.history.revert:revert",
+        "dump": "znoded.cli.znodes.dump:dump",
+        "load": "znoded.cli.znodes.load:load",
+        "backup": "znoded.cli.backup.backup:backup",
+        "restore": "znoded.cli.backup.restore:restore",
+        "recover": "znoded.cli.backup.recover:recover",
+    },
+    "Move from and to ZooKeeper": {
+        "migrate": "znoded.cli.migrate.migrate:migrate",
+        "import": "znoded.cli.migrate.import_:import_",
+        "export": "znoded.cli.migrate.export:export",
+    },
 }
+SUBCOMMANDS = {name: target for commands in COMMANDS_BY_TASK.values() for name, target in commands.items()}
 #: These run a server or open its files, and cannot be imported on Windows.
 SERVER_COMMANDS = ("check-config", "export", "import", "proxy", "recover", "restore", "serve")
 INTERRUPTED = 130
@@ -71,6 +90,16 @@ def _load(name: str) -> click.Command:
     return command
 
 
+def _summary(name: str) -> str:
+    """The first sentence of a command's docstring. It is read from the source, which is much faster than an import."""
+    if name in SERVER_COMMANDS and not IS_POSIX:
+        return _load(name).get_short_help_str()
+    module, function = SUBCOMMANDS[name].removeprefix("znoded.").split(":")
+    source = ast.parse(get_data("znoded", module.replace(".", "/") + ".py") or b"")
+    definition = next(each for each in source.body if isinstance(each, ast.FunctionDef) and each.name == function)
+    return click.Command(name, help=ast.get_docstring(definition)).get_short_help_str(sys.maxsize)
+
+
 class _Subcommands(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted(SUBCOMMANDS)
@@ -79,10 +108,17 @@ class _Subcommands(click.Group):
         return _load(cmd_name) if cmd_name in SUBCOMMANDS else None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Wrap each summary. Click would cut it off at the end of the line."""
-        rows = [(name, _load(name).get_short_help_str(sys.maxsize)) for name in SUBCOMMANDS]
-        with formatter.section("Commands"):
-            formatter.write_dl(sorted(rows))
+        """List the commands by task, and wrap each summary. Click would cut it off at the end of the line."""
+        width = max(map(len, SUBCOMMANDS))
+        for task, names in COMMANDS_BY_TASK.items():
+            with formatter.section(task):
+                formatter.write_dl([(name.ljust(width), _summary(name)) for name in names])
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:  # type: ignore[type-arg,unused-ignore]
+        """Offer commands and options. Click would import each command that it offers."""
+        names = [name for name in self.list_commands(ctx) if name.startswith(incomplete)]
+        options = click.Command.shell_complete(self, ctx, incomplete)
+        return [*(CompletionItem(name, help=_summary(name)) for name in names), *options]
 
 
 @click.group(cls=_Subcommands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120})
