@@ -169,3 +169,18 @@ def test_check_config_does_not_promise_an_import_beside_a_live_migration(tmp_pat
     (tmp_path / "zoo.cfg").write_text("clientPort=2181\nserver.1=a:1:2\nserver.2=b:1:2\n")
     config = parse({"member": 101, "data_dir": str(data), "migrate": {"zoo_cfg": str(tmp_path / "zoo.cfg")}})
     assert data_warnings(config)[0].startswith("the start is refused: [migrate] needs new directories")
+
+
+def test_the_logs_of_another_cluster_are_noticed(tmp_path):
+    data, _, _ = files.unpack("3.9.5-no-digest", tmp_path / "own")
+    own = tmp_path / "logs"
+    own.mkdir()
+    for log in list(tmp_path.glob("own/**/log.*")):
+        log.rename(own / log.name)
+    assert not load(data, own).notes
+    _, other, _ = files.unpack("3.4.6-log-only", tmp_path / "other")
+    with pytest.raises(MigrationError, match="are of different clusters.*--ignore-digest"):
+        load(data, other)
+    assert load(data, other, check_digest=False).transactions
+    _, of_a_later_epoch, _ = files.unpack("3.4.6-ensemble", tmp_path / "later")
+    assert "nothing shows that" in "".join(load(data, of_a_later_epoch).notes)

@@ -7,6 +7,7 @@ import io
 import re
 import zlib
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
@@ -18,7 +19,7 @@ from znoded.jute.primitives import INT, JuteError
 from znoded.jute.txns import decode_txn
 from znoded.migrate.errors import Corrupt, MigrationError, shown
 from znoded.migrate.files.snapshot import Trailer, read_snapshot
-from znoded.migrate.files.state import ZooKeeperState
+from znoded.migrate.files.state import STAT_AT, STORED_STAT, ZooKeeperState
 from znoded.migrate.files.txn_log import TxnLog, zxid_of
 from znoded.tree.jumps import EPOCH_SHIFT
 from znoded.tree.migration.apply import follows
@@ -82,6 +83,8 @@ class ZooKeeperDirectory:
             )
         loaded, trailer = self._newest_valid_snapshot()
         state, start_zxid = loaded.state, loaded.state.zxid
+        is_joined = self._log != self._data and self._logs and start_zxid
+        is_in_doubt = check_digest and is_joined and not self._shares_a_write(loaded)
         start_digest = trailer.digest if trailer.end_zxid == start_zxid else None
         digest, logged_zxid = self._replay(loaded, start_digest, check_digest)
         if self._is_lone_snapshot(trailer):
@@ -101,9 +104,12 @@ class ZooKeeperDirectory:
             if state.digest() != digest:
                 raise MigrationError(
                     f"the tree in {self._data} does not have the digest that ZooKeeper logged at zxid {state.zxid:#x}: "
-                    f"this server had diverged, or files are missing; {_OTHER_SERVER}, or import with --ignore-digest"
+                    "this server had diverged, or files are missing or of different clusters; "
+                    f"{_OTHER_SERVER}, or import with --ignore-digest"
                 )
             loaded.is_digest_verified = True
+        if is_in_doubt and not (loaded.transactions and loaded.is_digest_verified):
+            loaded.notes.append(f"nothing shows that {self._log} is of the snapshot's cluster; check that it is")
         if orphans := state.remove_orphans():
             loaded.notes.append(f"{orphans} ephemeral znodes of ended sessions were dropped, as ZooKeeper would")
         loaded.rank = max(state.zxid, self._current_epoch() << EPOCH_SHIFT)
@@ -135,6 +141,25 @@ class ZooKeeperDirectory:
             problem = notes[0] if notes else f"there is no snapshot in {self._data}"
             raise MigrationError(f"{problem}, and the logs do not reach back to the first write; {_OTHER_SERVER}")
         return Loaded(ZooKeeperState.new(), None, notes=notes), Trailer(False, True, 0, None)
+
+    def _shares_a_write(self, loaded: Loaded) -> bool:
+        """Whether the snapshot and the log before it have a write in common. Raises if they date it differently."""
+        logs = [log for log in self._logs if log.zxid <= loaded.state.zxid]
+        if not logs:
+            return False
+        nodes = (node for path, node in loaded.state.nodes.items() if not path.startswith(b"/zookeeper/"))
+        stats = (STORED_STAT.unpack(node[STAT_AT:]) for node in nodes)
+        times_ms = {mzxid: mtime for _, mzxid, _, mtime, *_ in stats if mzxid >= logs[-1].zxid}
+        with suppress(Corrupt, JuteError, OSError), logs[-1].path.open("rb") as file:  # the replay may not need it
+            for _, payload in TxnLog(file):
+                if (zxid := zxid_of(payload)) in times_ms:
+                    if decode_txn(payload).time_ms == times_ms[zxid]:
+                        return True
+                    raise MigrationError(
+                        f"{loaded.snapshot} and {file.name} are of different clusters: they disagree about zxid "
+                        f"{zxid:#x}; name this server's dataLogDir with --log-dir, or import with --ignore-digest"
+                    )
+        return False
 
     def _replay(self, loaded: Loaded, digest: int | None, check_versions: bool) -> tuple[int | None, int]:
         """Returns the digest that the tree must have now, if one is known, and the last zxid in the logs.
