@@ -80,6 +80,7 @@ def test_one_of_two_voters_is_repaired_and_the_operator_finds_the_cause(tmp_path
         znoded.ok("backup", backup, *token)
         compared = znoded("alarms", "compare", evidence, backup)
         assert (compared.status, compared.out.count("\n")) == (1, 2)
+        assert "different clusters" not in compared.err
         assert compared.out.startswith("znode /a: data checksum")
         assert znoded.ok("alarms", "compare", backup, backup).startswith("0 differences")
         assert "cannot read" in znoded.fails("alarms", "compare", good.data_dir, backup)

@@ -145,7 +145,9 @@ class Backups:
         is_current = await self._catch_up()
         source = await self._replica.backup_source()
         try:
-            return await deferToThreadPool(self._reactor, self._reactor.getThreadPool(), _archive, source, is_current)
+            return await deferToThreadPool(
+                self._reactor, self._reactor.getThreadPool(), _archive, source, is_current, self._replica.cluster_id
+            )
         except BaseException:
             source.close()
             raise
@@ -167,7 +169,7 @@ def _copies_bytes(prefix: str) -> list[int]:
     return sizes
 
 
-def _archive(source: CheckpointSource, is_current: bool) -> ArchiveWriter:
+def _archive(source: CheckpointSource, is_current: bool, cluster_id: str) -> ArchiveWriter:
     (zxid,) = LONG.unpack(dict(source.read(META))[b"zxid"])
     created = datetime.now(UTC).isoformat(timespec="seconds")
-    return ArchiveWriter(source, Header(zxid, source.index, source.term, created, __version__, is_current))
+    return ArchiveWriter(source, Header(zxid, source.index, source.term, created, __version__, is_current, cluster_id))

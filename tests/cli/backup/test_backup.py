@@ -17,6 +17,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.backup.clients import connected, token
+from tests.cli.running import Znoded
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_for_text, wait_until
@@ -25,7 +26,7 @@ from znoded.backup.routes import DOWNLOADS_LIMIT
 from znoded.command import main
 from znoded.member.offline_tree import read_stopped
 from znoded.zab_raft.errors import DirectoryError
-from znoded.zab_raft.storage.directory import Origin
+from znoded.zab_raft.storage.directory import Origin, read_meta
 from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.seed import new_seed
 
@@ -241,3 +242,12 @@ def test_no_restore_goes_directly_below_a_data_directory(archive: Path, tmp_path
     assert restore(archive, tmp_path / "first/data") == 1
     assert f"{tmp_path / 'first'} is a data directory" in capsys.readouterr().err
     assert restore(archive, tmp_path / "sibling") == 0
+
+
+def test_the_json_report_names_the_cluster_and_stays_out_of_the_archive(server: ServerProcess, tmp_path: Path) -> None:
+    znoded, file = Znoded(server.address, server.admin_port), tmp_path / "file"
+    saved = znoded.json("backup", file, "--data-dir", server.data_dir)
+    assert (saved["cluster_id"], saved["size_bytes"]) == (read_meta(str(server.data_dir)).cell, file.stat().st_size)
+    piped = znoded("backup", "-", "--json", "--data-dir", server.data_dir)
+    file.write_bytes(piped.raw)
+    assert znoded.json("backup", "--verify", file)["zxid"] == json.loads(piped.err)["zxid"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import json
 import os
 import sys
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from znoded.atomic_file import atomic_file
 from znoded.backup.extras import S3
 from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.output import json_option
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.platforms import require_posix
@@ -27,12 +29,16 @@ SILENCE_S = 600.0
 @click.command()
 @click.argument("file")
 @click.option("--verify", is_flag=True, help="Take no backup: prove that FILE can be restored.")
+@json_option
 @source_options
 @admin_options
-def backup(file: str, verify: bool, identity: str | None, s3_endpoint: str | None, admin: AdminClient) -> None:
+def backup(
+    file: str, verify: bool, as_json: bool, identity: str | None, s3_endpoint: str | None, admin: AdminClient
+) -> None:
     """Save a verified backup of a running cluster to FILE (- for standard output).
 
     Needs the superuser (--auth) or the operator token (--data-dir). FILE is replaced only by a complete archive.
+    If FILE is standard output, a pipe or a device, the report goes to standard error.
 
     With --verify, FILE is anything that `znoded restore` reads an archive from, and no server is asked.
     """
@@ -40,7 +46,7 @@ def backup(file: str, verify: bool, identity: str | None, s3_endpoint: str | Non
         require_posix("znoded backup --verify")
         from znoded.cli.backup.restore import verify_backup
 
-        verify_backup(BackupSource(file, identity, s3_endpoint))
+        verify_backup(BackupSource(file, identity, s3_endpoint), as_json)
         return
     if identity or s3_endpoint or file.startswith(S3):
         raise click.UsageError("S3 and age keys are for --verify; the server writes such backups itself, see [backup]")
@@ -51,9 +57,11 @@ def backup(file: str, verify: bool, identity: str | None, s3_endpoint: str | Non
         raise click.ClickException(f"the answer of {admin.url} {error}; see the member's log and retry") from error
     except OSError as error:
         raise click.ClickException(f"cannot write {file}: {error.strerror or error}") from error
-    if not header.current:
+    if not header.current and (_is_plain_file(file) or not as_json):  # never on the stream that has the JSON
         click.echo("warning: the member reached no quorum, so the backup may lack the latest writes", err=True)
-    click.echo(f"saved zxid {header.zxid:#x} to {file} ({size_bytes} bytes, verified)", err=not _is_plain_file(file))
+    report = {"path": file, **header._asdict(), "size_bytes": size_bytes}
+    text = f"saved zxid {header.zxid:#x} to {file} ({size_bytes} bytes, verified)"
+    click.echo(json.dumps(report, indent=2) if as_json else text, err=not _is_plain_file(file))
 
 
 def _download(admin: AdminClient, output: BinaryIO) -> tuple[Header, int]:

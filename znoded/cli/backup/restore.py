@@ -13,7 +13,7 @@ import click
 
 from znoded.backup.store import BackupError
 from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
-from znoded.cli.output import printable
+from znoded.cli.output import print_json, printable
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.feature_level import UpgradeNeeded
@@ -22,7 +22,7 @@ from znoded.tree.tree import Tree
 from znoded.units import counted
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
-from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged
+from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, Header
 from znoded.zab_raft.replica.startup.neighbours import check_place
 from znoded.zab_raft.replica.startup.unused import erase_if_unused
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
@@ -139,10 +139,10 @@ def _stored_files(path: str, log_root: str) -> dict[str, str]:
 
 
 class Unpacked(NamedTuple):
-    """Where a backup was found, when it was taken, and its tree."""
+    """Where a backup was found, its header, and its tree."""
 
     place: str
-    created: str
+    header: Header
     tree: Tree
 
 
@@ -162,16 +162,19 @@ def read_backup(source: BackupSource, verb: str) -> Unpacked:
     with interrupted_by_sigterm(), tempfile.TemporaryDirectory(prefix="znoded-verify-") as scratch:
         with open_archive(source, verb) as (place, archive), new_seed(scratch, Origin.RESTORE) as seed:
             archive.unpack(os.path.join(seed, "state"))
-        return Unpacked(place, archive.header.created, read_stopped(scratch, is_fresh=True))
+        return Unpacked(place, archive.header, read_stopped(scratch, is_fresh=True))
 
 
-def verify_backup(source: BackupSource) -> None:
+def verify_backup(source: BackupSource, as_json: bool) -> None:
     """Print what is in the backup. Raises ClickException unless a member could start from it."""
     with reading_errors(source.place, "verify"):
         if is_data_directory(source.place):
             raise BackupError("it is a directory without scheduled backups; try a data directory with `znoded restore`")
-        place, created, tree = read_backup(source, "verify")
+        place, header, tree = read_backup(source, "verify")
+    if as_json:
+        print_json({"path": place, **header._asdict(), "znodes": len(tree.nodes), "sessions": len(tree.sessions)})
+        return
     click.echo(
         f"{place} can be restored: {len(tree.nodes)} znodes and {counted(len(tree.sessions), 'session')} "
-        f"at zxid {tree.zxid:#x}, taken {created}"
+        f"at zxid {tree.zxid:#x}, taken {header.created}"
     )

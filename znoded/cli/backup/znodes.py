@@ -18,22 +18,28 @@ from znoded.member.offline_tree import read_stopped
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.tree import Tree
 from znoded.tree.znode import parsed_stat
+from znoded.zab_raft.storage.directory import read_meta
 
 
 class BackupTree:
-    """A `TreeReader` of anything that `znoded restore` takes. All of it is verified first. Raises ClickException."""
+    """A `TreeReader` of anything that `znoded restore` takes. All of it is verified first. Raises ClickException.
+
+    `cluster_id` is that of the cluster which was backed up, in hexadecimal; empty if the backup does not record it.
+    """
 
     def __init__(self, connection: Connection, source: BackupSource) -> None:
         self.connection = connection
         with reading_errors(source.place, "read", "; nothing was changed"):
             if is_data_directory(source.place):
-                self.place, created, self._tree = source.place, "", _read_data_directory(source.place)
+                self.place, self._tree = source.place, _read_data_directory(source.place)
+                meta = read_meta(source.place)
+                self.name, self.cluster_id = f"the backup in {self.place}", meta.cell or meta.copy_of
             else:
-                self.place, created, self._tree = read_backup(source, "reading the backup")
+                self.place, header, self._tree = read_backup(source, "reading the backup")
+                self.name, self.cluster_id = f"the backup of {header.created}", header.cluster_id
             if self._tree.migration is not None and not self._tree.migration.has_whole_tree:
                 raise BackupError("it was taken before the whole tree had come from ZooKeeper")
         self.revision = self._tree.zxid
-        self.name = f"the backup of {created}" if created else f"the backup in {self.place}"
 
     def read(self, paths: Iterable[str], *, full: bool = False) -> Iterator[Znode]:
         tree = self._tree

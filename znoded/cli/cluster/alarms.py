@@ -8,7 +8,7 @@ import click
 
 from znoded.cli.backup.source import BackupSource, is_data_directory, source_options
 from znoded.cli.connection.admin_client import AdminClient, admin_options
-from znoded.cli.output import json_option, print_json, print_line, print_table, time_text
+from znoded.cli.output import json_option, print_json, print_line, print_table, time_text, warn
 from znoded.platforms import require_posix
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
@@ -57,27 +57,38 @@ def _print_alarms(listed: list[dict[str, Any]]) -> None:
 @alarms.command()
 @click.argument("first")
 @click.argument("second")
+@json_option
 @source_options
-def compare(first: str, second: str, identity: str | None, s3_endpoint: str | None) -> int:
+def compare(first: str, second: str, as_json: bool, identity: str | None, s3_endpoint: str | None) -> int:
     """Show where two states of a cluster differ. Exits with 1 if they do.
 
     Each is a backup, or a data directory that is not in use, such as DATA/diverged/first. Znodes that were written
     between the two states are left out, and no data is shown.
     """
     require_posix("znoded alarms compare")
-    states = [_read(BackupSource(place, identity, s3_endpoint)) for place in (first, second)]
-    count = 0
-    for line in differences(*states):
-        print_line(line)
-        count += 1
-    print_line(f"{counted(count, 'difference')} between zxid {states[0].zxid:#x} and zxid {states[1].zxid:#x}")
-    return int(count > 0)
+    one, secret = _read(BackupSource(first, identity, s3_endpoint))
+    other, other_secret = _read(BackupSource(second, identity, s3_endpoint))
+    same_cluster = secret == other_secret if secret and other_secret else None
+    if same_cluster is False:
+        warn(
+            f"warning: {first} and {second} are of different clusters (a restore or a recovery makes a new one); "
+            "znodes written after the lower zxid are left out, so more may differ"
+        )
+    lines = list(differences(one, other))
+    if as_json:
+        print_json({"zxids": [one.zxid, other.zxid], "same_cluster": same_cluster, "differences": lines})
+    else:
+        for line in lines:
+            print_line(line)
+        print_line(f"{counted(len(lines), 'difference')} between zxid {one.zxid:#x} and zxid {other.zxid:#x}")
+    return int(bool(lines))
 
 
-def _read(source: BackupSource) -> State:
+def _read(source: BackupSource) -> tuple[State, bytes]:
+    """Read a state and its cluster's secret, which unlike the id is in the backups of every version."""
     from znoded.cli.backup.restore import read_backup, reading_errors  # these load the storage, which Windows cannot
     from znoded.member.offline_tree import read_stopped
 
     with reading_errors(source.place, "read"):
         tree = read_stopped(source.place) if is_data_directory(source.place) else read_backup(source, "read").tree
-    return State(tree.zxid, cast(Any, take_everything(tree)))  # which holds no deletion
+    return State(tree.zxid, cast(Any, take_everything(tree))), tree.cell_secret  # the tables hold no deletion

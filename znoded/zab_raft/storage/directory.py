@@ -75,6 +75,8 @@ class Meta:
     level: int = Level.BASE
     seed: Origin | None = None
     stamp: str = ""
+    #: The id of the cluster that a backup was copied from, until a member starts on it.
+    copy_of: str = ""
 
     @property
     def standalone(self) -> bool:
@@ -95,6 +97,8 @@ class Meta:
             text += f"seed {self.seed.value}\n".encode()
         if self.stamp:
             text += f"stamp {self.stamp}\n".encode()
+        if self.copy_of:
+            text += f"copy_of {self.copy_of}\n".encode()
         return with_checksum(text)
 
     @classmethod
@@ -127,6 +131,7 @@ class Meta:
             level,
             seed=Origin(value["seed"]) if "seed" in value else None,
             stamp=value.get("stamp", ""),
+            copy_of=value.get("copy_of", ""),
         )
 
 
@@ -266,7 +271,8 @@ class DataDirectory:
         """Make `path`, which has a copy of the checkpoint, a seed: it must never pass for this member."""
         self.files.make_directory(path)
         meta = replace(self.meta, cell="", initialised=False, raft_id=0, incarnation="", format=FORMAT, stamp="")
-        self.files.replace(os.path.join(path, "meta"), replace(meta, seed=Origin.RESTORE).encode())
+        meta = replace(meta, seed=Origin.RESTORE, copy_of=self.meta.cell)
+        self.files.replace(os.path.join(path, "meta"), meta.encode())
 
     def close(self) -> None:
         """Let another process have the directory."""

@@ -108,8 +108,11 @@ def copied_log_root(data_path: str, log_dir: str | None) -> str:
     if paths_in(data_path, ["log"]) or (location := _read(os.path.join(data_path, LOCATION_FILE))) is None:
         return data_path
     root = os.path.join(log_dir or "", "znoded")
-    if not (log_dir and (owner := _read(os.path.join(root, "owner"))) and owner.id == location.id):
-        raise DirectoryError(f"its log was in log.dir, {location.path}: give its copy to `znoded restore --log-dir`")
+    advice = f"its log was in log.dir, {location.path}: give its copy to `znoded restore --log-dir`"
+    if not (log_dir and (owner := _read(os.path.join(root, "owner")))):
+        raise DirectoryError(advice)
+    if owner.id != location.id:
+        raise DirectoryError(f"{log_dir} holds the log of another member or cluster ({owner.path}); {advice}")
     return root
 
 

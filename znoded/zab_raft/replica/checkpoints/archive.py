@@ -41,6 +41,7 @@ class Header(NamedTuple):
     """What is in an archive: the state as of `log_index` and `term`, whose last change has `zxid`.
 
     `created` is ISO 8601. `current`: a quorum confirmed that it has every write acknowledged before it was asked for.
+    `cluster_id` is hexadecimal; versions before 0.6 neither write nor read it.
     """
 
     zxid: int
@@ -49,6 +50,7 @@ class Header(NamedTuple):
     created: str
     version: str
     current: bool
+    cluster_id: str = ""
 
 
 class ArchiveWriter:
@@ -154,11 +156,12 @@ class ArchiveReader:
 
 def _decode_header(payload: bytes) -> Header:
     try:
-        fields = json.loads(payload)
+        fields = {"cluster_id": "", **json.loads(payload)}
         header = Header(*(fields[name] for name in Header._fields))
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise ArchiveDamaged("is damaged: its header cannot be read") from error
-    if not all(isinstance(number, int) and 0 <= number < 1 << 63 for number in header[:3]):
+    has_numbers = all(isinstance(number, int) and 0 <= number < 1 << 63 for number in header[:3])
+    if not has_numbers or not isinstance(header.cluster_id, str):
         raise ArchiveDamaged("is damaged: its header cannot be read")
     return header
 
