@@ -258,3 +258,17 @@ def test_a_member_opens_its_ports_only_when_they_are_handed_over_and_remembers_t
         assert open_ports() == [False, False]
     finally:
         member.kill()
+
+
+def test_both_questions_name_the_ensemble(run, tmp_path, monkeypatch):
+    named = f"Restart the ZooKeeper servers of {tmp_path / 'zoo.cfg'} (127.0.0.1:"
+    terminal = io.StringIO("n\nn\n")
+    terminal.isatty = lambda: True
+    monkeypatch.setattr("sys.stdin", terminal)
+    with (
+        patch("znoded.migrate.in_place.run.next_step", return_value=Step(Action.CONFIRM, "verifying")),
+        patch("znoded.migrate.in_place.run.Run._verify", return_value=True),
+    ):
+        assert named in run(*COMMANDS, "--start-command", "false")[1]
+    WorkDir(tmp_path / "znoded").record(Mark.AGREED)
+    assert named in run(*COMMANDS, "--undo")[1]

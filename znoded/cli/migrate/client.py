@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 import click
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_options
-from znoded.cli.output import failing_on
+from znoded.cli.output import failing_on, print_json
 from znoded.migrate.checks.named import CHECKS, lines_of
 from znoded.migrate.errors import RequestFailed
 
@@ -62,11 +62,11 @@ class MigrationClient:
         with self._connected() as admin:
             return admin.json(method, path, body, VERIFY_TIMEOUT_S if step == "verify" else STEP_TIMEOUT_S)
 
-    def take_step(self, step: str, waive: Sequence[str], **fields: object) -> Any:
-        """The response of a step, after printing the problems that were waived."""
+    def take_step(self, step: str, waive: Sequence[str], as_json: bool = False, **fields: object) -> Any:
+        """The response of a step, after printing the problems that were waived: beside JSON, on standard error."""
         response = self.request("POST", step, waive=waive, **fields)
         for line in waived_lines(response):
-            click.echo(f"waived: {line}")
+            click.echo(f"waived: {line}", err=as_json)
         return response
 
     @contextmanager
@@ -85,6 +85,14 @@ def migration_options(command: Callable[..., int | None]) -> Callable[..., int |
             return command(admin=MigrationClient(lambda: admin), **others)
 
     return with_client
+
+
+def report(response: dict[str, Any], as_json: bool, *lines: str) -> None:
+    """Print a response as JSON, or else the lines that describe it."""
+    if as_json:
+        print_json(response)
+    else:
+        click.echo("\n".join(lines))
 
 
 def failed_lines(response: dict[str, Any], plain: str) -> list[str]:

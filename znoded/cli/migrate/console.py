@@ -41,7 +41,7 @@ def run_migration(zoo_cfg: str, choices: start.Choices, options: Options, is_dry
             click.echo("\n".join(_undo_lines(plan, work_dir) if options.is_undo else _plan_lines(plan, options)))
         if not is_dry:
             start.check_commands(options)
-            _check_confirmation(options, work_dir)
+            _check_confirmation(plan, options, work_dir)
         for problem in start.problems_of(plan) if is_new else ():
             if not is_dry:
                 raise MigrationError(problem)
@@ -61,13 +61,14 @@ def _connect(plan: Plan) -> MigrationClient:
     return MigrationClient(partial(admin_client, plan.admin_address, None, plan.data_dir))
 
 
-def _check_confirmation(options: Options, work_dir: WorkDir) -> None:
+def _check_confirmation(plan: Plan, options: Options, work_dir: WorkDir) -> None:
     """An undo asks now. A migration asks after the verification, and needs a terminal for that."""
     if not start.needs_confirmation(options, work_dir):
         return
     if sys.stdin is None or not sys.stdin.isatty():
         raise MigrationError("there is no terminal to ask before ZooKeeper is restarted; add --yes to go on without")
-    if options.is_undo and not click.confirm("Restart the ZooKeeper servers, and hand the clients back to them?"):
+    question = f"Restart the ZooKeeper servers of {plan.ensemble_name}, and hand the clients back to them?"
+    if options.is_undo and not click.confirm(question):
         raise MigrationError("nothing was changed")
 
 

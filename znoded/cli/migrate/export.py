@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from http.client import HTTPException
+from typing import Any
 
 import click
 
 from znoded.cli.connection.admin_client import admin_client, admin_flags
-from znoded.cli.migrate.client import MigrationClient, waive_option
-from znoded.cli.output import failing_on
+from znoded.cli.migrate.client import MigrationClient, report, waive_option
+from znoded.cli.output import failing_on, json_option
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.member.offline_tree import read_stopped
 from znoded.migrate.errors import MigrationError, RequestFailed
@@ -32,6 +33,7 @@ _STILL_FROZEN = "The cluster is frozen: repeat the command, or let the cluster g
 @click.option(
     "--abort", is_flag=True, help="With --live: thaw the cluster. Only if the export has never served a client."
 )
+@json_option
 @waive_option
 @admin_flags
 @failing_on(RequestFailed)
@@ -39,6 +41,7 @@ def export(
     out_dir: str | None,
     live: bool,
     abort: bool,
+    as_json: bool,
     waive: tuple[str, ...],
     admin: str,
     auth: str | None,
@@ -54,18 +57,17 @@ def export(
     if waive and not live:
         raise click.UsageError("--waive needs --live")
     if abort:
-        response = _client(admin, auth, data_dir).take_step("thaw", waive)
-        click.echo(
-            f"the cluster orders writes again, at zxid {response['zxid']:#x}; delete the export and every copy of it"
-        )
+        response = _client(admin, auth, data_dir).take_step("thaw", waive, as_json)
+        done = f"the cluster orders writes again, at zxid {response['zxid']:#x}; delete the export and every copy of it"
+        report(response, as_json, done)
     elif out_dir is None:
         raise click.UsageError("Missing argument 'OUT_DIR'.")
     elif live:
-        _export_live(out_dir, _client(admin, auth, data_dir), waive)
+        _export_live(out_dir, _client(admin, auth, data_dir), waive, as_json)
     elif data_dir is None:
         raise click.UsageError("Missing option '--data-dir', or '--live' for a running cluster.")
     else:
-        _export_stopped(out_dir, data_dir)
+        _export_stopped(out_dir, data_dir, as_json)
 
 
 def _client(admin: str, auth: str | None, data_dir: str | None) -> MigrationClient:
@@ -73,7 +75,7 @@ def _client(admin: str, auth: str | None, data_dir: str | None) -> MigrationClie
     return MigrationClient(lambda: client)
 
 
-def _export_stopped(out_dir: str, data_dir: str) -> None:
+def _export_stopped(out_dir: str, data_dir: str, as_json: bool) -> None:
     try:
         check_target(out_dir)
         with interrupted_by_sigterm():
@@ -87,30 +89,30 @@ def _export_stopped(out_dir: str, data_dir: str) -> None:
             path = write_export(out_dir, zxid, to_snapshot(tree, zxid))
     except (MigrationError, StorageError, OSError) as error:
         raise click.ClickException(f"nothing was exported: {error}") from error
-    click.echo(f"exported {len(tree.nodes)} znodes and {len(tree.sessions)} sessions at zxid {tree.zxid:#x} to {path}")
-    click.echo("\n".join([*export_report(tree), _COPY]))
+    sizes = {"znodes": len(tree.nodes), "sessions": len(tree.sessions)}
+    _report_export({"path": str(path), "zxid": tree.zxid, **sizes, "report": list(export_report(tree))}, as_json)
 
 
-def _export_live(out_dir: str, admin: MigrationClient, waive: tuple[str, ...]) -> None:
+def _export_live(out_dir: str, admin: MigrationClient, waive: tuple[str, ...], as_json: bool) -> None:
     try:
         check_target(out_dir)
         check_writable(out_dir)
     except (MigrationError, OSError) as error:
         raise click.ClickException(f"nothing was exported: {error}") from error
-    response = admin.take_step("freeze", waive)
+    response = admin.take_step("freeze", waive, as_json)
     zxid = response["zxid"]
     try:
         with interrupted_by_sigterm(), admin.snapshot(zxid) as chunks:
             path = write_export(out_dir, zxid, chunks)
     except (MigrationError, OSError, HTTPException, KeyboardInterrupt) as error:
         raise click.ClickException(f"nothing was exported: {str(error) or 'interrupted'}. {_STILL_FROZEN}") from error
-    click.echo(f"exported {response['znodes']} znodes and {response['sessions']} sessions at zxid {zxid:#x} to {path}")
-    click.echo("\n".join([*response["report"], _COPY]))
     if response["follows"]:
-        click.echo(
-            "The cluster is frozen: writes wait. Start ZooKeeper without client ports, and the cluster follows it."
-        )
+        advice = "Start ZooKeeper without client ports, and the cluster follows it."
     else:
-        click.echo(
-            "The cluster is frozen: writes wait. Without [migrate] zoo_cfg it does not follow ZooKeeper: stop it."
-        )
+        advice = "Without [migrate] zoo_cfg it does not follow ZooKeeper: stop it."
+    _report_export({"path": str(path), **response}, as_json, f"The cluster is frozen: writes wait. {advice}")
+
+
+def _report_export(result: dict[str, Any], as_json: bool, *advice: str) -> None:
+    done = "exported {znodes} znodes and {sessions} sessions at zxid {zxid:#x} to {path}".format_map(result)
+    report(result, as_json, done, *result["report"], _COPY, *advice)

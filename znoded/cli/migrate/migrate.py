@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from datetime import UTC, datetime
 from typing import Any
 
@@ -12,16 +11,16 @@ from znoded.cli.migrate.client import (
     MigrationClient,
     failed_lines,
     migration_options,
+    report,
     verdict_lines,
     waive_option,
     waived_lines,
 )
 from znoded.cli.migrate.run import run
+from znoded.cli.output import json_option
 from znoded.migrate.checks.named import RETIRE_OLD_SERVERS
 
 SESSIONS_SHOWN = 10
-
-_json_option = click.option("--json", "as_json", is_flag=True, help="Print the member's answer as JSON.")
 
 
 @click.group()
@@ -37,13 +36,13 @@ migrate.add_command(run)
 
 
 @migrate.command()
-@_json_option
+@json_option
 @waive_option
 @migration_options
 def status(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """Show the phase, the next step and what blocks it."""
     response = admin.request("GET", waive=waive)
-    click.echo(json.dumps(response, indent=2) if as_json else "\n".join(_status_lines(response)))
+    report(response, as_json, *_status_lines(response))
 
 
 def _status_lines(response: dict[str, Any]) -> list[str]:
@@ -84,60 +83,63 @@ def _straggler_text(straggler: dict[str, Any]) -> str:
 
 
 @migrate.command()
-@_json_option
+@json_option
 @waive_option
 @migration_options
 def verify(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> int:
     """Compare the tree with ZooKeeper's digest, and every member's settings with ZooKeeper's and its writes."""
     response = admin.request("GET", "verify", waive=waive)
-    click.echo(json.dumps(response, indent=2) if as_json else "\n".join(verdict_lines(response)))
+    report(response, as_json, *verdict_lines(response))
     return 1 if response["problems"] else 0
 
 
 @migrate.command()
 @click.option("--force", is_flag=True, help="Skip the checks. Without a link, writes that only ZooKeeper has are lost.")
+@json_option
 @waive_option
 @migration_options
-def cutover(admin: MigrationClient, force: bool, waive: tuple[str, ...]) -> None:
+def cutover(admin: MigrationClient, force: bool, as_json: bool, waive: tuple[str, ...]) -> None:
     """Let the cluster order the writes from now on."""
-    response = admin.take_step("cutover", waive, force=force)
-    click.echo(
-        f"the cluster orders the writes now, at zxid {response['zxid']:#x}; the switch took {response['took_ms']} ms"
-    )
-    click.echo(f"ZooKeeper would still take writes: {RETIRE_OLD_SERVERS}.")
+    response = admin.take_step("cutover", waive, as_json, force=force)
+    done = f"the cluster orders the writes now, at zxid {response['zxid']:#x}; the switch took {response['took_ms']} ms"
+    report(response, as_json, done, f"ZooKeeper would still take writes: {RETIRE_OLD_SERVERS}.")
 
 
 @migrate.command()
+@json_option
 @waive_option
 @migration_options
-def retreat(admin: MigrationClient, waive: tuple[str, ...]) -> None:
+def retreat(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """Before the cutover: send Curator clients back to ZooKeeper. Open its client ports first."""
-    response = admin.take_step("retreat", waive)
-    click.echo(
-        f"/zookeeper/config shows {','.join(response['addresses'])}; all clients of the cluster are made to reconnect"
+    response = admin.take_step("retreat", waive, as_json)
+    report(
+        response,
+        as_json,
+        f"/zookeeper/config shows {','.join(response['addresses'])}; all clients of the cluster are made to reconnect",
+        "Curator goes there by itself. Give other clients these addresses, then stop the cluster.",
     )
-    click.echo("Curator goes there by itself. Give other clients these addresses, then stop the cluster.")
 
 
 @migrate.command()
 @click.option("--discard", is_flag=True, help="Replace the cluster's tree by ZooKeeper's, after they have diverged.")
+@json_option
 @waive_option
 @migration_options
-def follow(admin: MigrationClient, discard: bool, waive: tuple[str, ...]) -> None:
+def follow(admin: MigrationClient, discard: bool, as_json: bool, waive: tuple[str, ...]) -> None:
     """End a retreat, or with --discard follow ZooKeeper again after a divergence."""
-    admin.take_step("follow", waive, discard=discard)
-    click.echo(
-        "the cluster loads ZooKeeper's tree and follows it"
-        if discard
-        else "/zookeeper/config shows the cluster's members"
-    )
+    response = admin.take_step("follow", waive, as_json, discard=discard)
+    if discard:
+        report(response, as_json, "the cluster loads ZooKeeper's tree and follows it")
+    else:
+        report(response, as_json, "/zookeeper/config shows the cluster's members")
 
 
 @migrate.command()
+@json_option
 @waive_option
 @migration_options
-def finish(admin: MigrationClient, waive: tuple[str, ...]) -> None:
+def finish(admin: MigrationClient, as_json: bool, waive: tuple[str, ...]) -> None:
     """End the migration. New sessions get secret passwords, which ZooKeeper would not accept."""
-    admin.take_step("finish", waive)
-    click.echo("the migration is finished: new sessions get secret passwords; existing ones keep theirs until they end")
-    click.echo("Remove [migrate] from the members' configuration.")
+    response = admin.take_step("finish", waive, as_json)
+    done = "the migration is finished: new sessions get secret passwords; existing ones keep theirs until they end"
+    report(response, as_json, done, "Remove [migrate] from the members' configuration.")

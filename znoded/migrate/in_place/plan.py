@@ -84,6 +84,12 @@ class Plan:
         return sorted(map(int, self.offer.lines))
 
     @property
+    def ensemble_name(self) -> str:
+        """Names the ensemble in a question, by its zoo.cfg and its quorum addresses."""
+        lines = map(server_line, self.offer.lines.values())
+        return f"{self.zoo_cfg} ({', '.join(f'{line.host}:{line.port}' for line in lines)})"
+
+    @property
     def voters(self) -> int:
         return sum(not server_line(line).observer for line in self.offer.lines.values())
 

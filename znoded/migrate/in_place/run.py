@@ -278,7 +278,8 @@ class Run:
     def _confirm(self) -> None:
         if self._verify() and not self._options.is_confirmed:
             self._console.say("The cluster follows ZooKeeper and rehearses its writes until you answer.")
-            if not self._console.confirm("Restart the ZooKeeper servers one by one, and hand their clients to znoded?"):
+            servers = f"the ZooKeeper servers of {self._plan.ensemble_name}"
+            if not self._console.confirm(f"Restart {servers} one by one, and hand their clients to znoded?"):
                 raise MigrationError(
                     "ZooKeeper was not changed. Repeat the command to go on, or add --undo to clean up"
                 )
