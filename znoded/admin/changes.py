@@ -39,13 +39,17 @@ class Changes:
         self._tree = reads.tree
 
     async def revision(self, call: Call) -> Answer:
-        """The revision at a time or an age, null if that is not known; and how far back the history reaches."""
+        """The revision at a time or an age, null if that is not known; and how far back the history reaches.
+
+        `until_ms` is when the tree first changed after the revision `until`: now if it has not, null if it is unknown.
+        """
         now_ms, history, revision = wall_ms(), self._tree.history, None
         time_ms, age_ms = call.number("time_ms"), call.number("age_ms") or 0
         time_ms = now_ms - age_ms if time_ms is None else time_ms
         await self._reads.barrier(is_serializable=call.is_serializable)
         with history_errors():
             oldest_time_ms = history.oldest_time_ms()
+            until_ms = self._until_ms(call.number("until"), now_ms)
             if now_ms <= time_ms <= now_ms + CLOCK_SKEW_MS:
                 revision = self._tree.zxid
             elif oldest_time_ms <= time_ms < now_ms:
@@ -54,9 +58,17 @@ class Changes:
             if revision is not None and 0 <= gap.last_kept < revision < gap.first_new:
                 message = f"a restore or recovery lost that time; the last revision before it is {gap.last_kept}"
                 raise RouteError(HTTPStatus.GONE, "compacted", message)
-        times = {"time_ms": time_ms, "now_ms": now_ms, "oldest_time_ms": oldest_time_ms}
+        times = {"time_ms": time_ms, "now_ms": now_ms, "oldest_time_ms": oldest_time_ms, "until_ms": until_ms}
         limit = {"history_limit_bytes": self._tree.options.history_bytes, "is_proxy": self._is_proxy}
         return {"revision": revision, "oldest_revision": history.oldest, **limit, **times}
+
+    def _until_ms(self, revision: int | None, now_ms: int) -> int | None:
+        if revision is None or not self._tree.history.oldest <= revision <= self._tree.zxid:
+            return None
+        for block in self._tree.history.log.blocks_after(revision):
+            if (place := block.first_after(revision)) < len(block.kinds):
+                return block.time_ms(place)
+        return now_ms
 
     async def history(self, call: Call) -> Answer:
         """A page of changes, newest first."""

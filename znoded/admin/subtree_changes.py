@@ -8,19 +8,22 @@ page to leave those out.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from operator import itemgetter
 
 from znoded.admin.changes import PAGE_BYTES, PAGE_CHANGES, PAGE_CHANGES_MOST, author_fields, change_fields, may_see
+from znoded.admin.znodes import known_identities, znode_fields
 from znoded.http.errors import bad_request
 from znoded.http.reads import Reads, history_errors
 from znoded.http.route import Answer, Call
-from znoded.tree.acl import READ, SUPER, Acls, Identities, allowed
+from znoded.tree.acl import READ, SUPER, Acls, Identities, allowed, size_bytes
 from znoded.tree.history.block import CREATED, DELETED, NOBODY, Block
-from znoded.tree.history.history import Compacted
+from znoded.tree.history.history import Compacted, PastNode
 from znoded.tree.paths import parent_of
 from znoded.tree.tree import Tree
-from znoded.tree.znode import aversion_of, czxid_of
+from znoded.tree.znode import aversion_of, czxid_of, parsed_stat
 
 #: Fewer deletions than this are listed one by one.
 MIN_FOLDED = 5
@@ -32,6 +35,8 @@ MAX_COMPLETED = 64
 TURN_WORK, SEARCH_WORK = 500, 100
 #: The ACLs of so many parents are remembered.
 MAX_PARENTS = 20_000
+#: What JSON adds to an entry of an ACL.
+ACL_ENTRY_BYTES = 40
 
 #: A revision, how many of its changes earlier pages took, and the first revisions of the mass deletions that they had.
 _CURSOR = re.compile(rb"\d{1,19}(?:,\d{1,19}){1,%d}" % (MAX_COMPLETED + 1))
@@ -44,7 +49,10 @@ class SubtreeChanges:
         self._reads = reads
 
     async def page(self, call: Call) -> Answer:
-        """`cursor` is the `next` of the page before; `fold=false` lists each deletion."""
+        """`cursor` is the `next` of the page before; `fold=false` lists each deletion.
+
+        `deleted_after` selects the deletions of persistent znodes after that revision.
+        """
         reads, path = self._reads, call.znode_path()
         limit = call.number("limit", 1, PAGE_CHANGES_MOST) or PAGE_CHANGES
         if (cursor := call.text("cursor")) and not _CURSOR.fullmatch(cursor):
@@ -59,15 +67,31 @@ class SubtreeChanges:
         history, revision, below = tree.history, tree.zxid, path.rstrip(b"/") + b"/"
         start, taken, *listed = map(int, cursor.split(b",")) if cursor else (revision, 0)
         rights = _Rights(tree, path, call.viewer.identities)
+        after, has_hidden = call.number("deleted_after"), False
+        folds, fields = call.text("fold") != b"false", partial(self._fields, call)
         with history_errors():
             shown = {history.log.author_at(first): first for first in listed}
-            page = _Page(min(start, revision), taken, shown, limit, call.text("fold") != b"false", call.is_operator)
+            page = _Page(
+                min(start, revision),
+                taken,
+                shown,
+                limit=limit,
+                folds=folds,
+                is_operator=call.is_operator,
+                fields=fields,
+            )
             for block in history.log.newest_first(path, min(start, revision) + 1):
                 if block is not None:
-                    for place in page.places(block, history.oldest):
+                    if after is not None and block.revisions[-1] <= after:
+                        break
+                    for place in page.places(block, max(history.oldest, after or 0)):
                         changed = block.paths[place]
-                        if (changed == path or changed.startswith(below)) and rights.show(block, place):
-                            page.add(block, place)
+                        if changed == path or changed.startswith(below):
+                            is_shown = rights.show(block, place)
+                            is_selected = after is None or _deletes_persistent(block, place)
+                            has_hidden |= is_selected and not is_shown
+                            if is_selected and is_shown:
+                                page.add(block, place)
                         if rights.is_turn_over():
                             await reads.pause()
                 if page.is_done:
@@ -78,9 +102,21 @@ class SubtreeChanges:
             "revision": revision,
             "oldest_revision": max(history.oldest, tree.moves.oldest_revision(path)),
             "changes": page.entries(),
-            "has_hidden": rights.has_hidden,
+            "has_hidden": has_hidden,
             "next": page.cursor(),
         }
+
+    def _fields(self, call: Call, block: Block, place: int) -> Answer:
+        """A change in JSON. With `deleted_after`, the znode has its ACL and its kind too."""
+        fields, path = change_fields(block, place, call.is_operator), block.paths[place]
+        if call.text("deleted_after"):
+            deleted = PastNode(path, block.before(place), block.acl(place), block.lifetime(place))
+            fields["previous"] = znode_fields(self._reads.tree, deleted, call.viewer.identities, known_identities(call))
+        return {**fields, "path": path.decode(), "count": 1}
+
+
+def _deletes_persistent(block: Block, place: int) -> bool:
+    return block.kinds[place] == DELETED and not parsed_stat(block.before(place)).ephemeral_owner
 
 
 class _Rights:
@@ -95,7 +131,6 @@ class _Rights:
         self._identities = identities
         self._parent_acls: dict[bytes, Acls | None] = {}
         self._work = 0
-        self.has_hidden = False
 
     def show(self, block: Block, place: int) -> bool:
         if SUPER in self._identities:
@@ -103,9 +138,7 @@ class _Rights:
         path = block.paths[place]
         if path in self._parent_acls or block.kinds[place] == DELETED:
             self._remember(path, block.acl(place))
-        is_shown = may_see(self._tree, block, place, self._identities) and self._may_find(path, block.revisions[place])
-        self.has_hidden |= not is_shown
-        return is_shown
+        return may_see(self._tree, block, place, self._identities) and self._may_find(path, block.revisions[place])
 
     def is_turn_over(self) -> bool:
         self._work = self._work + 1 if self._work < TURN_WORK else 0
@@ -154,6 +187,7 @@ class _Deletions:
     first_revision: int = 0
     first_time_ms: int = 0
     count: int = 0
+    last_czxid: int = 0
     #: Whether `path` is one of them, and not only their common ancestor.
     includes_path: bool = False
     listed: list[tuple[int, Answer]] = field(default_factory=list)
@@ -164,6 +198,7 @@ class _Deletions:
             self.path, self.includes_path = parent_of(self.path), False
         self.includes_path |= path == self.path
         self.first_revision, self.first_time_ms = block.revisions[place], block.time_ms(place)
+        self.last_czxid = max(self.last_czxid, czxid_of(block.before(place)))
         self.count += 1
 
     def began_after(self, block: Block, place: int) -> bool:
@@ -172,10 +207,11 @@ class _Deletions:
         return is_apart and block.revisions[place] != self.first_revision
 
     def entry(self) -> Answer:
-        """Its revision is that of the first deletion: all were there just before it."""
+        """One entry with the revision of the first deletion. `all_existed` says whether all were there before it."""
         first = {"revision": self.first_revision, "kind": "deleted", "time_ms": self.first_time_ms}
         where = {"path": self.path.decode(), "includes_path": self.includes_path}
         folded = {**where, "count": self.count, "last_revision": self.last_revision}
+        folded["all_existed"] = self.last_czxid < self.first_revision
         return {**first, "previous": None, "current": None, "author": self.author, **folded}
 
 
@@ -183,7 +219,15 @@ class _Page:
     """Takes the changes from the revision `start` on, newest first, but for the first `taken` of that revision."""
 
     def __init__(
-        self, start: int, taken: int, shown: dict[bytes | None, int], limit: int, folds: bool, is_operator: bool
+        self,
+        start: int,
+        taken: int,
+        shown: dict[bytes | None, int],
+        *,
+        limit: int,
+        folds: bool,
+        is_operator: bool,
+        fields: Callable[[Block, int], Answer],
     ) -> None:
         """`shown` has, by author, the revision from which on earlier pages had its deletions."""
         self._start = self._revision = start
@@ -191,6 +235,7 @@ class _Page:
         self._shown = shown
         self._limit = limit
         self._folds = folds
+        self._fields = fields
         self._is_operator = is_operator
         self._entries: list[tuple[int, Answer]] = []
         self._all_deletions: list[_Deletions] = []
@@ -246,10 +291,11 @@ class _Page:
             if deletions.count >= MIN_FOLDED:
                 return deletions
             entries = deletions.listed
-        fields = change_fields(block, place, self._is_operator)
-        entries.append((self._count, {**fields, "path": block.paths[place].decode(), "count": 1}))
+        entries.append((self._count, self._fields(block, place)))
         self._count += 1
         self._size_bytes += len(block.paths[place]) + len(block.before(place)) + len(block.after(place))
+        if acl := block.acl(place):
+            self._size_bytes += size_bytes(acl) + len(acl) * ACL_ENTRY_BYTES
         return deletions
 
     def _fill(self) -> None:
