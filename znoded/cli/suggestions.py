@@ -1,11 +1,14 @@
-"""What a user may have meant by a command that does not exist."""
+"""What a user may have meant by a command or a name that does not exist."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 import click
 
+#: Longer names take too long to compare.
+MAX_NAME_CHARACTERS = 100
 #: What zkCli, zkServer.sh, etcdctl, consul and the shell call our commands.
 _OTHER_NAMES = {
     "add": "set",
@@ -43,3 +46,15 @@ def with_suggestion(error: click.UsageError) -> click.UsageError:
     likely = known or list(dict.fromkeys([*difflib.get_close_matches(name, names, cutoff=0.65), *longer]))[:3]
     advice = f" Did you mean {' or '.join(map(repr, likely))}?" if likely else ""
     return click.UsageError(error.message + advice, context)
+
+
+def similar_name(typed: str, names: Iterable[str]) -> str | None:
+    """The name that `typed` looks like a slip for. One that differs only in its numbers is another of a series."""
+    import difflib
+
+    series = re.sub(r"\d+", "0", typed)
+    others = {
+        name.lower(): name for name in names if len(name) <= MAX_NAME_CHARACTERS and re.sub(r"\d+", "0", name) != series
+    }
+    close = difflib.get_close_matches(typed.lower(), others, 1, cutoff=0.65 if len(typed) == 3 else 0.75)
+    return others[close[0]] if close else None

@@ -23,8 +23,9 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history import conditional_writes, history_limit, revert
+from znoded.cli.history import conditional_writes, deletions, history_limit, revert
 from znoded.cli.history.conditional_writes import Writer, multi
+from znoded.cli.output import time_text
 from znoded.cli.znodes import tree_reader, writing
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
@@ -692,3 +693,128 @@ def test_a_tenant_over_tls_and_a_worker(tmp_path):
         assert "permission denied" in znoded.fails(*command, "-y")
         znoded.ok(*command, "-y", *ANN)
         assert znoded.ok("get", "/t/a/b", *hosts, *ANN) == "kept"
+
+
+def test_a_plan_and_at_show_the_time_and_the_revision_that_they_took(znoded, client):
+    client.create("/a")
+    then, changed = now(client), client.set("/a", b"new")
+    assert f"revision {then} (the state until {time_text(changed.mtime)}" in znoded.ok(
+        "revert", "/a", "--to", then, "-n"
+    )
+    assert znoded.json("revert", "/a", "--to", then, "-n")["time_ms"] == changed.mtime
+    assert re.fullmatch(r"at revision \d+ \(\S+Z.*, 0s ago\)\n", znoded("get", "/a", "--at", "now").err)
+    with znoded.process("revert", "/a", "--to", f"@{changed.mtime / 1000}", "-n", TZ="EAST-2") as process:
+        assert re.search(rf"\({time_text(changed.mtime)} = \S+\+02:00 local time, \w+ ago\)", process.stdout.read())
+
+
+def test_deleted_only_brings_back_a_queue_whose_jobs_were_never_all_there(server, znoded, client):
+    client.create("/q")
+    with connected(server.address + client.chroot) as consumer:
+        for number in range(8):
+            consumer.delete(client.create("/q/job-", b"%d" % number, sequence=True))
+    listed = znoded("history", "-r", "/q")
+    revision = re.search(r"8 znodes below it, some created after revision (\d+)", listed.out)[1]
+    assert f"--to {revision} --deleted-only" in listed.err
+
+    def produce():
+        client.set("/q", client.create("/q/job-", b"8", sequence=True).encode())
+
+    with before(revert, "_ask", produce), patch.object(deletions, "PAGE_CHANGES", 3):
+        assert "/q has back 8 znodes" in znoded.ok("revert", "/q", "--to", revision, "--deleted-only", stdin=b"y\n")
+    assert b"".join(client.get(f"/q/{name}")[0] for name in sorted(client.get_children("/q"))) == b"012345678"
+
+
+@pytest.mark.parametrize("parameter", ["deleted_after", "ignored_as_by_release_5"])
+def test_deleted_only_takes_the_last_state_and_changes_nothing_else(server, znoded, client, monkeypatch, parameter):
+    route = deletions._route
+    monkeypatch.setattr(deletions, "_route", lambda *a, **k: route(*a, **k).replace("deleted_after", parameter))
+    create_all(client, ["/earlier", "/changed", "/again", "/twice"])
+    client.delete("/earlier")
+    then = now(client)
+    client.set("/changed", b"later")
+    for path in "/again", "/twice":
+        client.delete(path)
+        client.create(path, b"second")
+    client.set_acls("/twice", ONLY_ANN)
+    with client.transaction() as transaction:
+        transaction.set_data("/twice", b"last")
+        transaction.delete("/twice")
+        transaction.create("/never-seen")
+        transaction.delete("/never-seen")
+    client.delete(client.create("/ephemeral", ephemeral=True))
+    box = f"{client.chroot}/box"
+    multi(Connection(), client, ((Op.CREATE_CONTAINER, CreateRequest(box.encode(), None, OPEN_ACL, 4)),))
+    client.create("/box/in")
+    expected = state(client) | {"/twice": (b"last", ONLY_ANN)}
+    client.delete("/box", recursive=True)
+    broken, command = state(client), ("revert", "/", "--to", then, "--deleted-only", "-y", *ANN)
+
+    done = znoded(*command, "--json")
+    assert state(client) == expected
+    assert get(server, f"/znode?path={box}")["container"]
+    assert [each["path"] for each in json.loads(done.out)["leave"]] == ["/again"]
+    assert "nothing to do" in znoded.ok(*command)
+    znoded.ok(*printed(done.err), "-y", *ANN)
+    assert state(client) == broken
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_deleted_only_restores_parents_and_sequence_counters(znoded, client, is_recreated):
+    then = now(client)
+    client.create("/a/q/job-", sequence=True, makepath=True)
+    client.create("/a/q/lock-", sequence=True, ephemeral=True)
+    client.delete("/a/q", recursive=True)
+    client.set("/a", b"last")
+    if is_recreated:
+        client.create("/a/q")
+    else:
+        client.delete("/a")
+    znoded.ok("revert", "/a/q", "--to", then, "--deleted-only", "-y")
+    assert (client.get("/a")[0], client.get_children("/a/q")) == (b"last", ["job-0000000000"])
+    assert client.create("/a/q/job-", sequence=True) == "/a/q/job-0000000002"
+
+
+def test_deleted_only_refuses_only_for_what_it_would_bring_back(znoded, client):
+    client.delete(client.create("/earlier", acl=ONLY_ANN))
+    command = "revert", "/", "--deleted-only", "-y", "--to", now(client)
+    client.create("/private", acl=ONLY_ANN)
+    create_all(client, ["/open", "/taken", "/taken/child"])
+    client.delete("/open")
+    client.delete("/taken", recursive=True)
+    client.create("/taken", ephemeral=True)
+    assert "leave\t/taken\tit is ephemeral now" in znoded.ok(*command, "-n")
+    assert "future" in znoded.fails(*command[:-1], 10**12)
+    client.delete("/private")
+    assert "--skip-denied" in znoded.fails(*command)
+    assert "ACLs hide" in znoded(*command, "--skip-denied").err
+    assert sorted(client.get_children("/")) == ["open", "taken"]
+
+
+def test_deleted_only_stops_at_a_conflict_and_a_repeat_removes_its_temporary_acl(server, znoded, client):
+    create_all(client, ["/a", "/a/b", "/z"])
+    client.set_acls("/a", READ_ONLY)
+    then, was = now(client), state(client, "/a")
+    znoded.ok("rm", "-r", "/", "--everything", "--data-dir", server.data_dir)
+    with (
+        patch.object(conditional_writes, "FIRST_BATCH_WRITES", 1),
+        before(Writer, "_commit", lambda: client.create("/z", b"theirs"), call=2),
+    ):
+        done = znoded("revert", "/", "--to", then, "--deleted-only", "-y", *ANN)
+    assert (done.status, "temporary ACL" in done.err) == (1, True)
+    znoded.ok(*printed(done.err.partition("to do the rest")[2]), "-y", *ANN)
+    assert (state(client, "/a"), client.get("/z")[0]) == (was, b"theirs")
+
+
+def test_deleted_only_from_a_backup_when_the_history_does_not_reach(forgetful, tmp_path):
+    znoded, archive = Znoded(forgetful.address, forgetful.admin_port), tmp_path / "one.backup"
+    with connected(forgetful.address) as client:
+        create_all(client, ["/only", "/only/gone"])
+        then, command = now(client), ("revert", "/only", "--deleted-only", "-y")
+        znoded.ok("backup", archive, "--data-dir", forgetful.data_dir)
+        client.delete("/only/gone")
+        client.create("/only/new")
+        large = bytes(300_000)
+        wait_until(lambda: client.set("/only", large) and get(forgetful, "/znode/revision")["oldest_revision"] > then)
+        assert "--from-backup" in znoded.fails(*command, "--to", then)
+        znoded.ok(*command, "--from-backup", archive)
+        assert [client.get(f"/only{name}")[0] for name in ("", "/gone", "/new")] == [large, b"kept", b""]

@@ -25,9 +25,37 @@ def server(tmp_path_factory):
 
 
 class TestOnZnoded(TreeCommands):
+    replays_watches = True
+
     @pytest.fixture
     def hosts(self, server):
         return server.address
+
+    def test_an_empty_answer_for_a_mistyped_path_gets_a_hint(self, server, chrooted, client):
+        znoded, then = Znoded(chrooted, server.admin_port), client.exists("/").czxid
+        client.create("/app/orders", makepath=True)
+        client.delete(client.create("/app/invoices"))
+        of_past = [("history",), ("history", "-r"), ("revert", "-n", "--to", then)]
+        for command in *of_past, ("top", "--interval", 0.1):
+            done = znoded(*command, "/app/order")
+            assert (done.status, "no such znode; did you mean /app/orders?" in done.err) == (0, True)
+            assert "no such znode" not in znoded(*command, "/app/orders").err
+        for command in of_past:
+            assert "did you mean /app/invoices?" in znoded(*command, "/app/invoice").err
+        client.set_acls("/app", ONLY_ANN)
+        for path in "/app/order", "/app/invoice":
+            assert "did you mean" not in znoded("history", path).err
+
+    def test_a_mistyped_tenant_gets_a_hint(self, server):
+        znoded, operator = Znoded(server.address), ("--data-dir", server.data_dir)
+        assert znoded("tenant", "set", "billing", "--grant", "admin", "sasl:bob", *operator).err == ""
+        for command in "show", "remove":
+            assert "did you mean /zookeeper/tenants/billing?" in znoded.fails("tenant", command, "biling", *operator)
+        assert "billing" not in znoded.fails("tenant", "show", "biling")
+        done = znoded("tenant", "set", "biling", *operator)
+        assert (done.status, done.err) == (0, "created biling as a new tenant; did you mean billing?\n")
+        for name in "billing", "biling":
+            znoded.ok("tenant", "remove", name, *operator)
 
     def test_the_past(self, server, chrooted, client):
         znoded = Znoded(chrooted, server.admin_port)

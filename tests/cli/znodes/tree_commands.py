@@ -2,17 +2,38 @@
 
 import json
 import signal
+import threading
+from contextlib import contextmanager
+from itertools import islice
 
 import pytest
+from kazoo.protocol.connection import _CONNECTION_DROP
 from kazoo.security import make_acl, make_digest_acl
 
 from tests.cli.running import Znoded, connected
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.znodes.watch import Watcher
 
 ANN = ("--auth", "digest:ann:pw")
 ONLY_ANN = [make_digest_acl("ann", "pw", all=True)]
 
 
+@contextmanager
+def disconnected(client):
+    """Drop a client's connection, and let it reconnect after the block."""
+    is_down, may_return = threading.Event(), threading.Event()
+    client.add_listener(lambda _state: is_down.set() or may_return.wait())
+    client._call(_CONNECTION_DROP, None)
+    is_down.wait()
+    try:
+        yield
+    finally:
+        may_return.set()
+
+
 class TreeCommands:
+    replays_watches = False
+
     @pytest.fixture
     def chrooted(self, hosts, request):
         """Each test has a chroot of its own."""
@@ -167,3 +188,53 @@ class TreeCommands:
             assert [event(), event()] == [("deleted", "/w/a", None), ("deleted", "/w", None)]
             process.send_signal(signal.SIGTERM)
             assert (process.wait(60), process.stderr.read().strip()) == (130, "")
+
+    def test_watch_prints_a_burst_in_order_and_no_value_of_another_change(self, znoded, client):
+        with znoded.process("watch", "-r", "/", "--json", "--count", 602) as process:
+            process.stdout.readline()
+            expected = []
+            for number in range(200):
+                client.create_async("/job", f"new {number}".encode())
+                client.set_async("/job", f"done {number}".encode())
+                client.delete_async("/job")
+                expected += ("created", f"new {number}"), ("changed", f"done {number}"), ("deleted", None)
+            with client.transaction() as transaction:
+                transaction.create("/job", b"first")
+                transaction.set_data("/job", b"last")
+            *events, first, last = map(json.loads, process.stdout)
+        for event, (kind, value) in zip(events, expected, strict=True):
+            assert (event["event"], value if event.get("value_unknown") else event.get("value")) == (kind, value)
+        assert (first["value_unknown"], last["value"]) == (True, "last")
+
+    def test_watch_replays_what_it_missed_or_says_that_it_cannot(self, chrooted, client, capsys):
+        client.create("/old")
+        connection = Connection(chrooted, timeout_s=40)
+        with connection.open() as watching:
+            watcher = Watcher(connection, watching, "/", True)
+            watcher.begin()
+            changes = (f"{each.kind} {each.path}" for each in watcher.changes())
+            with disconnected(watching):
+                client.delete(client.create("/brief"))
+                client.delete("/old")
+                client.create("/new")
+            brief = ["created /brief", "deleted /brief"]
+            expected = [*brief * self.replays_watches, "deleted /old", "created /new"]
+            assert list(islice(changes, len(expected))) == expected
+            client.delete(client.create("/brief"))
+            assert list(islice(changes, 2)) == brief
+        assert ("changes may be missing" in capsys.readouterr().err) != self.replays_watches
+
+    def test_a_mistyped_path_gets_a_hint(self, znoded, client, chrooted):
+        client.create("/app/orders/job-1", makepath=True)
+        hint = "; did you mean /app/orders?\n"
+        for command in "ls", "tree", "get", "stat", "rm", "rm -r", "acl", "locks", "dump", "du", "set --null":
+            assert znoded.fails(*command.split(), "/App/ordres") == f"/App/ordres: no such znode{hint}"
+        assert znoded.fails("create", "/app/order/x").endswith(hint)
+        assert znoded("rm", "-f", "/app/order") == (0, b"", f"/app/order: no such znode{hint}")
+        assert znoded("rm", "-f", "/app/orders/job-2") == (0, b"", "")
+        with znoded.process("watch", "/app/order") as process:
+            assert process.stderr.readline().endswith(hint)
+        assert f"the chroot {client.chroot}x does not exist" in Znoded(chrooted + "x").fails("ls", "/app")
+        client.set_acls("/app", ONLY_ANN)
+        assert znoded.fails("get", "/app/order") == "/app/order: no such znode\n"
+        assert znoded.fails("get", "/app/order", *ANN).endswith(hint)

@@ -33,6 +33,7 @@ from znoded.cli.connection.zk_client import Connection, checked_path, connection
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
+from znoded.cli.znodes.tree_reader import PastTree, is_missing, path_hint
 
 MEASURES = ("reads", "writes", "bytes", "events")
 SORTS = ("all", *MEASURES)
@@ -110,8 +111,13 @@ def top(
     listener = _listener(replace(connection, token_dir=data_dir), admin)
     source = _Source(listener, query if depth is None else {**query, "depth": depth}, connection.chroot)
     source.ask()
+    tree, path = PastTree(connection, listener, None), checked_path(path)
+    is_idle = not any(source.report["total"].values())
+    absent = f"{path}: no such znode{path_hint(tree, path)}" if is_idle and is_missing(tree, path) else ""
+    if absent:
+        warn(absent)
     if is_live:
-        _show_live(source)
+        _show_live(source, absent)
     elif as_json:
         print_json(source.report)
     else:
@@ -167,12 +173,14 @@ def _missing(report: Any) -> list[str]:
     return [PATH_HIDDEN, *silent] if report["path_hidden"] else silent
 
 
-def _show_live(source: _Source) -> None:
+def _show_live(source: _Source, absent: str) -> None:
+    """Show the reports until the user quits. `absent` stands above them until the path has any load."""
     threading.Thread(target=source.keep_asking, daemon=True).start()
     sorts = {each[0]: each for each in SORTS}
     with suppress(KeyboardInterrupt), interrupted_by_sigterm(), full_screen() as screen:
         while True:
-            screen.show(_lines(source.report, source.error, *screen.size))
+            absent = "" if any(source.report["total"].values()) else absent
+            screen.show([(absent, True)] * bool(absent) + _lines(source.report, source.error, *screen.size))
             key = screen.next_key(SIGNAL_CHECK_S)
             raise_if_terminated()
             if key == "q":

@@ -13,6 +13,7 @@ import click
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_address_flags
 from znoded.cli.connection.zk_client import Connection, connection_options, path_argument
+from znoded.cli.history.deletions import PAGE_CHANGES, SUBTREE_TIMEOUT_S, hint_with_deleted
 from znoded.cli.output import (
     Coloured,
     as_text,
@@ -26,7 +27,7 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
-from znoded.cli.znodes.tree_reader import history_client, server_path, stat_fields, znode_of
+from znoded.cli.znodes.tree_reader import PastTree, history_client, is_missing, server_path, stat_fields, znode_of
 from znoded.units import counted
 
 _COLOURS = {"created": "green", "deleted": "red", "+": "green", "-": "red"}
@@ -40,9 +41,8 @@ _CAUSES = {
     "zookeeper": "ZooKeeper",
     "server": "the cluster",
 }
-#: A page of a subtree reads on until its mass deletions are complete.
-SUBTREE_TIMEOUT_S = 120.0
-PAGE_CHANGES = 1_000
+#: By `all_existed` of a mass deletion, which znoded 0.5 does not tell.
+_EXISTED = {True: "all there at", False: "some created after", None: "deleted after"}
 #: Of a subtree, so that the newest do not scroll out of a terminal.
 TERMINAL_CHANGES = 40
 
@@ -101,8 +101,13 @@ def history(
         warn(f"{path}: {hidden} hidden by ACLs; --auth gives an identity")
     elif not pages.shown:
         warn(f"{path}: no change since revision {pages.oldest}, the oldest that is kept")
+        if is_missing(PastTree(connection, pages.admin, None), path):
+            warn(f"{path}: no such znode{hint_with_deleted(connection, pages.admin, path)}")
+    if pages.incomplete_at is not None:
+        options = f"--to {pages.incomplete_at} --deleted-only"
+        warn(f"`znoded revert` with {options} also brings back the znodes that were created after that revision")
     if pages.had_children and not recursive:
-        warn(f"{path}: its children were deleted before it; --recursive shows the revision that has them all")
+        warn(f"{path}: its children were deleted before it; --recursive shows the revision before that")
     if pages.hides_authors and is_terminal():
         warn("only operators see who made a change: give --data-dir, or the superuser as --auth")
     return 1 if pages.hidden else 0
@@ -112,11 +117,13 @@ class _Pages:
     """The changes, fetched as they are needed."""
 
     def __init__(self, admin: AdminClient, connection: Connection, path: str, limit: int) -> None:
-        self._admin = admin
+        self.admin = admin
         self._chroot = connection.chroot
         self._query: dict[str, object] = {"path": server_path(connection, path), "limit": limit}
         self.shown = self.hidden = self.omitted = self.oldest = 0
         self.hides_authors = self.has_more = self.had_children = False
+        #: The revision before the latest mass deletion that is not known to have all of its znodes.
+        self.incomplete_at: int | None = None
 
     def of_znode(self) -> Iterator[Any]:
         return self._changes("/znode/history", "hidden", "next_before", "before")
@@ -125,15 +132,17 @@ class _Pages:
         self._query["fold"] = "true" if folds else "false"
         try:
             for change in self._changes("/znode/changes", "has_hidden", "next", "cursor"):
+                if self.incomplete_at is None and change["count"] > 1 and not change.get("all_existed"):
+                    self.incomplete_at = change["revision"] - 1
                 yield {**change, "path": change["path"].removeprefix(self._chroot) or "/"}
         except AdminError as error:
             if error.status == HTTPStatus.NOT_FOUND:
-                raise click.ClickException(f"{self._admin.url} is too old: --recursive needs znoded 0.5") from error
+                raise click.ClickException(f"{self.admin.url} is too old: --recursive needs znoded 0.5") from error
             raise
 
     def _changes(self, route: str, hidden_key: str, next_key: str, parameter: str) -> Iterator[Any]:
         while True:
-            page = self._admin.json("GET", f"{route}?{urlencode(self._query)}", timeout_s=SUBTREE_TIMEOUT_S)
+            page = self.admin.json("GET", f"{route}?{urlencode(self._query)}", timeout_s=SUBTREE_TIMEOUT_S)
             self.shown += len(page["changes"])
             self.hidden += page[hidden_key]
             self.omitted += page.get("omitted", 0)
@@ -171,7 +180,7 @@ def _folded_text(change: Any) -> str | None:
     if change.get("count", 1) == 1:
         return None
     where = "" if change["includes_path"] else " below it"
-    return f"{change['count']} znodes{where}, all there at revision {change['revision'] - 1}"
+    return f"{change['count']} znodes{where}, {_EXISTED[change.get('all_existed')]} revision {change['revision'] - 1}"
 
 
 def _row(change: Any) -> tuple[object, ...]:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import re
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Any, Literal, NamedTuple
 
 import click
 
 from znoded.cli.connection.admin_client import AdminClient
-from znoded.cli.output import time_text
+from znoded.cli.output import time_text, warn
 from znoded.units import duration_ms
 
 FORMS = "a revision (1234, 0x4d2), a time (14:05, '2026-03-01 14:05:30', 2026-03-01T13:05:30Z) or an age (90s, 10m)"
@@ -127,19 +128,60 @@ def _latest(candidates: list[datetime], now: datetime) -> datetime:
     return passed[-1] if passed else times[0]
 
 
-def revision_of(admin: AdminClient, moment: Moment) -> int:
-    """The revision of the tree at that moment. Raises ClickException, which says how far the history reaches."""
+class Point(NamedTuple):
+    """What a moment was taken for. `when` has the time in words, to follow the revision; it is empty if unknown."""
+
+    revision: int
+    time_ms: int | None = None
+    when: str = ""
+
+
+def point_of(admin: AdminClient, moment: Moment) -> Point:
+    """Find a moment in the history. Raises ClickException, which says how far the history reaches."""
     if moment.kind == "revision":
-        return moment.number
+        answer = admin.json_if_found("GET", f"/znode/revision?until={min(max(moment.number, 0), _MAX_LONG)}") or {}
+        if (until_ms := answer.get("until_ms")) is None:
+            return Point(moment.number)
+        return Point(moment.number, until_ms, f" (the state until {_time_and_age(until_ms, answer['now_ms'])})")
     answer = admin.json_if_found("GET", f"/znode/revision?{moment.kind}={moment.number}")
     if answer is None:
         raise click.ClickException(f"{admin.url} takes only revisions: a time needs znoded 0.5")
     if answer["revision"] is None:
-        asked = time_text(answer["time_ms"])
+        asked = _in_both_zones(answer["time_ms"])
         if answer["time_ms"] > answer["now_ms"]:
             raise click.ClickException(f"{asked} is in the future: the server's time is {time_text(answer['now_ms'])}")
         raise click.ClickException(f"{asked} is too long ago: {_reach_text(answer)}")
-    return int(answer["revision"])
+    return Point(answer["revision"], answer["time_ms"], f" ({_time_and_age(answer['time_ms'], answer['now_ms'])})")
+
+
+@contextmanager
+def revision_at(admin: AdminClient, moment: Moment) -> Iterator[int]:
+    """The revision for `--at`. What a time or an age was taken for follows the block's output, or ends its error."""
+    if moment.kind == "revision":
+        yield moment.number
+        return
+    point = point_of(admin, moment)
+    taken = f"at revision {point.revision}{point.when}"
+    try:
+        yield point.revision
+    except click.ClickException as error:
+        raise click.ClickException(f"{error.message} [{taken}]") from error
+    warn(taken)
+
+
+def _time_and_age(time_ms: int, now_ms: int) -> str:
+    minutes, seconds = divmod(max(now_ms - time_ms, 0) // 1000, 60)
+    age = f"{minutes // 60}h{minutes % 60}m{seconds}s".removeprefix("0h").removeprefix("0m")
+    return f"{_in_both_zones(time_ms)}, {age} ago"
+
+
+def _in_both_zones(time_ms: int) -> str:
+    """A time in UTC, and in the local zone if that differs: one that is typed without a zone is local."""
+    with suppress(ValueError, OverflowError, OSError):
+        local = datetime.fromtimestamp(time_ms // 1000, UTC).astimezone()
+        if local.utcoffset():
+            return f"{time_text(time_ms)} = {local.isoformat()} local time"
+    return time_text(time_ms)
 
 
 def history_reach(admin: AdminClient) -> str:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+import posixpath
 import sys
 import tempfile
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -30,9 +31,10 @@ from znoded.cli.connection.zk_client import (
 from znoded.cli.history.access_rights import Rights
 from znoded.cli.history.change_size import revert_bytes
 from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Action, Writer
+from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.history.history_limit import HistoryLimit
-from znoded.cli.history.moment import FORMS, Moment, MomentType, history_reach, revision_of
-from znoded.cli.history.revert_plan import WAY_IN, Difference, Plan, Refusal, State, stat_of
+from znoded.cli.history.moment import FORMS, Moment, MomentType, Point, history_reach, point_of
+from znoded.cli.history.revert_plan import WAY_IN, Difference, Plan, Refusal, State, only_deleted, stat_of
 from znoded.cli.history.revert_text import difference_fields, print_difference, summary
 from znoded.cli.history.undo_command import UndoNotice, present_revision, print_command, revert_command
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, warn
@@ -47,6 +49,7 @@ from znoded.cli.znodes.tree_reader import (
     Znode,
     history_client,
     parent_path,
+    path_hint,
     server_path,
 )
 from znoded.platforms import require_posix
@@ -63,6 +66,7 @@ ALLOW_REUSE = "--allow-sequence-reuse"
 @click.option("--to", type=MomentType(), help=f"The point in the history: {FORMS}.")
 @click.option("--from-backup", "backup", metavar="FILE", help="Anything that `znoded restore` takes.")
 @source_options
+@click.option("--deleted-only", is_flag=True, help="Only bring back the znodes deleted since, as they last were.")
 @click.option("-y", "--yes", is_flag=True, help="Do not ask.")
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
 @click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
@@ -85,6 +89,7 @@ def revert(
     backup: str | None,
     identity: str | None,
     s3_endpoint: str | None,
+    deleted_only: bool,
     yes: bool,
     dry_run: bool,
     skip_denied: bool,
@@ -113,7 +118,7 @@ def revert(
         from znoded.cli.backup.znodes import BackupTree
 
         target = stored = BackupTree(connection, BackupSource(backup, identity, s3_endpoint))
-        revision, name = stored.revision, stored.name
+        point, name = Point(stored.revision, when=f" (revision {stored.revision})"), stored.name
         source = ["--from-backup", "-" if backup == "-" else stored.place]
         source += [
             *(["--identity", identity] if identity else []),
@@ -127,21 +132,28 @@ def revert(
                 raise Refusal(f"{history.url} is not of the cluster at --hosts", "give --admin one of its members")
             if target is None:
                 assert to is not None
-                revision = when_available(connection, lambda: revision_of(history, to))
-                target, name, source = past(revision), f"revision {revision}", ["--to", str(revision)]
-            then = _read(target, path)
-            present = past(present_revision(connection, client))
-            now = _read(present, path)
-            then = {**_missing_parents(target, present, path), **then} if then and not now else then
-            difference = Difference(then, now, skip_denied=skip_denied)
+                point = when_available(connection, lambda: point_of(history, to))
+                target, name, source = past(point.revision), f"revision {point.revision}", ["--to", str(point.revision)]
+            revision, rights = point.revision, Rights.of(connection, client)
+            present = present_revision(connection, client)
+            deletions = Deletions(connection, history, revision, present) if deleted_only and backup is None else None
+            then, now = _states(target, deletions, past(present), path, skip_denied)
+            top = min([path, *then], key=len)
+            if deleted_only:
+                difference = only_deleted(then, now, top, rights, skip_denied=skip_denied)
+            else:
+                difference = Difference(then, now, skip_denied=skip_denied)
             counters = _Counters(history, connection, max_sequence_steps, allow_sequence_reuse)
             counters.plan(difference, revision, is_backup=backup is not None)
-        top = next(iter(then), path)
-        plan = Plan(difference, Rights.of(connection, client), path, next(_readable(live, parent_path(top)), None))
+        plan = Plan(difference, rights, path, next(_readable(live, parent_path(top)), None))
         if not as_json:
             print_difference(difference)
-            print_line(_headline(difference, plan, path, name, dry_run))
-        skipping = ["--skip-denied"] * skip_denied
+            print_line(_headline(difference, plan, path, name + point.when, dry_run, deleted_only))
+        if not (then or now):
+            warn(f"{path}: no such znode{path_hint(target, path) or hint_with_deleted(connection, history, path)}")
+        if deleted_only and backup is not None:
+            warn("a backup lacks the values and znodes that were written after it; --to finds them in the history")
+        flags = ["--deleted-only"] * deleted_only + ["--skip-denied"] * skip_denied
         limit = HistoryLimit(history, connection.timeout_s)
         change_bytes = revert_bytes(live, plan, difference.then, difference.now)
         notice = UndoNotice(connection, history.url, limit, change_bytes)
@@ -150,11 +162,15 @@ def revert(
             if not yes:
                 _ask()
                 with _before_the_first_write(history):
-                    present = past(present_revision(connection, client))
-                    _require_unchanged(now, _read_again(present, live, path))
+                    present = present_revision(connection, client)
+                    if not deleted_only:  # a create cannot overwrite what others have written
+                        _require_unchanged(now, _read_again(past(present), live, path))
             has_begun = True
-            notice.begin("to undo this", top, present.revision, skip_denied)
-            again = revert_command(connection, history.url, path, [*source, *skipping, *counters.options])
+            if deleted_only:
+                top = posixpath.commonpath([*difference.created, *difference.acls, *difference.counters])
+                warn(f"an undo also takes back what others write in {top} from now on")
+            notice.begin("to undo this", top, present, skip_denied)
+            again = revert_command(connection, history.url, path, [*source, *flags, *counters.options])
             # The history also holds the change that is reverted, which is about as large.
             saved = _save(difference) if backup is None and not limit.has_room(2 * change_bytes) else None
             with notice.checked_afterwards():
@@ -162,6 +178,7 @@ def revert(
                     live,
                     plan,
                     difference,
+                    guarded=difference.acls if deleted_only else difference.now,
                     again=lambda: None if backup is None and limit.keeps(revision) is False else again,
                     has_copy=bool(saved) or backup not in (None, "-"),
                 )
@@ -169,12 +186,12 @@ def revert(
                 Path(saved).unlink(missing_ok=True)
             undo = notice.command
     if as_json:
-        print_json(
-            {"path": path, "revision": revision, "dry_run": dry_run, "undo": undo, **difference_fields(difference)}
-        )
+        taken = {"path": path, "revision": revision, "time_ms": point.time_ms, "deleted_only": deleted_only}
+        print_json({**taken, "dry_run": dry_run, "undo": undo, **difference_fields(difference)})
     elif plan and not dry_run:
         left = f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
-        print_line(f"{path} is back at {name}{left}" + ("" if is_terminal() or not undo else f"; to undo this: {undo}"))
+        result = f"has back {counted(len(difference.created), 'znode')} deleted since" if deleted_only else "is back at"
+        print_line(f"{path} {result} {name}{left}" + ("" if is_terminal() or not undo else f"; to undo this: {undo}"))
 
 
 @contextmanager
@@ -232,14 +249,26 @@ def _readable(tree: TreeReader, path: str) -> Iterator[Znode]:
     return (znode for znode in tree.read([path], full=True) if znode.stat)
 
 
-def _missing_parents(target: TreeReader, present: PastTree, path: str) -> dict[str, Znode]:
-    """They come back as they were, without their other children."""
-    missing: list[Znode] = []
-    while path != "/" and not list(present.read([path := parent_path(path)])):
-        if (znode := next(_readable(target, path), None)) is None:
+def _states(
+    target: TreeReader, deletions: Deletions | None, present: PastTree, path: str, skip_denied: bool
+) -> tuple[State, State]:
+    """Read the old znodes, from `deletions` if given, and the present ones. Missing parents are among the old."""
+    if deletions is None:
+        then = _read(target, path)
+    else:
+        list(target.read([path]))  # fails for a revision that the history does not have
+        then = deletions.of_subtree(path)
+        if deletions.has_hidden:
+            reason = f"{path}: permission denied: ACLs hide changes that may be deletions from this identity"
+            if not skip_denied:
+                raise Refusal(reason, f"{WAY_IN}; --skip-denied brings back the others")
+            warn(reason)
+    now = _read(present, path)
+    while then and not now and path != "/" and not list(present.read([path := parent_path(path)])):
+        if (parent := deletions.of_path(path) if deletions else next(_readable(target, path), None)) is None:
             raise Refusal(f"the parent {path} is missing, and this identity may not read what it was", WAY_IN)
-        missing.append(znode)
-    return {znode.path: znode for znode in reversed(missing)}
+        then = {path: parent, **then}
+    return then, now
 
 
 class _Counters:
@@ -308,13 +337,18 @@ def _parts(paths: Sequence[str]) -> Iterator[list[str]]:
         yield part
 
 
-def _headline(difference: Difference, plan: Plan, path: str, name: str, is_dry_run: bool) -> str:
+def _headline(difference: Difference, plan: Plan, path: str, name: str, is_dry_run: bool, deleted_only: bool) -> str:
+    start, left = "dry run: " if is_dry_run else "", ", but for what is left" if difference.left else ""
+    if deleted_only and plan:
+        return f"{start}{path}, deleted since {name}: {summary(difference)}"
+    if deleted_only:
+        return f"nothing to do: {path} lacks no persistent znode that was deleted since {name}{left}"
     if not (difference.then or difference.now or difference.left):
         return f"nothing to do: {path} exists neither now nor in {name}"
     if not plan:
-        return f"nothing to do: {path} is as in {name}" + (", but for what is left" if difference.left else "")
+        return f"nothing to do: {path} is as in {name}{left}"
     absent = "" if difference.then else ", where it does not exist"
-    return f"{'dry run: ' if is_dry_run else ''}{path} to {name}{absent}: {summary(difference)}"
+    return f"{start}{path} to {name}{absent}: {summary(difference)}"
 
 
 def _ask() -> None:
@@ -345,11 +379,20 @@ def _require_unchanged(shown: State, now: State) -> None:
 
 
 def _write(
-    live: LiveTree, plan: Plan, difference: Difference, *, again: Callable[[], str | None], has_copy: bool
+    live: LiveTree,
+    plan: Plan,
+    difference: Difference,
+    *,
+    guarded: Iterable[str],
+    again: Callable[[], str | None],
+    has_copy: bool,
 ) -> None:
-    """Make the writes. If they stop, `again` gives the command for the rest, or None if its source is gone."""
+    """Make the writes. They stop at a `guarded` znode that another client has changed.
+
+    If they stop, `again` gives the command for the rest, or None if its source is gone.
+    """
     sys.stdout.flush()
-    writer = Writer(live, {path: stat_of(znode) for path, znode in difference.now.items()})
+    writer = Writer(live, {path: stat_of(difference.now[path]) for path in guarded})
     try:
         with count_progress("reverting", len(plan)) as advance:
             writer.run(plan, advance)

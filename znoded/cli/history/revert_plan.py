@@ -69,13 +69,8 @@ class Difference:
                 raise Refusal(f"{path} had an ACL too long for the history to keep", "use --from-backup")
         #: By path: the sequence counter that it would have without steps, and the one that it needs.
         self.counters: dict[str, tuple[int, int]] = {}
-
-    @property
-    def replaced(self) -> list[str]:
-        """The znodes that have been deleted since, whether or not their path exists again."""
-        return [
-            path for path, znode in self.then.items() if path not in self.now or not _is_same(self.now[path], znode)
-        ]
+        #: The znodes that have been deleted since, whether or not their path exists again.
+        self.replaced = [path for path, znode in self.then.items() if path not in now or not _is_same(now[path], znode)]
 
     def kind(self, path: str) -> int | None:
         """That of a znode of `then` after the revert. One that exists keeps its own."""
@@ -97,6 +92,42 @@ class Difference:
         for path, number in wanted.items():
             if self.kind(path) == CONTAINER and path not in parents and number - reached[path] > steps_most:
                 del self.counters[path]
+
+
+def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denied: bool) -> Difference:
+    """The difference that creates those of the `old` znodes which are missing now. `old` may be in any order.
+
+    It has only these and their ancestors up to `top`, so no other znode can be in its way. Raises Refusal.
+    """
+    old = {path: znode for path, znode in old.items() if not (znode.stat and znode.stat.ephemeral_owner)}
+    then = {path: znode for path, znode in old.items() if path not in now or _is_unfinished(now[path], znode, rights)}
+    parents = [path for path in set(map(parent_path, then)) if path in old and path not in then]
+    for path in list(then):
+        while path != top and (path := parent_path(path)) not in then:
+            then[path] = now.get(path, Znode(path, None))  # in neither state if its deletion is hidden
+    for path in parents:  # one that was created again needs its old counter, or new names would meet restored ones
+        if (stat := now[path].stat) and (was := old[path].stat):
+            stat = stat._replace(cversion=was.cversion, num_children=was.num_children, ephemeral_owner=0)
+            then[path] = now[path]._replace(stat=stat)
+    then = dict(sorted(then.items(), key=lambda each: each[0].split("/")))
+    difference = Difference(then, {path: now[path] for path in then if path in now}, skip_denied=skip_denied)
+    difference.replaced += [path for path in parents if path in difference.then]
+    for path in sorted((old.keys() & now.keys()).difference(difference.acls)):
+        is_untouched = now[path].stat and old[path].stat and _is_same(now[path], old[path])
+        if not is_untouched and _content(now[path]) != _content(old[path]):
+            difference.left.setdefault(path, "it exists again, and keeps its present value and ACL")
+    return difference
+
+
+def _content(znode: Znode) -> object:
+    return znode.value, without_hashes(znode.acl), znode.stat and znode.stat.ephemeral_owner
+
+
+def _is_unfinished(now: Znode, then: Znode, rights: Rights) -> bool:
+    """Whether an interrupted revert has left a znode with its temporary ACL."""
+    is_new = now.stat is not None and not (now.stat.version or now.stat.aversion) and now.value == then.value
+    is_temporary = is_new and set(now.acl) == {*then.acl, *rights.own_entries()}
+    return is_temporary and bool(rights.missing(then.acl, CREATE | DELETE))
 
 
 def _hidden(then: State, now: State) -> Iterator[tuple[str, str]]:

@@ -27,6 +27,7 @@ from znoded.cli.connection.zk_client import (
 )
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.tenants.move import forget, move, name_argument
+from znoded.cli.znodes.tree_reader import LiveTree, about_typed, is_missing, similar_path
 from znoded.input_files import decode as decode_text
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants import state
@@ -143,7 +144,7 @@ def list_(connection: Connection, as_json: bool) -> None:
 @json_option
 def show(connection: Connection, name: str, as_json: bool) -> None:
     """Print a tenant's policy. It is JSON with or without --json, and `set --file` takes it back."""
-    with connection.open() as client, about(f"{ROOT}/{name}"):
+    with connection.open() as client, about_typed(LiveTree(connection, client), f"{ROOT}/{name}"):
         notice = _moves(connection, client, name).get(name)
         _require_here(name, notice)
         if notice is not None:
@@ -210,7 +211,11 @@ def set_(
         text = json.dumps(fields).encode()
         _validate(name, text)
         if stat is None:
+            tree = LiveTree(connection, client)
+            similar = is_missing(tree, f"/{name}") and (similar_path(tree, path) or similar_path(tree, f"/{name}"))
             _create(connection, client, name, text, fields.get("max_znodes") != 0)
+            if similar:
+                warn(f"created {name} as a new tenant; did you mean {similar.rpartition('/')[2]}?")
         else:
             connection.result(client.set_async(path, text, stat.version))
     print_json(fields)
@@ -311,7 +316,7 @@ def _create(connection: Connection, client: Any, name: str, text: bytes, with_to
 @_cluster_options
 def remove(connection: Connection, name: str) -> None:
     """Remove a tenant's policy. Its znodes stay, protected by their ACLs alone."""
-    with connection.open() as client, about(f"{ROOT}/{name}"):
+    with connection.open() as client, about_typed(LiveTree(connection, client), f"{ROOT}/{name}"):
         _require_here(name, _moves(connection, client, name).get(name))
         connection.result(client.delete_async(f"{ROOT}/{name}"))
     print_line(f"removed the policy of {name}; the znodes in /{name} stay, and only their ACLs protect them")

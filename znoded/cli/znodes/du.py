@@ -20,11 +20,11 @@ from znoded.cli.connection.admin_client import (
     is_admin_given,
 )
 from znoded.cli.connection.admin_discovery import has_session, named_listener
-from znoded.cli.connection.zk_client import Connection, RequestFailed, about, connection_options, failure, path_argument
-from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_of
+from znoded.cli.connection.zk_client import Connection, RequestFailed, connection_options, failure, path_argument
+from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.tree_reader import LiveTree, PastTree, TreeReader, Walk, history_client, server_path
+from znoded.cli.znodes.tree_reader import LiveTree, PastTree, TreeReader, Walk, about_typed, history_client, server_path
 from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
 from znoded.units import counted
 
@@ -76,7 +76,8 @@ def du(
         report = _present(connection, admin, data_dir, query)
     else:
         history = history_client(connection, admin, data_dir)
-        report = _walked(PastTree(connection, history, revision_of(history, at)), query)
+        with revision_at(history, at) as revision:
+            report = _walked(PastTree(connection, history, revision), query)
     if as_json:
         print_json(report)
     else:
@@ -91,7 +92,9 @@ def du(
 def _present(connection: Connection, admin: str, data_dir: str | None, query: Query) -> Report:
     """With `--admin` alone, the default of `--hosts` is not used: it may be another cluster's."""
     if is_admin_given() and not connection.hosts:
-        return measured_by_server(connection, admin_client(admin, connection.auth, data_dir), query)
+        given = admin_client(admin, connection.auth, data_dir)
+        with about_typed(PastTree(connection, given, None), query.path):
+            return measured_by_server(connection, given, query)
     connection = replace(connection, token_dir=data_dir)
     with connection.open() as client:
         tree = LiveTree(connection, client)
@@ -152,7 +155,7 @@ def measured_by_server(connection: Connection, admin: AdminClient, query: Query)
 def _walked(tree: TreeReader, query: Query) -> Report:
     sizes = Sizes(query.path.encode(), query.depth, query.limit, query.order)
     above = query.path.rstrip("/").count("/")
-    with about(query.path), count_progress("Reading znodes", None) as advance:
+    with about_typed(tree, query.path), count_progress("Reading znodes", None) as advance:
         for (path, stat, *_), _ in Walk(tree, query.path):
             if stat is not None:
                 level = path.rstrip("/").count("/") - above

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial, wraps
 from http import HTTPStatus
@@ -23,9 +24,18 @@ from znoded.cli.connection.admin_client import (
     is_admin_given,
 )
 from znoded.cli.connection.repeats import repeated, repeated_result, when_available
-from znoded.cli.connection.zk_client import Command, Connection, about, connection_options, failure
-from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_of
+from znoded.cli.connection.zk_client import (
+    ERRORS,
+    Command,
+    Connection,
+    RequestFailed,
+    about,
+    connection_options,
+    failure,
+)
+from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.output import session_text, warn
+from znoded.cli.suggestions import similar_name
 from znoded.jute.stat import Stat
 
 PAGE_CHILDREN = 10_000
@@ -95,14 +105,16 @@ class LiveTree:
 
 
 class PastTree:
-    """The tree as it was at one revision."""
+    """The tree as it was at one revision; with None, as the admin listener has it at each request."""
 
-    def __init__(self, connection: Connection, admin: AdminClient, revision: int, *, own_hash: bool = False) -> None:
+    def __init__(
+        self, connection: Connection, admin: AdminClient, revision: int | None, *, own_hash: bool = False
+    ) -> None:
         """With `own_hash`, an ACL shows the password hash of the caller's login also without ADMIN."""
         self.connection = connection
         self._admin = admin
-        self.revision = revision
-        self._options = {"revision": revision, **({"own_hash": 1} if own_hash else {})}
+        self._options = {} if revision is None else {"revision": revision}
+        self._options |= {"own_hash": 1} if own_hash else {}
         #: The subtree that is being walked, and one page of it: the znodes, and the names by their parents.
         self._walked: str | None = None
         self._page: dict[str, Znode] = {}
@@ -118,7 +130,7 @@ class PastTree:
                 yield self._page[path]
                 continue
             try:
-                znode = _whole_znode(path, self._ask("/znode", path))
+                znode = whole_znode(path, self._ask("/znode", path))
             except NoAuthError:
                 yield Znode(path, None)
             except NoNodeError:
@@ -140,7 +152,7 @@ class PastTree:
         chroot = self.connection.chroot
         for answer in page["znodes"]:
             path = answer["path"].removeprefix(chroot)
-            znode = self._page[path] = Znode(path, None) if answer.get("denied") else _whole_znode(path, answer)
+            znode = self._page[path] = Znode(path, None) if answer.get("denied") else whole_znode(path, answer)
             self._names.setdefault(parent_path(path), []).append(znode.name)
 
     def children(self, path: str) -> list[str]:
@@ -184,7 +196,8 @@ def parent_path(path: str) -> str:
     return "" if path == "/" else path.rpartition("/")[0] or "/"
 
 
-def _whole_znode(path: str, answer: Any) -> Znode:
+def whole_znode(path: str, answer: Any) -> Znode:
+    """As `znode_of`, with the ACL and the kind."""
     acl = [ACL(entry["perms"], Id(entry["scheme"], entry["id"])) for entry in answer["acl"]]
     return znode_of(path, answer)._replace(acl=acl, kind=0 if answer.get("container") else answer.get("ttl_ms"))
 
@@ -207,6 +220,47 @@ def read_one(tree: TreeReader, path: str, *, full: bool = False) -> tuple[Znode,
     if znode is None or znode.stat is None:
         raise failure(path, NoNodeError() if znode is None else NoAuthError())
     return znode, znode.stat
+
+
+def is_missing(tree: TreeReader, path: str) -> bool:
+    """Whether a znode is known not to exist."""
+    with suppress(click.ClickException, *ERRORS):
+        return not list(tree.read([path]))
+    return False
+
+
+def similar_path(tree: TreeReader, path: str) -> str | None:
+    """A readable znode that `path` looks like a slip for. It lists with the caller's rights, and never fails."""
+    with suppress(click.ClickException, *ERRORS):
+        found = "/"
+        for name in path.split("/")[1:]:
+            if not list(tree.read([child_path(found, name)])):
+                is_narrow = read_one(tree, found)[1].num_children <= PAGE_CHILDREN
+                if not is_narrow or (similar := similar_name(name, tree.children(found))) is None:
+                    return None
+                name = similar
+            found = child_path(found, name)
+        return read_one(tree, found)[0].path if found != path else None
+    return None
+
+
+def path_hint(tree: TreeReader, path: str) -> str:
+    """What to append to a message about a missing znode; empty unless its path looks mistyped."""
+    if tree.connection.chroot and is_missing(tree, "/"):
+        return f"; the chroot {tree.connection.chroot} does not exist"
+    return f"; did you mean {similar}?" if (similar := similar_path(tree, path)) else ""
+
+
+@contextmanager
+def about_typed(tree: TreeReader, path: str) -> Iterator[None]:
+    """As `about`, for a path that the user typed: if it does not exist, the error has a hint."""
+    try:
+        with about(path):
+            yield
+    except RequestFailed as failed:
+        if isinstance(failed.error, NoNodeError) and failed.path == path:
+            raise RequestFailed(path, failed.error, f"no such znode{path_hint(tree, path)}") from failed.error
+        raise
 
 
 class Walk:
@@ -281,12 +335,14 @@ def reader_options(command: Command) -> Command:
     ) -> int | None:
         if at is not None:
             history = history_client(connection, admin, data_dir)
-            with about(others["path"]):
-                return command(tree=PastTree(connection, history, revision_of(history, at)), **others)
+            with revision_at(history, at) as revision:
+                past = PastTree(connection, history, revision)
+                with about_typed(past, others["path"]):
+                    return command(tree=past, **others)
         if click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE:
             raise click.ClickException("--admin is used only with --at; the present is read by --hosts")
         connection = replace(connection, token_dir=data_dir)
-        with connection.open() as client, about(others["path"]):
-            return command(tree=LiveTree(connection, client), **others)
+        with connection.open() as client, about_typed(live := LiveTree(connection, client), others["path"]):
+            return command(tree=live, **others)
 
     return with_tree

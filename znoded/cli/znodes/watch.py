@@ -10,14 +10,25 @@ from queue import Empty, Queue
 from typing import Any, NamedTuple
 
 import click
-from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError, NoNodeError, UnimplementedError
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.cli.connection.zk_client import Connection, about, failure, path_argument, pipelined, superuser_options
+from znoded.cli.connection.repeats import repeated_result
+from znoded.cli.connection.zk_client import (
+    CONNECTION_LOST,
+    Connection,
+    about,
+    failure,
+    path_argument,
+    pipelined,
+    superuser_options,
+)
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
-from znoded.cli.znodes.tree_reader import child_path
+from znoded.cli.znodes.recursive_watch import Notification, RecursiveWatch
+from znoded.cli.znodes.tree_reader import LiveTree, child_path, parent_path, path_hint
+from znoded.watches.catch_up import NO_ZXID
 
 _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}
 #: In the queue of paths to read again: all of them.
@@ -25,17 +36,19 @@ EVERYTHING = ""
 
 
 class Event(NamedTuple):
-    """`revision` is None where the value was not read."""
+    """One line of output. `revision` is None where the value was not read."""
 
     kind: str
     path: str
     revision: int | None = None
     value: bytes | None = None
+    #: Whether the value could no longer be read.
+    is_value_unknown: bool = False
 
 
 @click.command()
 @path_argument()
-@click.option("-r", "--recursive", is_flag=True, help="Watch the whole subtree, with values.")
+@click.option("-r", "--recursive", is_flag=True, help="Print every change in the subtree, with values.")
 @click.option("-n", "--count", type=click.IntRange(1), help="Exit after so many changes.")
 @json_option
 @superuser_options
@@ -43,7 +56,10 @@ def watch(connection: Connection, path: str, recursive: bool, count: int | None,
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
     with connection.open() as client, about(path):
         watcher = Watcher(connection, client, path, recursive)
-        _print(watcher.begin(), as_json)
+        state = watcher.begin()
+        if state.kind == "absent" and (hint := path_hint(LiveTree(connection, client), path)):
+            warn(f"{path}: no such znode yet{hint}")
+        _print(state, as_json)
         for event in islice(watcher.changes(), count):
             _print(event, as_json)
 
@@ -52,15 +68,21 @@ def _print(event: Event, as_json: bool) -> None:
     now = time_text(int(time.time() * 1000))
     if as_json:
         read = {} if event.revision is None else {"revision": event.revision, **value_fields(event.value)}
+        read |= {"value_unknown": True} if event.is_value_unknown else {}
         print_json({"time": now, "event": event.kind, "path": event.path, **read}, one_line=True)
     else:
         value = "" if event.revision is None else f" = {preview(event.value)}"
+        value += " (value unknown)" if event.is_value_unknown else ""
         print_line(f"{now} {event.kind} {event.path}{value}", _COLOURS.get(event.kind, ""))
     sys.stdout.flush()
 
 
 class Watcher:
-    """Compares each znode with what was last seen whenever a watch fires, and all of them after a reconnect."""
+    """Compares each znode with what was last seen whenever a watch fires, and all of them after a reconnect.
+
+    The changes of a subtree come from a recursive watch. Comparing then finds what the server does not tell: znodes
+    that may not be read, and the result of changes that it cannot replay.
+    """
 
     def __init__(self, connection: Connection, client: Any, root: str, recursive: bool) -> None:
         self._connection = connection
@@ -70,12 +92,21 @@ class Watcher:
         #: Path -> its czxid, its mzxid and its children's paths.
         self._seen: dict[str, tuple[int, int, set[str]]] = {}
         self._denied: set[str] = set()
-        self._stale: Queue[str] = Queue()
+        #: The paths to compare. None only ends the wait.
+        self._stale: Queue[str | None] = Queue()
         self._states: Queue[str] = Queue()
+        self._watch = RecursiveWatch(connection, client, root, lambda: self._stale.put(None)) if recursive else None
         client.add_listener(self._state_changed)
 
     def begin(self) -> Event:
         """Set the watches. Returns the state of the root."""
+        try:
+            if self._watch:
+                self._watch.ensure_set()
+        except UnimplementedError:
+            warn("this server has no recursive watches (ZooKeeper 3.6), so changes in quick succession can be missed")
+            self._watch = None
+            repeated_result(self._connection, self._client, lambda: self._client.sync_async("/"))  # it disconnects
         events = list(self._refresh([self._root]))
         return events[0]._replace(kind="exists") if events else Event("absent", self._root)
 
@@ -96,9 +127,49 @@ class Watcher:
             if not self._client.connected:
                 continue
             try:
-                yield from self._refresh(sorted({self._root, *self._seen}) if EVERYTHING in stale else list(stale))
-            except (ConnectionLoss, SessionExpiredError, KazooTimeoutError):
+                yield from self._catch_up(stale)
+            except (*CONNECTION_LOST, KazooTimeoutError):
                 self._stale.put(EVERYTHING)
+
+    def _catch_up(self, stale: dict[str | None, None]) -> Iterator[Event]:
+        if watch := self._watch:
+            watch.ensure_set()
+            for notification, request in pipelined(watch.pending(), self._send_for_value):
+                event = self._notified(notification, request)
+                watch.remove_oldest()
+                if event.kind == "created":
+                    stale[event.path] = None
+                yield event
+            if gap := watch.gap:
+                watch.gap, stale[EVERYTHING] = "", None
+                warn(f"changes may be missing: {gap}; what differs now follows")
+        paths = sorted({self._root, *self._seen}) if EVERYTHING in stale else list(filter(None, stale))
+        yield from (event for event in self._refresh(paths) if not (watch and watch.is_pending(event.path)))
+
+    def _send_for_value(self, notification: Notification) -> Any:
+        return None if notification.kind == "deleted" else self._client.get_async(notification.path)
+
+    def _notified(self, notification: Notification, request: Any) -> Event:
+        """Note a change as seen. Its event has a value only if this change wrote it."""
+        kind, path = notification.kind, notification.path
+        siblings, children = (
+            self._seen[each][2] if each in self._seen else set() for each in (parent_path(path), path)
+        )
+        if request is None:
+            siblings.discard(path)
+            self._seen.pop(path, None)
+            return Event(kind, path)
+        siblings.add(path)
+        try:
+            value, stat = self._connection.result(request)
+        except (NoNodeError, NoAuthError):
+            self._seen.setdefault(path, (0, 0, children))
+            return Event(kind, path, is_value_unknown=True)
+        if notification.is_overwritten or notification.zxid not in (NO_ZXID, stat.mzxid):
+            self._seen[path] = stat.czxid, notification.zxid, children
+            return Event(kind, path, is_value_unknown=True)
+        self._seen[path] = stat.czxid, stat.mzxid, children
+        return Event(kind, path, stat.mzxid, value)
 
     def _state_changed(self, state: str) -> None:
         self._states.put(state)
@@ -110,16 +181,26 @@ class Watcher:
 
     def _send(self, path: str) -> tuple[Any, ...]:
         client = self._client
+        if self._watch:  # before ZooKeeper 3.9, a data watch would replace the recursive one
+            return client.get_async(path), client.get_children_async(path, self._fired)
         if path == self._root:
             client.exists_async(path, self._fired)  # the only watch that a missing znode can have
         return client.get_async(path, self._fired), client.get_children_async(path, self._fired)
+
+    def _result(self, request: Any) -> Any:
+        """The answer to a read. After a reconnect it counts as lost, since the replay has to come first."""
+        try:
+            return self._connection.result(request)
+        finally:
+            if self._watch and not self._watch.is_set:
+                raise ConnectionLoss
 
     def _refresh(self, paths: list[str]) -> Iterator[Event]:
         while paths:
             unread: list[str] = []
             for path, requests in pipelined(paths, self._send):
                 try:
-                    (value, stat), names = map(self._connection.result, requests)
+                    (value, stat), names = map(self._result, requests)
                 except NoNodeError:
                     yield from self._forget(path)
                 except NoAuthError as error:

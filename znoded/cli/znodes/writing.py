@@ -32,7 +32,16 @@ from znoded.cli.output import json_option, print_json, print_line, printable, wa
 from znoded.cli.progress import count_progress
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.znodes.acl_text import parse_arguments
-from znoded.cli.znodes.tree_reader import SYSTEM, LiveTree, Walk, child_path, server_path, stat_fields
+from znoded.cli.znodes.tree_reader import (
+    SYSTEM,
+    LiveTree,
+    Walk,
+    about_typed,
+    child_path,
+    path_hint,
+    server_path,
+    stat_fields,
+)
 from znoded.jute.stat import Stat
 from znoded.units import counted
 
@@ -104,7 +113,10 @@ def create(
             created, stat = connection.result(request)
         except NoNodeError as error:
             missing = printable(server_path(connection, parent))
-            raise RequestFailed(path, error, f"the parent {missing} does not exist; --parents creates it") from error
+            hint = path_hint(LiveTree(connection, client), parent)
+            raise RequestFailed(
+                path, error, f"the parent {missing} does not exist; --parents creates it{hint}"
+            ) from error
         if as_json:
             print_json({"path": created, "stat": stat_fields(Stat(*stat))})
         else:
@@ -154,7 +166,7 @@ def set_(
     if value is None and file is None and not is_null:
         raise click.ClickException("give a VALUE, - for standard input, --file or --null")
     content = _value(value, file, is_null)
-    with connection.open() as client, about(path):
+    with connection.open() as client, about_typed(LiveTree(connection, client), path):
         stat = connection.result(client.set_async(path, content, version))
     if as_json:
         print_json({"path": path, "stat": stat_fields(Stat(*stat))})
@@ -186,9 +198,10 @@ def rm(
         raise click.ClickException(f"refusing to delete {SYSTEM}: it belongs to the server")
     if recursive and version != -1:
         raise click.ClickException("--version cannot be used with --recursive")
-    with connection.open() as client, about(path), ExitStack() as stack:
-        tree = LiveTree(connection, client)
+    with connection.open() as client, about_typed(tree := LiveTree(connection, client), path), ExitStack() as stack:
         paths = [] if force and not list(tree.read([path])) else [path]
+        if not paths and (hint := path_hint(tree, path)):
+            warn(f"{path}: no such znode{hint}")
         in_batches = 0
         walk = Walk(tree, path, depth=None if recursive else 0, system=False)
         show_undo = stack.enter_context(deletion_notice(tree, path, walk)) if paths and recursive else lambda: None
@@ -284,7 +297,8 @@ def write_each(
                         done += 1
                         continue
                     if not (path in blocked and isinstance(error, NotEmptyError)):
-                        warn(connection.explained(tree.client, failure(path, error)).message)
+                        hint = path_hint(tree, path) if isinstance(error, NoNodeError) and len(paths) == 1 else ""
+                        warn(connection.explained(tree.client, failure(path, error)).message + hint)
                     blocked.add(path.rpartition("/")[0])
             advance(1)
     return done

@@ -1,0 +1,106 @@
+"""Reads deleted znodes from the history, as they last were."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Any
+from urllib.parse import urlencode
+
+import click
+
+from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.repeats import when_available
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.history.moment import history_reach
+from znoded.cli.progress import count_progress
+from znoded.cli.suggestions import similar_name
+from znoded.cli.znodes.tree_reader import (
+    SYSTEM,
+    PastTree,
+    Znode,
+    child_path,
+    parent_path,
+    path_hint,
+    server_path,
+    whole_znode,
+    znode_of,
+)
+
+#: A page of a subtree's changes may have to search the whole history.
+SUBTREE_TIMEOUT_S = 120.0
+PAGE_CHANGES = 1_000
+
+
+class Deletions:
+    """The deletions after one revision and up to another. Its methods raise ClickException.
+
+    It leaves out ephemerals, and znodes that one transaction both created and deleted: no client could read those.
+    """
+
+    def __init__(self, connection: Connection, admin: AdminClient, after: int, until: int) -> None:
+        self._connection = connection
+        self._admin = admin
+        self._after, self._until = after, until
+        #: Whether ACLs have hidden any.
+        self.has_hidden = False
+
+    def of_subtree(self, root: str) -> dict[str, Znode]:
+        """The last znode that was deleted at each path."""
+        found: dict[str, Znode] = {}
+        with count_progress("reading", None) as advance:
+            for path, change in self._newest_first(root):
+                if path not in found:
+                    found[path] = self._znode(path, change)
+                    advance(1)
+        return found
+
+    def of_path(self, path: str) -> Znode | None:
+        """The last znode that was deleted at this path, if it may be read."""
+        return next((self._znode(path, change) for each, change in self._newest_first(path) if each == path), None)
+
+    def _newest_first(self, root: str) -> Iterator[tuple[str, Any]]:
+        """Each path with its change. znoded 0.5 ignores `deleted_after`, and sends all changes."""
+        connection, cursor = self._connection, ""
+        while cursor is not None:
+            route = _route(connection, root, deleted_after=self._after, cursor=cursor)
+            page = when_available(connection, partial(self._admin.json_if_found, "GET", route, None, SUBTREE_TIMEOUT_S))
+            if page is None:
+                raise click.ClickException(f"{self._admin.url} is too old: --deleted-only needs znoded 0.5")
+            if page["oldest_revision"] > self._after:
+                raise click.ClickException(f"the history was compacted meanwhile: {history_reach(self._admin)}")
+            self.has_hidden |= page["has_hidden"]
+            for change in page["changes"]:
+                if change["revision"] <= self._after:
+                    return
+                if change["kind"] == "deleted" and not change["path"].startswith(f"{SYSTEM}/"):
+                    stat = change["previous"]["stat"]
+                    if stat["czxid"] != change["revision"] <= self._until and not stat["ephemeral_owner"]:
+                        yield change["path"].removeprefix(connection.chroot) or "/", change
+            cursor = page["next"]
+
+    def _znode(self, path: str, change: Any) -> Znode:
+        if "acl" in change["previous"]:
+            return whole_znode(path, change["previous"])
+        before = PastTree(self._connection, self._admin, change["revision"] - 1, own_hash=True)  # znoded 0.5
+        return next(before.read([path]), Znode(path, None))._replace(value=znode_of(path, change["previous"]).value)
+
+
+def hint_with_deleted(connection: Connection, admin: AdminClient, path: str) -> str:
+    """As `path_hint` for the present, but it also tries the names that were last deleted beside `path`."""
+    if hint := path_hint(PastTree(connection, admin, None), path):
+        return hint
+    parent = parent_path(path)
+    with suppress(click.ClickException):
+        page = admin.json("GET", _route(connection, parent, deleted_after=0))
+        paths = (change["path"].removeprefix(connection.chroot) for change in page["changes"])
+        names = {each.rpartition("/")[2] for each in paths if each and parent_path(each) == parent}
+        if name := similar_name(path.rpartition("/")[2], names):
+            return f"; did you mean {child_path(parent, name)}?"
+    return ""
+
+
+def _route(connection: Connection, root: str, **parameters: object) -> str:
+    query = {"path": server_path(connection, root), "fold": "false", "limit": PAGE_CHANGES, "own_hash": 1}
+    return f"/znode/changes?{urlencode(query | parameters)}"

@@ -1,0 +1,145 @@
+"""A persistent recursive watch on a Kazoo client, which has none of its own."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from kazoo.protocol.connection import WATCH_XID
+from kazoo.protocol.serialization import Watch
+
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.znodes.tree_reader import server_path
+from znoded.feature_level import BUILD_ID
+from znoded.jute.ops import AddWatchMode, EventType, Op
+from znoded.jute.records import AddWatchRequest, SetWatches2Request
+from znoded.recipes.connection import send_request
+from znoded.watches.catch_up import NO_ZXID
+
+#: Further notifications are dropped, as when nobody reads the output.
+MAX_PENDING = 500_000
+_KINDS = {EventType.NODE_CREATED: "created", EventType.NODE_DATA_CHANGED: "changed", EventType.NODE_DELETED: "deleted"}
+
+
+@dataclass(slots=True)
+class Notification:
+    """One change. ZooKeeper before 3.9 sends NO_ZXID."""
+
+    kind: str
+    path: str
+    zxid: int
+    #: Whether the path has changed again, and the zxid cannot tell the two changes apart.
+    is_overwritten: bool = False
+
+
+class RecursiveWatch:
+    """Collects the notifications of a subtree, each once and in order. `wake` is called on Kazoo's thread."""
+
+    def __init__(self, connection: Connection, client: Any, root: str, wake: Callable[[], None]) -> None:
+        self._connection = connection
+        self._client = client
+        self._root = server_path(connection, root).encode()
+        self._wake = wake
+        self._lock = threading.Lock()
+        self._pending: deque[Notification] = deque()
+        self._latest: dict[str, Notification] = {}
+        self.is_set = False
+        #: What has come before the reply that sets the watch.
+        self._early: list[Notification] = []
+        #: All changes up to this zxid have come, and so many of the next. A replay repeats those.
+        self._zxid = NO_ZXID
+        self._received = self._repeats = 0
+        #: Why notifications are missing. The caller resets it.
+        self.gap = ""
+        self._read_header, client._connection._read_header = client._connection._read_header, self._read_frame
+        client.add_listener(self._state_changed)
+
+    def ensure_set(self) -> None:
+        """Set the watch unless this connection has it, and ask for what was missed. Raises Kazoo's errors."""
+        if self.is_set:
+            return
+        replays = self._zxid != NO_ZXID and self._can_replay()
+        if replays:
+            op, body = Op.SET_WATCHES2, SetWatches2Request(self._zxid, (), (), (), (), (self._root,)).encode()
+        else:
+            op, body = Op.ADD_WATCH, AddWatchRequest(self._root, AddWatchMode.PERSISTENT_RECURSIVE).encode()
+        self._early = []
+        self._connection.result(send_request(self._client, op, body, lambda *_: self._confirmed(replays)))
+
+    def pending(self) -> list[Notification]:
+        """The notifications that have not been removed, oldest first."""
+        with self._lock:
+            return list(self._pending)
+
+    def is_pending(self, path: str) -> bool:
+        """Whether one of them is about this path. A notification precedes any reply that shows its change."""
+        return path in self._latest
+
+    def remove_oldest(self) -> None:
+        """Remove the first of the pending notifications."""
+        with self._lock:
+            oldest = self._pending.popleft()
+            if self._latest[oldest.path] is oldest:
+                del self._latest[oldest.path]
+
+    def _can_replay(self) -> bool:
+        """Whether the server is a znoded that has come as far as the last one. ZooKeeper silently replays nothing."""
+        self._connection.result(self._client.sync_async("/"))
+        with suppress(OSError):
+            ask = partial(self._connection.word, self._client.handler.dialled)
+            is_znoded = BUILD_ID in ask(b"srvr") or "znoded.version=" in ask(b"envi")
+            return is_znoded and self._client.last_zxid >= self._zxid
+        return False
+
+    # ---- on Kazoo's thread
+
+    def _state_changed(self, _state: str) -> None:
+        self.is_set, self._early = False, []
+
+    def _confirmed(self, is_replay: bool) -> None:
+        self._repeats = self._received if is_replay else 0
+        if self._zxid != NO_ZXID and not is_replay:
+            self.gap = "this server does not replay the changes that were made without a connection"
+        for each in self._early:
+            if is_replay and each.zxid == NO_ZXID:  # derived from the present state
+                self.gap = "the server's history cannot replay the changes that were made without a connection"
+            else:
+                self._add(each)
+        self.is_set, self._early = True, []
+        self._advance(self._client.last_zxid)
+
+    def _read_frame(self, timeout_s: float) -> Any:
+        header, buffer, offset = frame = self._read_header(timeout_s)
+        if header.xid == WATCH_XID:
+            event, _ = Watch.deserialize(buffer, offset)
+            if event.type in _KINDS:
+                notification = Notification(_KINDS[event.type], self._client.unchroot(event.path), header.zxid)
+                (self._add if self.is_set else self._early.append)(notification)
+        elif self.is_set and header.zxid > self._zxid:
+            self._advance(header.zxid)
+        return frame
+
+    def _advance(self, zxid: int) -> None:
+        self._zxid, self._received, self._repeats = zxid, 0, 0
+
+    def _add(self, notification: Notification) -> None:
+        if notification.zxid > self._zxid + 1:
+            self._advance(notification.zxid - 1)
+        if self._repeats:
+            self._repeats -= 1
+            return
+        self._received += 1
+        with self._lock:
+            if (previous := self._latest.get(notification.path)) and previous.zxid == notification.zxid:
+                previous.is_overwritten = True
+            if len(self._pending) >= MAX_PENDING:
+                self.gap = f"the output fell more than {MAX_PENDING} changes behind"
+                return
+            self._latest[notification.path] = notification
+            self._pending.append(notification)
+        self._wake()
