@@ -42,5 +42,11 @@ def counted(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
+def rough_duration(seconds: int) -> str:
+    """`90s`, `5m`, `3d`: in the largest unit of which there are two, rounded down."""
+    units = ((86_400, "d"), (3_600, "h"), (60, "m"))
+    return next((f"{seconds // size}{unit}" for size, unit in units if seconds >= 2 * size), f"{seconds}s")
+
+
 def _billionths(whole: str, fraction: str) -> int:
     return int(whole + fraction.ljust(9, "0"))

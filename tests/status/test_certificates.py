@@ -25,7 +25,7 @@ def write(path: Path, *years: int) -> None:
 
 
 def years(expiry: CertificateExpiry) -> dict[str, int]:
-    metrics: list[Any] = list(expiry.metrics())
+    metrics: list[Any] = [each for each in expiry.metrics() if each.name == "certificate_expiry_timestamp_seconds"]
     return {each.labels["use"]: datetime.fromtimestamp(each.value, UTC).year for each in metrics}
 
 

@@ -52,7 +52,7 @@ class Pki:
         self.crl_url = self.crl.as_uri()
         self.revoke()
 
-    def issue(self, subject: str, days: int = 1) -> Issued:
+    def issue(self, subject: str, days: int = 30) -> Issued:
         """For 127.0.0.1 and localhost, until `days` from now."""
         now = datetime.now(UTC)
         point = x509.DistributionPoint([x509.UniformResourceIdentifier(self.crl_url)], None, None, None)

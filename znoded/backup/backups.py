@@ -57,6 +57,7 @@ class Backups:
         self._one_at_a_time = DeferredLock()
         self._last_done_s: float | None = None
         self._failure_count = 0
+        self._request_failed_s: float | None = None
 
     def to_directory(self, is_limited: bool = False) -> Deferred[str]:
         """Make a seed beside the data directory, or inside it if its parent is read-only. Fires with its path.
@@ -87,6 +88,9 @@ class Backups:
         if self._last_done_s is not None:
             text = "When this member last finished a backup"
             yield gauge("last_backup_timestamp_seconds", self._last_done_s, "seconds since 1970", text, PARENT)
+        if self._request_failed_s is not None:
+            text = "When a requested backup failed at this member, unless one has succeeded here since"
+            yield gauge("failed_backup_timestamp_seconds", self._request_failed_s, "seconds since 1970", text, PARENT)
 
     def found(self, time_s: float) -> None:
         """A backup of this time is stored, though another member or process may have made it."""
@@ -94,7 +98,7 @@ class Backups:
 
     def done(self, how: str) -> None:
         """Count and log a backup that is complete."""
-        self._last_done_s = time.time()
+        self._last_done_s, self._request_failed_s = time.time(), None
         log.info("a backup was {how}", how=how)
 
     def failed(self, why: str) -> None:
@@ -103,6 +107,7 @@ class Backups:
         log.error("a backup failed: {error}", error=why)
 
     def _failed(self, failure: Failure) -> Failure:
+        self._request_failed_s = time.time()
         self.failed(failure.getErrorMessage())
         return failure
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import io
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from typing import Any, BinaryIO
 
@@ -22,6 +22,7 @@ from znoded.backup.backups import Backups
 from znoded.backup.extras import extra_needed, open_store
 from znoded.backup.store import CELL_DIGITS, BackupError, Store, Stored, backups_among
 from znoded.config.schema import BackupConfig
+from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter
@@ -46,6 +47,9 @@ class Schedule:
         self._due_s = 0.0
         self._backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S)
         self._term = 0
+        #: Since when this leader owes a backup, and how often it has failed to take it.
+        self._owed_since_s: float | None = None
+        self._failures = 0
         self._running: Deferred[None] | None = None
         self._store_call: Deferred[Any] | None = None
 
@@ -61,9 +65,19 @@ class Schedule:
         if self._running is not None:
             await self._running
 
+    def metrics(self) -> Iterator[Metric]:
+        """How the backup that is due is going. A backup on request changes nothing here."""
+        due_s = 0 if self._owed_since_s is None else self._reactor.seconds() - self._owed_since_s
+        yield gauge("scheduled_backup_due_seconds", due_s, "seconds", "For how long a backup has been due", PARENT)
+        yield gauge("scheduled_backup_failures", self._failures, "attempts", "Failures since it became due", PARENT)
+
     def _check(self) -> None:
         replica = self._replica
         is_due = replica.term != self._term or self._reactor.seconds() >= self._due_s
+        if not replica.leads:
+            self._owed_since_s, self._failures = None, 0
+        elif is_due and self._owed_since_s is None:
+            self._owed_since_s = self._reactor.seconds()
         if is_due and replica.leads and (self._running is None or self._running.called):
             self._term = replica.term
             self._running = Deferred.fromCoroutine(self._run())
@@ -83,7 +97,9 @@ class Schedule:
                 await self._take(cell)
                 await self._in_thread(self._clean_up, cell, stored)
             self._backoff.reset()
+            self._owed_since_s, self._failures = None, 0
         except (BackupError, StorageError, OSError) as error:
+            self._failures += 1
             wait_s = min(self._backoff.next(), interval_s)
             if self._checks.running:
                 self._backups.failed(f"{error}; retrying in {wait_s:.0f} s")

@@ -30,8 +30,11 @@ from znoded.status.process import garbage_metrics
 from znoded.status.slow_log import SlowLog
 
 
-def memory_monitor(process: Process, front_ends: Iterable[FrontEnd[Any]]) -> MemoryMonitor:
-    return MemoryMonitor(process.config, process.reactor, process.memory_limit, [each.tree for each in front_ends])
+def memory_monitor(process: Process, front_ends: Sequence[FrontEnd[Any]]) -> MemoryMonitor:
+    monitor = MemoryMonitor(process.config, process.reactor, process.memory_limit, [each.tree for each in front_ends])
+    for each in front_ends:
+        each.words.server.register_in_mntr(monitor.metrics)
+    return monitor
 
 
 def process_features(process: Process, memory: MemoryMonitor) -> list[Feature]:

@@ -34,6 +34,7 @@ from znoded.member.application import Leadership, ReconfigPlanner, costs_of, flo
 from znoded.member.file_membership import FileMembership
 from znoded.member.health import MemberHealth, RolloutReadiness, survey
 from znoded.member.membership import members_report, membership_command
+from znoded.member.metrics import disk_metrics
 from znoded.member.monitors import PeerWait, StartMarker, VolumeWatch
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.peer_messages import HeardSessions, member_neighbour, other_members
@@ -175,6 +176,7 @@ def member_features(
     replica, access = member.backend, OperatorAccess(config.data_dir, config.auth)
     api, api_connections = http_api(server)
     moves = Moves(reads_of(member), server.moves, replica.propose, lambda: replica.cluster_id)
+    member.words.server.register(partial(disk_metrics, replica))
     memory = memory_monitor(process, [member])
     voter_memory = VoterMemory(member.tree, replica, reactor, lambda: memory.room_bytes)
     features = [
@@ -240,10 +242,12 @@ def _in_place(member: FrontEnd[Replica], operators: OperatorListeners) -> Featur
 
 def _backups(member: FrontEnd[Replica]) -> Feature:
     backups = Backups(member.reactor, member.backend, member.tree)
+    member.words.server.register_in_mntr(backups.metrics)
     on_request = Feature(routes=[Backup(backups)], metrics=[backups.metrics])
     if not member.config.backup:
         return on_request
     schedule = Schedule(member.config.backup, backups, member.backend, member.reactor)
+    member.words.server.register(schedule.metrics)
     return replace(on_request, start=schedule.start, stop=schedule.stop)
 
 

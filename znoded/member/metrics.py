@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 
 from znoded.config.schema import BackupConfig
@@ -41,6 +42,19 @@ def log_metrics(replica: Replica) -> Iterator[Metric]:
     yield counter("leader_changes", timings.leader_changes, "changes", "Leaders seen after the first one", PARENT)
     yield counter("looking_count", timings.leaderless_count, "times", "No leader was known", PARENT)
     yield durations("election_duration_seconds", timings.elections, "Without a leader", PARENT, "election_time")
+
+
+def disk_metrics(replica: Replica) -> Iterator[Metric]:
+    """Of the fuller one of the checkpoint's disk and the log's. A disk that hangs is not asked."""
+    if replica.disk_fault:
+        return
+    try:
+        disks = [shutil.disk_usage(path) for path in (replica.directory.state_path, replica.directory.log_path)]
+    except OSError:
+        return
+    _, used, free = min(disks, key=lambda disk: disk.free / (disk.used + disk.free or 1))
+    yield gauge("disk_free_bytes", free, "bytes", "Free space on the disk of the data directory", PARENT)
+    yield gauge("disk_size_bytes", used + free, "bytes", "Its used and free space together", PARENT)
 
 
 def schedule_metric(backup: BackupConfig | None) -> Metric:

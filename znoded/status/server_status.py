@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
 from typing import Any
 
 from twisted.internet.address import IPv4Address, IPv6Address
 
+from znoded.addresses import Address
 from znoded.config import Config
 from znoded.metrics.metric import PARENT, Metric, MetricSource, gauge, info
 from znoded.status.clients import Clients
@@ -42,6 +44,10 @@ class ServerStatus:
     def register(self, *sources: MetricSource) -> None:
         """Have these metrics in `mntr` and in `/metrics` too."""
         self._sources += sources
+
+    def register_in_mntr(self, source: MetricSource) -> None:
+        """Have metrics in `mntr` that `/metrics` gets from elsewhere, since they exist before the server serves."""
+        self.register(lambda: (replace(metric, has_znoded_name=False) for metric in source()))
 
     def metrics(self) -> Iterator[Metric]:
         """Only while it is `serving`. What ZooKeeper measures too has its name and unit."""
@@ -88,6 +94,16 @@ class ServerStatus:
         return first_port(self._listeners.tls_addresses)
 
     @property
+    def client_addresses(self) -> list[str]:
+        """Each HOST:PORT that is listened on without TLS."""
+        return list(map(str, _tcp_addresses(self._listeners.plain_addresses)))
+
+    @property
+    def secure_client_addresses(self) -> list[str]:
+        """Each HOST:PORT that is listened on with TLS."""
+        return list(map(str, _tcp_addresses(self._listeners.tls_addresses)))
+
+    @property
     def uptime_ms(self) -> int:
         return self.state.monotonic_ms() - self._started_ms
 
@@ -115,4 +131,8 @@ def node_count(tree: Tree) -> int:
 
 
 def first_port(addresses: Iterable[Any]) -> int:
-    return next((address.port for address in addresses if isinstance(address, IPv4Address | IPv6Address)), -1)
+    return next((address.port for address in _tcp_addresses(addresses)), -1)
+
+
+def _tcp_addresses(addresses: Iterable[Any]) -> list[Address]:
+    return [Address(each.host, each.port) for each in addresses if isinstance(each, IPv4Address | IPv6Address)]

@@ -1,0 +1,162 @@
+"""Decides what `znoded status` and the web page warn of, from the keys of each server's `mntr`. No I/O, no clock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from typing import Any, NamedTuple
+
+from rich.filesize import decimal
+
+from znoded.units import counted, rough_duration
+
+DAY_S = 86_400
+#: The share of its memory or of its keyspace limit from which the tree gets a warning.
+NEARLY_FULL = 0.8
+#: A disk is nearly full with less free space than both of these.
+DISK_FREE_SHARE, DISK_FREE_BYTES = 0.1, 10 * 10**9
+#: A certificate is near its end with less time left than both. Short-lived ones are renewed before that share.
+CERTIFICATE_LEFT_SHARE, CERTIFICATE_LEFT_S = 0.2, 14 * DAY_S
+#: A scheduled backup may take as long as its interval, within these bounds.
+BACKUP_MIN_S, BACKUP_MAX_S = 10, 3_600
+_EXPIRY = "_certificate_expiry_timestamp_seconds"
+
+
+class HealthWarning(NamedTuple):
+    """`kind` is `backup`, `certificate`, `disk`, `memory`, `keyspace`, `backpressure` or `unchecked`."""
+
+    kind: str
+    message: str
+
+
+class ServerMetrics(NamedTuple):
+    """One member or proxy. `error` says why it has no `values` although it is connected."""
+
+    name: str
+    values: Mapping[str, object]
+    error: str = ""
+
+    @classmethod
+    def from_report(cls, server: Mapping[str, Any]) -> ServerMetrics:
+        """Read one of the `servers` of `GET /cluster`."""
+        return cls(server["name"], server.get("metrics", {}), server["error"] if server["state"] == "failed" else "")
+
+    @property
+    def leads(self) -> bool:
+        return self.values.get("server_state") in ("leader", "standalone")
+
+    def number(self, key: str) -> int:
+        """A value as a whole number; 0 if it is missing, as at ZooKeeper and older releases, or invalid."""
+        with suppress(KeyError, ValueError, OverflowError):
+            return int(float(str(self.values[key])))
+        return 0
+
+    def share(self, key: str, limit_key: str) -> float:
+        """How much of a limit is used; 0 without a limit."""
+        return self.number(key) / limit if (limit := self.number(limit_key)) > 0 else 0
+
+    def smallest_voter(self) -> str:
+        """The name of the member that sets the memory limit; empty if there is no other server to tell it from."""
+        number = self.values.get("tree_memory_limit_member")
+        return "" if number is None or self.values.get("server_state") == "standalone" else f"member {number}"
+
+
+def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[HealthWarning]:
+    """List what needs an operator before it becomes an outage. There must be at least one server."""
+    newest = max(servers, key=lambda each: (each.leads, each.number("tree_memory_bytes")))
+    messages = {
+        "backup": [*_scheduled_backups(servers), *_requested_backups(servers, now_s)],
+        "certificate": [message for each in servers for message in _certificates(each, now_s)],
+        "disk": [message for each in servers for message in _disk(each)],
+        "memory": _memory(newest, servers),
+        "keyspace": _keyspace(newest),
+        "backpressure": _backpressure(servers),
+        "unchecked": [f"{each.name} {each.error}" for each in servers if each.error],
+    }
+    return [HealthWarning(kind, message) for kind, found in messages.items() for message in found]
+
+
+def _scheduled_backups(servers: Sequence[ServerMetrics]) -> Iterator[str]:
+    """Only the leader takes them, so what a former leader saw does not count."""
+    scheduled = [each.name for each in servers if each.number("backup_interval_seconds")]
+    for leader in (each for each in servers if each.leads and "backup_interval_seconds" in each.values):
+        interval_s, due_s = leader.number("backup_interval_seconds"), leader.number("scheduled_backup_due_seconds")
+        last_s = leader.number("last_backup_timestamp_seconds")
+        last = f"the last backup is of {_time(last_s)}" if last_s else "it knows of no backup"
+        if failures := leader.number("scheduled_backup_failures"):
+            failed = f"failed {counted(failures, 'time')} at {leader.name}"
+            yield f"the scheduled backup has {failed}, whose log has the cause; {last}"
+        elif due_s > min(max(interval_s, BACKUP_MIN_S), BACKUP_MAX_S):
+            overdue = f"{rough_duration(due_s)} overdue at {leader.name}"
+            yield f"the scheduled backup is {overdue}, so check backup.destination; {last}"
+        elif scheduled and not interval_s:
+            yield f"none is taken while {leader.name} leads; give it the [backup] table that {scheduled[0]} has"
+
+
+def _requested_backups(servers: Sequence[ServerMetrics], now_s: float) -> Iterator[str]:
+    """A failure counts for a day, or until a backup succeeds at any member."""
+    since_s = max(now_s - DAY_S, *(each.number("last_backup_timestamp_seconds") for each in servers))
+    for each in servers:
+        if (failed_s := each.number("failed_backup_timestamp_seconds")) > since_s:
+            yield f"the backup requested of {each.name} failed at {_time(failed_s)}; its log has the cause"
+
+
+def _certificates(server: ServerMetrics, now_s: float) -> Iterator[str]:
+    """Listeners often share a certificate, which then gets one warning."""
+    uses: dict[int, list[str]] = {}
+    for use in (key.removesuffix(_EXPIRY) for key in server.values if key.endswith(_EXPIRY)):
+        end_s, lifetime_s = server.number(use + _EXPIRY), server.number(f"{use}_certificate_lifetime_seconds")
+        if end_s - now_s < min(CERTIFICATE_LEFT_S, CERTIFICATE_LEFT_SHARE * lifetime_s):
+            uses.setdefault(end_s, []).append(use.rstrip("_0123456789").replace("_ca", " CA"))
+    for end_s, names in sorted(uses.items()):
+        ends = f"expires in {rough_duration(int(end_s - now_s))}," if end_s > now_s else "expired"
+        yield f"a certificate of {server.name} ({', '.join(dict.fromkeys(names))}) {ends} at {_time(end_s)}; renew it"
+
+
+def _disk(server: ServerMetrics) -> Iterator[str]:
+    free, size = server.number("disk_free_bytes"), server.number("disk_size_bytes")
+    if server.values.get("writes_accepted") in (0, "0"):  # a quota or a lack of inodes leaves bytes free
+        yield f"{server.name} refuses writes: its disk is full, or it is stopping"
+    elif free < min(DISK_FREE_SHARE * size, DISK_FREE_BYTES):
+        yield f"{server.name} has only {decimal(free)} of {decimal(size)} free; free some space, or enlarge the disk"
+
+
+def _memory(newest: ServerMetrics, servers: Sequence[ServerMetrics]) -> Iterator[str]:
+    """The smallest voter stands for all voters, also while it is down."""
+    if (share := newest.share("tree_memory_bytes", "tree_memory_limit_bytes")) >= NEARLY_FULL:
+        yield (
+            f"the tree takes {share:.0%} of what {newest.smallest_voter() or 'the server'} has for it, "
+            "and writes that do not fit are refused; delete znodes, or add memory there"
+        )
+        servers = [each for each in servers if not each.leads and each.values.get("server_state") != "follower"]
+    for each in servers:
+        if (share := each.share("memory_used_bytes", "memory_room_bytes")) >= NEARLY_FULL:
+            yield f"the tree takes {share:.0%} of what {each.name} has for it; delete znodes, or add memory there"
+
+
+def _keyspace(newest: ServerMetrics) -> Iterator[str]:
+    if (share := newest.share("keyspace_bytes", "keyspace_limit_bytes")) >= NEARLY_FULL:
+        yield f"the tree takes {share:.0%} of limits.keyspace_bytes; delete znodes, or raise the limit"
+
+
+def _backpressure(servers: Sequence[ServerMetrics]) -> Iterator[str]:
+    """Members slow writes down from half of either limit on."""
+    behind = ", ".join(
+        f"{each.name} ({decimal(each.number(size))} of {decimal(each.number(limit))})"
+        for each in servers
+        for size, limit in (
+            ("log_backlog_bytes", "log_backlog_limit_bytes"),
+            ("unstored_bytes", "unstored_limit_bytes"),
+        )
+        if 2 * each.share(size, limit) >= 1
+    )
+    if any(each.number("backpressure") for each in servers):
+        yield "writes are slowed down because a checkpoint is behind" + (behind and f" at {behind}")
+
+
+def _time(since_1970_s: int) -> str:
+    try:
+        return f"{datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=since_1970_s):%Y-%m-%d %H:%M:%S} UTC"
+    except OverflowError:
+        return "an unknown time"
