@@ -29,7 +29,17 @@ CASES = {
     "admin.require": ("standalone", "cells"),
 }
 PROBES = {"/healthz", "/readyz"}
-STATUS = {"/metrics", "/commands", "/commands/*", "/proxies", "/members", "/migration", "/cells", "/cells/*"}
+STATUS = {
+    "/metrics",
+    "/commands",
+    "/commands/*",
+    "/proxies",
+    "/cluster",
+    "/members",
+    "/migration",
+    "/cells",
+    "/cells/*",
+}
 STATUS |= {"/alarms", "/", "/ui", "/ui/", "/ui/*"}
 DOWNLOADS = {"/backup", "/migration/snapshot"}
 WILDCARDS = {"/commands/*": "/commands/mntr", "/ui/*": "/ui/app.js", "/cells/*": "/cells/one"}

@@ -347,6 +347,34 @@ def test_a_follower_shows_a_failover_a_lost_quorum_and_its_own_restart(page, exp
         expect(page.locator("#status")).to_have_text("Live")
 
 
+def test_a_follower_shows_the_lag_the_addresses_and_the_warnings_of_the_others(page, expect, tmp_path):
+    store = tmp_path / "store"
+    store.write_text("not a directory")
+    cell = CellProcesses(tmp_path, lambda _number: f'[backup]\ndestination = "{store}"\ninterval_ms = 1000\n')
+    for file in (member.directory / "member.toml" for member in cell):
+        file.write_text(re.sub(r"(?m)^client = .*\n", "", file.read_text()))
+    with cell, connected((leader := cell.leader()).address) as client:
+        follower = next(member for member in cell if member is not leader)
+        assert client.Lock("/job").acquire()
+        page.goto(url(follower))
+        expect(page.locator("td[data-label=Lag]")).to_have_text(["0 entries"] * 3)
+        expect(page.locator("td[data-label='Client address']")).to_have_text([member.address for member in cell])
+        expect(page.locator("section", has_text="Warnings")).to_contain_text(["the scheduled backup has failed"])
+        expect(page.locator("#status")).to_have_text("1 warning")
+        for place in "sessions", "locks", "locks/job":
+            page.goto(url(follower, place))
+            expect(page.locator("tbody")).to_contain_text("{}:{}".format(*client._connection._socket.getsockname()))
+        store.unlink()
+        store.mkdir(exist_ok=True)
+        expect(page.locator("#status")).to_have_text("Live")
+
+
+def test_a_time_has_its_zone(browser, expect, server):
+    with browser.new_page(timezone_id="America/St_Johns") as page:
+        page.goto(url(server, "tree/zookeeper"))
+        expect(page.locator("main")).to_contain_text("1969-12-31 20:30:00-03:30")
+
+
 def test_a_member_lists_the_proxies_of_another_and_a_proxy_has_its_own_page(page, expect, tmp_path):
     with CellProcesses(tmp_path, lambda _number: "", size=2) as cell:
         learned, upstream = cell.peer_addresses
@@ -358,7 +386,7 @@ def test_a_member_lists_the_proxies_of_another_and_a_proxy_has_its_own_page(page
                 expect(cells).to_contain_text([MARKUP, "Member 2", "1", "s"])
                 assert page.locator("main img").count() == 0
                 page.goto(url(cell[0], "sessions"))
-                expect(page.locator("tbody")).to_contain_text("known at its proxy")
+                expect(page.locator("tbody")).to_contain_text("127.0.0.1:")
                 page.goto(url(proxy))
                 expect(page.locator("#status")).to_have_text("Live")
                 expect(page.locator("#about")).to_contain_text(f"proxy {MARKUP}")

@@ -165,7 +165,7 @@ def test_the_inherited_superuser_is_its_operator_and_a_members_token_is_not(tier
         client.create("/held", ephemeral=True, acl=[make_digest_acl("ann", "pw", all=True)])
         session = f"0x{client.client_id[0]:x}"
         assert f"{session}\tproxy\t127.0.0.1:" in znoded.ok("sessions")
-        assert f"{session}\tproxy\t-" in Znoded(admin_port=tier.cell[0].admin_port).ok("sessions")
+        assert f"{session}\tproxy\t127.0.0.1:" in Znoded(admin_port=tier.cell[0].admin_port).ok("sessions")
         assert "a proxy has no operator token" in znoded.fails(
             "expire-session", session, "--data-dir", tier.cell[1].data_dir
         )

@@ -11,6 +11,7 @@ from prometheus_client.registry import Collector
 from znoded.access.operator import OperatorAccess
 from znoded.admin.alarms import AlarmRoutes
 from znoded.admin.changes import Changes
+from znoded.admin.cluster_report import ClusterReport
 from znoded.admin.listeners import Metrics
 from znoded.admin.load import LoadReports
 from znoded.admin.sessions import Sessions, expire_error
@@ -70,6 +71,7 @@ ROUTES = (
     Route("GET", "/sessions", Sessions.page, CLIENT, ALL),
     Route("POST", "/sessions/expire", Sessions.expire, OPERATOR, SERVER, reword=expire_error),
     # The cluster
+    Route("GET", "/cluster", ClusterReport.show, STATUS, ALL),
     Route("GET", "/members", Members.show, STATUS, CLUSTER_MEMBER),
     Route("POST", "/members", Members.change, OPERATOR, CLUSTER_MEMBER),
     Route("POST", "/leader/transfer", Leader.transfer, OPERATOR, SERVER),
@@ -153,18 +155,13 @@ def front_end_handlers(server: Server[Any], metrics: Collector, readiness: LookA
         Changes(reads, config.is_proxy),
         SubtreeChanges(reads),
         SubtreeSizes(reads),
-        Sessions(
-            reads,
-            front_end.sessions,
-            words if config.client.workers else None,
-            number,
-            lambda command: front_end.backend.propose([command]),
-        ),
+        Sessions(reads, server.addresses, number, lambda command: front_end.backend.propose([command])),
+        server.report,
         LoadReports(reads, server.survey),
         Page(),
         ClusterView(words, reads.tree, front_end.sessions, lambda: front_end.backend.writable),
         TreeViews(reads),
-        LockViews(reads, Locks(backend)),
+        LockViews(reads, Locks(backend), server.addresses),
         TenantViews(reads, partial(usage_of, server.tenancy)),
     ]
 

@@ -9,6 +9,8 @@ from typing import Any, Generic
 
 from twisted.internet.defer import Deferred
 
+from znoded.admin.client_addresses import ClientAddresses
+from znoded.admin.cluster_report import ClusterReport
 from znoded.api.backend import Backend as ApiBackend
 from znoded.api.waiting import PATIENCE_S, Waiting
 from znoded.daemon.front_end import BackendT, ClientPorts, FrontEnd, Role
@@ -27,6 +29,7 @@ from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.local_session import LocalSession
 from znoded.server.shedding import Shedding
 from znoded.server.state import ServerState
+from znoded.status.certificates import CertificateExpiry
 from znoded.status.four_letter_words import Words
 from znoded.status.load import recording
 from znoded.status.server_status import ServerStatus
@@ -110,6 +113,9 @@ class Server(Generic[BackendT]):
         )
         state.clients.register(partial(tenant_metrics, state.tree, self.tenancy))
         status.register(partial(feed_metrics, feed), partial(namespace_metrics, state))
+        status.register_in_mntr(CertificateExpiry(state.config).mntr_metrics)
+        self.report = ClusterReport(status, self.survey, state.is_worker)
+        self.addresses = ClientAddresses(state.sessions, self.survey)
 
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Deferred[Any]:
         """See `FrontEnd.start`."""

@@ -182,7 +182,7 @@ class Members:
         self._changes = changes
 
     async def show(self, call: Call) -> Reply:
-        """What this member knows; how far the others are, only the leader does."""
+        """What this member knows, at once. `/cluster` also asks the others."""
         members = dict(self._members())
         if "error" in members:
             raise unavailable(str(members.pop("error")), **members)

@@ -38,6 +38,9 @@ def ask(posted: list[Any]) -> Iterator[Ask]:
 
     class Listener(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
+            if self.path == "/cluster":  # as 0.5 answers
+                self.send_error(404)
+                return
             assert self.path == "/members"
             (answer,) = said
             status, answer = answer if isinstance(answer, tuple) else (200, answer)
@@ -161,3 +164,15 @@ def test_a_change_goes_to_the_listener_named_before_the_subcommand(ask, posted, 
     assert ask({"servers": ["server.1=a:1:2:participant"]}, *words) == 0
     assert posted == [request_]
     assert capsys.readouterr().out.startswith("server.1=a:1:2:participant\n")
+
+
+@pytest.mark.parametrize("words", ["add server.4=d:1 --json", "--json remove 4", "replace 4 --json"])
+def test_a_change_has_json(ask: Ask, capsys: pytest.CaptureFixture[str], words: str) -> None:
+    assert ask({"servers": ["server.1=a:2888"]}, *words.split()) == 0
+    assert json.loads(capsys.readouterr().out) == {"servers": ["server.1=a:2888"]}
+
+
+def test_json_keeps_the_exit_status(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:
+    answer = {"member": 1, "leader": 1, "term": 7, "members": [MEMBER, LAGS]}
+    assert ask(answer, "--json", "--incarnations") == 1
+    assert json.loads(capsys.readouterr().out) == answer

@@ -81,7 +81,7 @@ def status(capsys):
         answers = {"/members": {"member": 1, "term": 2, "members": members}}
         with (
             patch.object(AdminClient, "json_if_found", lambda self, method, path: answers.get(path)),
-            patch("znoded.cli.cluster.status.complete"),
+            patch("znoded.cli.cluster.cluster_view._find_older"),
         ):
             code, lines = main(["status"]), capsys.readouterr().out.splitlines()
             assert main(["status", "--json"]) == code

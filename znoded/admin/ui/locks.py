@@ -5,8 +5,10 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterator
 from itertools import islice
+from typing import Any
 
 from znoded.access.viewer import Viewer
+from znoded.admin.client_addresses import ClientAddresses
 from znoded.admin.ui.tree import path_of
 from znoded.admin.ui.views import containing, tree_view
 from znoded.api.items import session_id_of, text_of
@@ -16,6 +18,7 @@ from znoded.http.reads import SLICE, Reads, first_paths
 from znoded.http.route import Answer, Call
 from znoded.lock_queue import DELAYED, HOLDS, Contender, recipe_of
 from znoded.tree.paths import parent_of
+from znoded.tree.sessions import as_long
 from znoded.tree.znode import data_of, parsed_stat
 
 #: Locks in one answer, contenders of one queue, and bytes of one contender's value.
@@ -29,9 +32,10 @@ REUSE_FACTOR = 20
 class LockViews:
     """Locks are found through the ephemerals of all sessions, so the size of the tree does not matter."""
 
-    def __init__(self, reads: Reads, locks: Locks) -> None:
+    def __init__(self, reads: Reads, locks: Locks, addresses: ClientAddresses) -> None:
         self.reads = reads
         self._locks = locks
+        self._addresses = addresses
         self._found: list[bytes] = []
         self._found_good_until_s = 0.0
 
@@ -52,6 +56,7 @@ class LockViews:
             queue = await self._locks.queues.of(path)
             if len(queue) and is_readable(path) and viewer.may_find(tree, path):
                 rows.append(self._described(queue, viewer, 1))
+        await self._add_addresses(rows)
         return {"locks": rows, "more": len(visible) - len(shown)}
 
     @tree_view
@@ -61,7 +66,17 @@ class LockViews:
         path = self.reads.znode(path_of(call), viewer.identities).path
         queue = await self._locks.queues.of(path)
         self.reads.znode(path, viewer.identities)  # the ACL may have changed meanwhile
-        return self._described(queue, viewer, CONTENDERS_SHOWN)
+        described = self._described(queue, viewer, CONTENDERS_SHOWN)
+        await self._add_addresses([described])
+        return described
+
+    async def _add_addresses(self, locks: list[Any]) -> None:
+        """Give each contender whose session is shown its client's address."""
+        shown = [each for lock in locks for each in lock["queue"] if each.get("session")]
+        ids = [as_long(int(each["session"], 16)) for each in shown]
+        found = await self._addresses.find(filter(None, map(self.reads.tree.sessions.get, ids)))
+        for contender, session_id in zip(shown, ids, strict=True):
+            contender["address"] = found.addresses.get(session_id)
 
     def _described(self, queue: Queue, viewer: Viewer, count: int) -> Answer:
         paths = first_paths((contender.path for contender, _ in queue.states()), CONTENDERS_SHOWN)

@@ -1,4 +1,4 @@
-"""The state of a whole cluster: members and proxies from one admin listener, and each member's `mntr` and `srvr`."""
+"""The state of a whole cluster, from one admin listener. ZooKeeper and 0.5 are asked by `mntr` and `srvr`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ from znoded.cli.connection.admin_client import (
 )
 from znoded.cli.connection.diagnosis import diagnosis
 from znoded.cli.connection.kazoo_handler import CLOSED
-from znoded.cli.connection.zk_client import WORD_TIMEOUT_S, Command, Connection, connection_options
+from znoded.cli.connection.zk_client import Command, Connection, connection_options
+from znoded.status.health_warnings import ServerMetrics
 
 #: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.
 _SRVR_KEYS = {
@@ -53,7 +54,10 @@ class MemberView:
     is_proxy: bool = False
     #: What would leave that proxy without an upstream.
     warning: str = ""
-    peer_host: str = ""
+    #: Where it says that it listens, if that is no `address` to connect to from here, as one on its loopback is not.
+    listens_at: str = ""
+    #: Whether `/cluster` has all that can be known of it, so that its client port need not be asked.
+    is_surveyed: bool = False
     zone: str = ""
     priority: int | None = None
     #: Why it is unfit. Unlike a member with a `problem`, it still counts towards the quorum.
@@ -63,6 +67,11 @@ class MemberView:
     def name(self) -> str:
         """How a message names it."""
         return str(Address(*self.address)) if self.number is None and self.address else f"member {self.number}"
+
+    @property
+    def client(self) -> str | None:
+        """Its client address, for display."""
+        return str(Address(*self.address)) if self.address else self.listens_at or None
 
     def count(self, key: str) -> int | None:
         """A whole number among its figures."""
@@ -105,6 +114,8 @@ class ClusterView:
     is_changing: bool = False
     #: The number of the member whose admin listener was asked.
     asked: int | None = None
+    #: The metrics of all members and proxies.
+    servers: list[ServerMetrics] = field(default_factory=list)
 
     @property
     def leader(self) -> MemberView | None:
@@ -150,13 +161,50 @@ def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
         view = ClusterView([MemberView(None, address) for address in connection.addresses])
     else:
         try:
-            view = membership_of(admin)
+            view = _surveyed(admin, connection.uses_tls)
         except (KeyError, TypeError, AttributeError) as error:
             raise click.ClickException(f"{admin.url} is not the admin listener of a znoded member") from error
+    others = [each for each in view.members if not each.is_surveyed]
     with ThreadPoolExecutor(len(view.members)) as pool:
-        list(pool.map(lambda member: _ask(connection, member), [each for each in view.members if not each.figures]))
+        list(pool.map(lambda member: _ask(connection, member), [each for each in others if not each.figures]))
+    if admin is not None:
+        _find_older([each for each in others if each.mode and not each.figures], connection, admin)
+    view.servers += [ServerMetrics(each.name, each.figures) for each in others]
     _estimate_lags(view)
     return view
+
+
+def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
+    """The cluster as `/cluster` reports it, or only its membership if the server is of 0.5."""
+    report = admin.json_if_found("GET", "/cluster")
+    if report is None:
+        return membership_of(admin)
+    if "members" in report:
+        view, servers = _listed(report), {each["name"]: each for each in report["servers"]}
+        for member, listed in zip(view.members, report["members"], strict=True):
+            if (server := servers.get(member.name)) and server["state"] != "older":
+                _take_report(member, server)
+                _take_address(member, listed, uses_tls)
+    else:
+        view = membership_of(admin)
+        view.members[0].is_surveyed = view.term is None  # a standalone server or a proxy
+    view.servers = list(map(ServerMetrics.from_report, report["servers"]))
+    return view
+
+
+def _take_report(member: MemberView, server: dict[str, Any]) -> None:
+    member.is_surveyed, member.release = True, server.get("release")
+    member.figures = {key: str(value) for key, value in server.get("metrics", {}).items()}
+    member.note = server["error"] or ""
+    problem = _problem_in(member.figures) if member.figures or member.note else "not serving: starting or stopping"
+    member.problem = member.problem or problem
+
+
+def _take_address(member: MemberView, listed: dict[str, Any], uses_tls: bool) -> None:
+    plain, secure = listed["client_addresses"], listed["secure_client_addresses"]
+    member.listens_at = next(iter(secure + plain if uses_tls else plain + secure), "")
+    if member.address is None and member.listens_at and host_of(member.listens_at) == host_of(listed["peer"]):
+        member.address = Address.parse(member.listens_at)
 
 
 def _estimate_lags(view: ClusterView) -> None:
@@ -167,27 +215,27 @@ def _estimate_lags(view: ClusterView) -> None:
             member.lag_entries = max(newest - zxid, 0)
 
 
-def complete(view: ClusterView, connection: Connection, admin: AdminClient) -> None:
-    """Get the metrics of members whose client port gave none, as on a secured cluster.
-
-    It tries the servers of `--hosts`, then admin listeners: the given one, and its port at the other members' hosts.
-    """
-    missing = {each.number: each for each in view.members if each.number is not None and not each.figures and each.mode}
+def _find_older(members: list[MemberView], connection: Connection, admin: AdminClient) -> None:
+    """Look among `--hosts` and at the admin listener for members of 0.5 whose client port gave no metrics."""
+    missing = {each.number: each for each in members}
     for address in connection.addresses if missing and connection.hosts else ():
         with suppress(OSError):
             number = re.search(r"^serverId=(\d+)$", connection.word(address, b"conf"), re.MULTILINE)
             if number and (member := missing.get(int(number[1]))):
                 member.address = address
                 _ask(connection, member)
-    for member in (each for each in missing.values() if not each.figures):
-        with suppress(click.ClickException, KeyError, TypeError, AttributeError):
-            own = admin if member.number == view.asked else admin.at_host(member.peer_host)
-            if own.json("GET", "/members", timeout_s=WORD_TIMEOUT_S)["member"] == member.number:
-                found = _single(own)
-                member.figures, member.release, member.note = found.figures, found.release, ""
-                member.address = member.address or found.address
-                member.problem = member.problem or found.problem
-    _estimate_lags(view)
+    if all(each.figures for each in members):
+        return
+    with suppress(click.ClickException, KeyError, TypeError, AttributeError):
+        asked, found = _number_of(admin), _single(admin)
+        if (member := missing.get(asked)) and asked == _number_of(admin):  # the client may have failed over
+            member.figures, member.release, member.note = found.figures, found.release, ""
+            member.address = member.address or found.address
+            member.problem = member.problem or found.problem
+
+
+def _number_of(admin: AdminClient) -> int:
+    return int(admin.json("GET", "/members")["member"])
 
 
 def proxies_of(admin: AdminClient) -> list[ProxyView]:
@@ -234,8 +282,10 @@ def membership_of(admin: AdminClient) -> ClusterView:
         if error.status == HTTPStatus.MISDIRECTED_REQUEST:
             return ClusterView([_proxy(admin)])
         raise
-    if answer is None:
-        return ClusterView([_single(admin)])
+    return ClusterView([_single(admin)]) if answer is None else _listed(answer)
+
+
+def _listed(answer: dict[str, Any]) -> ClusterView:
     members = [
         MemberView(
             each["number"],
@@ -248,7 +298,6 @@ def membership_of(admin: AdminClient) -> ClusterView:
             each["phase"] == "voter",
             each["lag_entries"],
             each["blocks"] or ("" if each["connected"] else "not connected"),
-            peer_host=host_of(each["peer"] or ""),
             zone=each.get("zone", ""),  # 0.5 reports none of these three
             priority=each.get("priority"),
             unfit=each.get("unfit", ""),

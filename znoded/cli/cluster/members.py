@@ -10,6 +10,7 @@ from click.core import ParameterSource
 
 from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient, admin_client, admin_flags, admin_options
+from znoded.cli.output import json_option, print_json
 
 TIMEOUT_S = 5.0
 #: Longer than a member waits for its leader.
@@ -21,8 +22,11 @@ HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client")
 @click.group(invoke_without_command=True)
 @admin_flags
 @click.option("--incarnations", is_flag=True, help="Also show the data directory that each member is bound to.")
+@json_option
 @click.pass_context
-def members(context: click.Context, admin: str, auth: str | None, data_dir: str | None, incarnations: bool) -> int:
+def members(
+    context: click.Context, admin: str, auth: str | None, data_dir: str | None, incarnations: bool, as_json: bool
+) -> int:
     """Show the members of a cluster and their lag. Exits with 1 if one is unhealthy or unfit, or none leads.
 
     The subcommands change the members. They need the operator token or the superuser.
@@ -31,7 +35,7 @@ def members(context: click.Context, admin: str, auth: str | None, data_dir: str 
         given = {name: value for name, value in (("auth", auth), ("data_dir", data_dir)) if value is not None}
         if context.get_parameter_source("admin") is not ParameterSource.DEFAULT:
             given["admin"] = admin
-        context.default_map = {context.invoked_subcommand: given}
+        context.default_map = {context.invoked_subcommand: {**given, "as_json": as_json}}
         return 0
     try:
         client = admin_client(admin, auth, data_dir)
@@ -39,9 +43,15 @@ def members(context: click.Context, admin: str, auth: str | None, data_dir: str 
         if error.param_hint != "--admin":
             raise
         raise click.ClickException(f"{error.message}; --admin names the URL of a member's admin listener") from error
-    answer = _ask(client, "GET", None, TIMEOUT_S)
-    print("\n".join(_lines(answer)))
-    if incarnations:
+    answer = client.json_if_found("GET", "/cluster")
+    if not isinstance(answer, dict) or "members" not in answer:  # 0.5, or no member, and then `/members` says why
+        answer = _ask(client, "GET", None, TIMEOUT_S)
+    text = "\n".join(_lines(answer))
+    if as_json:
+        print_json({key: answer[key] for key in ("member", "leader", "term", "members")})
+    else:
+        print(text)
+    if incarnations and not as_json:
         print()
         for member in answer["members"]:
             print(f"member {member['number']}: incarnation {member.get('incarnation') or 'not recorded'}")
@@ -50,38 +60,44 @@ def members(context: click.Context, admin: str, auth: str | None, data_dir: str 
 
 @members.command()
 @click.argument("lines", metavar="SERVER_LINE...", nargs=-1, required=True)
+@json_option
 @admin_options
-def add(admin: AdminClient, lines: Sequence[str]) -> None:
+def add(admin: AdminClient, lines: Sequence[str], as_json: bool) -> None:
     """Add members, or change their addresses or roles. A line is 'server.4=HOST:2888[:observer][;2181]'."""
-    _change(admin, {"add": lines}, "Start new members with empty data directories.")
+    _change(admin, {"add": lines}, "Start new members with empty data directories.", as_json)
 
 
 @members.command()
 @click.argument("numbers", metavar="NUMBER...", nargs=-1, required=True, type=int)
+@json_option
 @admin_options
-def remove(admin: AdminClient, numbers: Sequence[int]) -> None:
+def remove(admin: AdminClient, numbers: Sequence[int], as_json: bool) -> None:
     """Remove members."""
-    _change(admin, {"remove": numbers}, "Stop the removed members.")
+    _change(admin, {"remove": numbers}, "Stop the removed members.", as_json)
 
 
 @members.command()
 @click.argument("number", type=int)
 @click.argument("line", metavar="[SERVER_LINE]", required=False)
+@json_option
 @admin_options
-def replace(admin: AdminClient, number: int, line: str | None) -> None:
+def replace(admin: AdminClient, number: int, line: str | None, as_json: bool) -> None:
     """Replace a dead member by an empty one: at the same address, or as SERVER_LINE says."""
     is_same = line is None or line.partition("=")[0].strip() == f"server.{number}"
     change = {"replace" if is_same else "remove": [number], "add": [] if line is None else [line]}
-    _change(admin, change, "Start the new member, unless it runs and waits to join already.")
+    _change(admin, change, "Start the new member, unless it runs and waits to join already.", as_json)
 
 
-def _change(admin: AdminClient, change: Mapping[str, object], next_step: str) -> None:
+def _change(admin: AdminClient, change: Mapping[str, object], next_step: str, as_json: bool) -> None:
     answer = _ask(admin, "POST", change, CHANGE_TIMEOUT_S)
     try:
-        print("\n".join(answer["servers"]))
+        servers = "\n".join(answer["servers"])
     except (KeyError, TypeError) as error:
         raise click.ClickException(f"{admin.url} is not the admin listener of a cluster member") from error
-    print(f"\n{next_step} Keep the configuration files in step with this list.")
+    if as_json:
+        print_json(answer)
+    else:
+        print(f"{servers}\n\n{next_step} Keep the configuration files in step with this list.")
 
 
 def _ask(admin: AdminClient, method: str, body: object, timeout_s: float) -> Any:
@@ -132,5 +148,5 @@ def _row(member: Mapping[str, Any]) -> Sequence[str]:
         "yes" if member["connected"] else "no",
         "?" if lag is None else str(lag),
         member["peer"],
-        member["client"],
+        member["client"] or ",".join(member.get("client_addresses", []) + member.get("secure_client_addresses", [])),
     )

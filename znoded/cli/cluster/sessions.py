@@ -13,7 +13,7 @@ import click
 from znoded.cli.cluster.cluster_view import cluster_options, look, required
 from znoded.cli.connection.admin_client import AdminClient, admin_options
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import json_option, print_json, print_line, print_table
+from znoded.cli.output import json_option, print_json, print_line, print_table, warn
 from znoded.units import counted
 
 #: Longer than a member waits for a read and then for the commit.
@@ -29,8 +29,14 @@ _CONS_LINE = re.compile(r"^ /(\S+)\[\d+\]\(.*\bsid=(0x[0-9a-f]+)", re.MULTILINE)
 def sessions(connection: Connection, admin: AdminClient | None, session: str | None, as_json: bool) -> None:
     """List the sessions of the cluster with member, address and ephemerals; or one SESSION with all its ephemerals."""
     admin = required(admin)
-    found = list(_listed(admin, session))
-    _add_addresses(connection, admin, found)
+    pages = list(_pages(admin, session))
+    found = [each for page in pages for each in page["sessions"]]
+    unanswered = {name: why for page in pages for name, why in page.get("unanswered", {}).items()}
+    if unanswered or any("unanswered" not in page for page in pages):
+        _ask_older_members(connection, admin, found)
+    if any(each["address"] is None for each in found):
+        for name, why in unanswered.items():
+            warn(f"addresses may be missing: {name} {why}")
     if as_json:
         print_json(found)
         return
@@ -40,22 +46,22 @@ def sessions(connection: Connection, admin: AdminClient | None, session: str | N
             print_line(path)
 
 
-def _listed(admin: AdminClient, session: str | None) -> Iterator[Any]:
+def _pages(admin: AdminClient, session: str | None) -> Iterator[Any]:
     query = {} if session is None else {"id": session}
     while True:
         page = admin.json("GET", f"/sessions?{urlencode(query, errors='replace')}")
-        yield from page["sessions"]
+        yield page
         if not page["more"]:
             return
         query = {"after": page["sessions"][-1]["id"]}
 
 
-def _add_addresses(connection: Connection, admin: AdminClient, found: list[Any]) -> None:
-    """Only the member that a client is connected to knows its address, so those members are asked for `cons`."""
+def _ask_older_members(connection: Connection, admin: AdminClient, found: list[Any]) -> None:
+    """Add the addresses of clients at members of 0.5, which tell them only by `cons`."""
     unknown = {each["id"]: each for each in found if each["address"] is None}
     numbers = {each["member"] for each in unknown.values()}
     for member in look(connection, admin).members if unknown else ():
-        if member.number in numbers and member.address and member.figures:
+        if member.number in numbers and member.address and member.figures and not member.is_surveyed:
             with suppress(OSError):
                 for address, session in _CONS_LINE.findall(connection.word(member.address, b"cons")):
                     if session in unknown:

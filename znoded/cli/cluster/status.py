@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from typing import NamedTuple
@@ -10,7 +11,6 @@ from typing import NamedTuple
 import click
 from rich.filesize import decimal
 
-from znoded.addresses import Address
 from znoded.cli.cluster.cluster_view import (
     CellView,
     ClusterView,
@@ -18,7 +18,6 @@ from znoded.cli.cluster.cluster_view import (
     ProxyView,
     cells_of,
     cluster_options,
-    complete,
     look,
     proxies_of,
 )
@@ -27,7 +26,8 @@ from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped
 from znoded.feature_level import first_release
-from znoded.units import counted
+from znoded.status.health_warnings import ServerMetrics, health_warnings
+from znoded.units import counted, rough_duration
 
 
 class UpgradeState(NamedTuple):
@@ -72,8 +72,6 @@ HEADINGS = (
 )
 PROXY_HEADINGS = ("PROXY", "ADDRESS", "UPSTREAM", "CLIENTS", "LAG MS", "VERSION")
 CELL_HEADINGS = ("CELL", "UPSTREAM", "CLIENTS", "TENANTS", "ZNODES", "HEALTH")
-#: From this share of its memory limit on, the tree gets a warning.
-NEARLY_FULL = 0.8
 _MEMORY = ("tree_memory_bytes", "tree_memory_limit_bytes", "tree_memory_limit_member")
 _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals": "ephemerals_count"}
 
@@ -84,14 +82,14 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> int:
     """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
-    So it does while a member is unfit, or there is an alarm (see znoded alarms).
+    So it does while a member is unfit, or there is an alarm (see znoded alarms). Warnings about backups,
+    certificates, disks and memory do not change the exit status.
 
     With --hosts alone it asks only those servers, which may be ZooKeeper. If all that it asks are proxies, it exits
     with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
     """
     view = look(connection, admin)
-    if admin:
-        complete(view, connection, admin)
+    warnings = health_warnings(view.servers, time.time())
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
     is_healthy = (leader is not None or view.has_only_proxies) and not any(map(_fault, view.members))
@@ -107,6 +105,7 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
     if as_json:
         head = {
             "healthy": is_healthy,
+            "warnings": [each._asdict() for each in warnings],
             "leader": leader and leader.number,
             "term": view.term,
             "failures_tolerated": view.failures_tolerated,
@@ -120,11 +119,16 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
         servers |= {"cells": list(map(asdict, cells))} if cells else {}
         print_json({**head, **totals, **sizes, **memory, **servers})
         return int(not is_healthy)
+    headline = _cells_headline(view.members[0], cells, is_healthy) if cells else _headline(view, is_healthy)
+    if warnings and is_healthy:
+        headline = headline.replace(":", f", with {counted(len(warnings), 'warning')}:", 1)
+    print_wrapped(headline, "red" if not is_healthy else "yellow" if warnings else "green")
     if cells:
-        _print_cells(view.members[0], cells, is_healthy)
+        print_fitted(CELL_HEADINGS, map(_cell_row, cells))
+        _print_reasons((cell.name, cell.problem) for cell in cells)
     else:
         level = [f"feature level {upgrade.level} ({upgrade.phase})"] if upgrade.phase else []
-        _print_cluster(view, is_healthy, totals, [*_sizes(source), *level])
+        _print_cluster(view, totals, [*_sizes(source), *level])
     if proxies:
         _print_proxies(proxies)
     for each in view.members:
@@ -132,17 +136,16 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
             print_wrapped(f"this proxy: {each.warning}", "yellow")
     if upgrade.warning:
         print_wrapped(f"upgrade: {upgrade.warning}", "yellow")
-    if warning := _memory_warning(source):
-        print_wrapped(warning, "yellow")
-    if has_backpressure:
-        print_wrapped(_backpressure_warning(view), "yellow")
+    for kind, message in warnings:
+        print_wrapped(f"{kind}: {message}", "yellow")
     if alarms:
         print_wrapped(f"{counted(alarms, 'alarm')}: a state has diverged; znoded alarms list says whose", "red")
     return int(not is_healthy)
 
 
 def _sizes(source: MemberView) -> Iterator[str]:
-    for name, key, setter in (("keyspace", "keyspace", ""), ("memory", "tree_memory", _smallest_voter(source))):
+    smallest_voter = ServerMetrics(source.name, source.figures).smallest_voter()
+    for name, key, setter in (("keyspace", "keyspace", ""), ("memory", "tree_memory", smallest_voter)):
         size, limit = source.count(f"{key}_bytes"), source.count(f"{key}_limit_bytes")
         if size is not None and limit:
             yield f"{name} {decimal(size)} of {decimal(limit)} ({size / limit:.0%})" + (setter and f" at {setter}")
@@ -150,37 +153,7 @@ def _sizes(source: MemberView) -> Iterator[str]:
             yield f"{name} {decimal(size)}"
 
 
-def _smallest_voter(source: MemberView) -> str:
-    """Empty if there is no other server to tell it from."""
-    number = source.count("tree_memory_limit_member")
-    return "" if number is None or source.mode == "standalone" else f"member {number}"
-
-
-def _memory_warning(source: MemberView) -> str:
-    size, limit = source.count("tree_memory_bytes"), source.count("tree_memory_limit_bytes")
-    if not size or not limit or size < NEARLY_FULL * limit:
-        return ""
-    return (
-        f"memory: the tree takes {size / limit:.0%} of what {_smallest_voter(source) or 'the server'} has for it, "
-        "and writes that do not fit are refused; delete znodes, or add memory there"
-    )
-
-
-def _backpressure_warning(view: ClusterView) -> str:
-    """Members slow writes down from half of either limit on."""
-    behind = ", ".join(
-        f"{member.name} ({decimal(backlog)} of {decimal(limit)})"
-        for member in view.members
-        for kind in ("log_backlog", "unstored")
-        if (backlog := member.count(f"{kind}_bytes"))
-        and (limit := member.count(f"{kind}_limit_bytes"))
-        and 2 * backlog >= limit
-    )
-    return "backpressure: writes are slowed down because a checkpoint is behind" + (behind and f" at {behind}")
-
-
-def _print_cluster(view: ClusterView, is_healthy: bool, totals: dict[str, int | None], sizes: Iterable[str]) -> None:
-    print_wrapped(_headline(view, is_healthy), "green" if is_healthy else "red")
+def _print_cluster(view: ClusterView, totals: dict[str, int | None], sizes: Iterable[str]) -> None:
     facts = [counted(count, name[:-1]) for name, count in totals.items() if count is not None]
     print_wrapped(", ".join([*facts, *sizes]))
     first = int(is_terminal() and all(member.number is None for member in view.members))
@@ -214,13 +187,10 @@ def _print_reasons(reasons: Iterable[tuple[str, str | None]]) -> None:
             print_wrapped(f"{name}: {reason}")
 
 
-def _print_cells(proxy: MemberView, cells: list[CellView], is_healthy: bool) -> None:
+def _cells_headline(proxy: MemberView, cells: list[CellView], is_healthy: bool) -> str:
     served = sum(not cell.problem for cell in cells)
     health = "healthy" if is_healthy else "degraded" if served else "unavailable"
-    headline = f"{health}: proxy {proxy.figures['proxy_name']} serves {served} of {counted(len(cells), 'cell')}"
-    print_wrapped(headline, "green" if is_healthy else "red")
-    print_fitted(CELL_HEADINGS, map(_cell_row, cells))
-    _print_reasons((cell.name, cell.problem) for cell in cells)
+    return f"{health}: proxy {proxy.figures['proxy_name']} serves {served} of {counted(len(cells), 'cell')}"
 
 
 def _cell_row(cell: CellView) -> tuple[object, ...]:
@@ -280,14 +250,14 @@ def _row(member: MemberView) -> tuple[object, ...]:
     figures, uptime_ms = member.figures, member.count("uptime")
     return (
         member.number,
-        member.address and str(Address(*member.address)),
+        member.client,
         Coloured(_role(member), "bold" if member.mode == "leader" else ""),
         member.count("zxid"),
         member.lag_entries,
         member.count("num_alive_connections"),
         member.count("watch_count"),
         _latency(figures),
-        None if uptime_ms is None else _duration(uptime_ms // 1000),
+        None if uptime_ms is None else rough_duration(uptime_ms // 1000),
         f"znoded {member.release}" if member.release else figures.get("version", "").partition("-")[0][:24] or None,
         _health(_fault(member), member.note),
     )
@@ -306,15 +276,10 @@ def _role(member: MemberView) -> str | None:
     return "proxy" if member.is_proxy else member.mode or None
 
 
-def _duration(seconds: int) -> str:
-    units = ((86_400, "d"), (3_600, "h"), (60, "m"))
-    return next((f"{seconds // size}{unit}" for size, unit in units if seconds >= 2 * size), f"{seconds}s")
-
-
 def _fields(member: MemberView) -> dict[str, object]:
     return {
         "number": member.number,
-        "client": member.address and str(Address(*member.address)),
+        "client": member.client,
         "role": _role(member),
         "revision": member.count("zxid"),
         "lag_entries": member.lag_entries,

@@ -3,7 +3,7 @@
 import * as cluster from "./cluster.js";
 import { Refused, get, identity, poll } from "./data.js";
 import { h, href, refusal, update } from "./dom.js";
-import { time } from "./format.js";
+import { plural, time } from "./format.js";
 import * as load from "./load.js";
 import * as locks from "./locks.js";
 import * as sessions from "./sessions.js";
@@ -14,7 +14,7 @@ import * as tree from "./tree.js";
 const TABS = { cluster, tree, locks, sessions, tenants, load };
 
 const byId = (id) => document.getElementById(id);
-const state = { cluster: null, lostAt: null, stale: false };
+const state = { cluster: null, warnings: [], lostAt: null, stale: false };
 let leaving = new AbortController();
 
 function route() {
@@ -76,11 +76,13 @@ function condition() {
   if (state.stale) return ["Unconfirmed", "warn", "The last read timed out, or no quorum confirmed it. What you see may be out of date."];
   if (!view.writable && view.proxy) return ["No writes", "warn", "The upstream of this proxy refuses writes."];
   if (!view.writable) return ["Disk full", "warn", "This member refuses writes until there is free disk space."];
-  const voters = (view.cluster?.members ?? []).filter((member) => member.phase === "voter");
+  const voters = cluster.membersOf(view).filter((member) => member.phase === "voter");
   const healthy = voters.filter((member) => member.connected && !member.blocks).length;
   if (voters.length && healthy <= Math.floor(voters.length / 2) + 1) return ["No redundancy", "warn", `This member sees ${healthy} of ${voters.length} voters in order. One more failure stops the cluster.`];
   const unfit = (view.cluster?.members ?? []).filter((member) => member.unfit);
   if (unfit.length) return ["Degraded", "warn", unfit.map((member) => `Member ${member.number} is unfit: ${member.unfit}.`).join(" ")];
+  const [first, ...others] = state.warnings;
+  if (first) return [plural(state.warnings.length, "warning"), "warn", `${first.kind}: ${first.message}.${others.length ? ` The Cluster tab has ${others.length} more.` : ""}`];
   return ["Live", "good"];
 }
 
@@ -105,6 +107,16 @@ function watchCluster() {
     state.lostAt ??= Date.now();
     showState();
   });
+}
+
+/** Poll the report of all servers by itself, so that one which hangs does not hold up this server's own state. */
+function watchReport() {
+  const show = (report) => {
+    state.warnings = report?.warnings ?? [];
+    cluster.recordReport(report);
+    showState();
+  };
+  poll(new AbortController().signal, () => get("cluster", {}, null), show, () => show(null));
 }
 
 function setIdentity(authorization, name) {
@@ -162,3 +174,4 @@ setUpKeys();
 addEventListener("hashchange", route);
 route();
 watchCluster();
+watchReport();

@@ -11,6 +11,7 @@ const GAP_MS = 15000;
 const SHOWN_PROXIES = 200;
 let samples = [];
 let latest = null;
+let report = null;
 let redraw = () => {};
 
 function percentile(counts, bounds, rank) {
@@ -40,11 +41,39 @@ export function record(view) {
   redraw();
 }
 
+/** Take in an answer of `cluster`, or null if there was none. */
+export function recordReport(answer) {
+  report = answer;
+  redraw();
+}
+
+function warnings() {
+  return card("Warnings", report.warnings.map(({ kind, message }) => note([badge(kind, "warn"), ` ${message}`])));
+}
+
+/** The members as this one sees them now, with what the leader and they themselves last reported in this term. */
+export function membersOf(view) {
+  return (view.cluster?.members ?? []).map((member) => {
+    const reported = report?.term === view.cluster.term && report.members.find((each) => each.raft_id === member.raft_id);
+    if (!reported) return member;
+    return {
+      ...member,
+      lag_entries: member.lag_entries ?? reported.lag_entries,
+      blocks: member.blocks || reported.blocks,
+      client: member.client || [...reported.client_addresses, ...reported.secure_client_addresses].join(", "),
+      metrics: report.servers.find((each) => each.name === `member ${member.number}`)?.metrics,
+    };
+  });
+}
+
 function members(view) {
-  const listed = view.cluster.members ?? [];
+  const listed = membersOf(view);
   const more = [];
   if (listed.some((member) => member.zone)) more.push(["Zone", (member) => member.zone || null]);
   if (new Set(listed.flatMap((member) => member.priority ?? [])).size > 1) more.push(["Priority", (member) => member.priority]);
+  for (const [heading, key] of [["Connections", "num_alive_connections"], ["Watches", "watch_count"]]) {
+    if (listed.some((member) => member.metrics)) more.push([heading, ({ metrics }) => (metrics?.[key] === undefined ? null : count(metrics[key]))]);
+  }
   const rows = listed.map((member) => {
     const isSelf = member.number === view.member;
     const leads = member.leads && view.has_leader;
@@ -61,8 +90,7 @@ function members(view) {
     ];
   });
   return card("Members", table(["Member", "Role", "State", ...more.map(([heading]) => heading), "Lag", "Client address", "Peer address"], rows),
-    view.cluster.error && note(view.cluster.error),
-    view.has_leader && view.cluster.leader !== view.member && note(`Only the leader measures lag: open this page at member ${view.cluster.leader} to see it.`));
+    view.cluster.error && note(view.cluster.error));
 }
 
 function upstreams({ proxy }) {
@@ -115,7 +143,7 @@ function render(view) {
   if (!view) return note("Loading…");
   if (!view.serving && view.proxy) return [view.proxy.cells && cells(view), upstreams(view)];
   if (!view.serving) return h("section.card", empty("Starting", "Members and charts appear when this member serves. Its log says what it waits for."));
-  return [view.proxy?.cells && cells(view), tiles(view), view.proxy ? upstreams(view) : !view.standalone && members(view), view.proxies.length > 0 && proxies(view), h("div.charts",
+  return [report?.warnings.length > 0 && warnings(), view.proxy?.cells && cells(view), tiles(view), view.proxy ? upstreams(view) : !view.standalone && members(view), view.proxies.length > 0 && proxies(view), h("div.charts",
     chart(`Requests per second ${here(view)}`, samples, { reads: (s) => s.reads.rate, writes: (s) => s.writes.rate }, rounded, 10),
     chart("Request latency, p99", samples, { reads: (s) => s.reads.p99, writes: (s) => s.writes.p99 }, latency, 0.001),
     !view.proxy && chart("Log latency, p99", samples, { commit: (s) => s.commits.p99, fsync: (s) => s.fsyncs.p99 }, latency, 0.001))];

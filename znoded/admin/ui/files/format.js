@@ -3,8 +3,15 @@
 export const count = (number) => number.toLocaleString("en-US");
 export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 export const rounded = (number) => count(Number(number.toPrecision(3)));
-export const time = (ms) => new Date(ms).toLocaleString("sv-SE"); // ISO order, local time zone
 export const latency = (seconds) => (seconds >= 1 ? `${rounded(seconds)} s` : `${rounded(seconds * 1000)} ms`);
+
+/** Local time in ISO order, with its offset from UTC. */
+export function time(ms) {
+  const date = new Date(ms);
+  const minutes = -date.getTimezoneOffset();
+  const offset = [Math.floor(Math.abs(minutes) / 60), Math.abs(minutes) % 60].map((each) => `${each}`.padStart(2, "0"));
+  return `${date.toLocaleString("sv-SE")}${minutes < 0 ? "-" : "+"}${offset.join(":")}`;
+}
 
 export function size(bytes) {
   const power = Math.min(Math.floor(Math.log2(bytes || 1) / 10), 4);

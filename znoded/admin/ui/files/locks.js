@@ -10,7 +10,7 @@ export const title = "Locks";
 const STATES = { holds: ["holder", "good"], waits: ["waiting", ""], delayed: ["lock-delay", "warn"] };
 const muted = (text) => h("span.muted", text);
 const since = (ms, now) => (ms == null ? muted("unknown") : h("span", { title: time(ms) }, duration(now - ms)));
-const session = ({ session: id }) => (id ? h("a.mono", { href: href("sessions", `/${id}`) }, id) : muted("–"));
+const session = ({ session: id, address }) => (id ? [h("a.mono", { href: href("sessions", `/${id}`) }, id), address && h("div.mono", address)] : muted("–"));
 
 function who({ value }) {
   if (value === undefined) return badge("no access", "warn");

@@ -12,10 +12,12 @@ const SINGLE_PATHS = 1000;
 const timeout = (session) => `${rounded(session.timeout_ms / 1000)} s`;
 const server = (session) => (session.at_proxy ? "a proxy" : session.member || "–");
 
-function address(session, here) {
+function address(session, unanswered) {
   if (session.address) return h("span.mono", session.address);
-  if (session.at_proxy) return h("span.muted", "known at its proxy");
-  return h("span.muted", session.member && session.member !== here ? `known at member ${session.member}` : "no client connection");
+  const place = session.at_proxy ? "proxy " : `member ${session.member} `;
+  const silent = Object.entries(unanswered).map((each) => each.join(" "));
+  const why = silent.find((each) => each.startsWith(place));
+  return h("span.muted", why ? `unknown: ${why}` : silent.length ? "unknown" : "no client connection");
 }
 
 function ephemerals(session, most) {
@@ -28,7 +30,7 @@ function ephemerals(session, most) {
 function list(answer, after) {
   if (!answer.count) return h("section.card", empty("No sessions", "A session appears here when a client connects."));
   const rows = answer.sessions.map((session) => [
-    h("a.mono", { href: href("sessions", `/${session.id}`) }, session.id), address(session, answer.member),
+    h("a.mono", { href: href("sessions", `/${session.id}`) }, session.id), address(session, answer.unanswered),
     server(session), timeout(session), ephemerals(session, LISTED_PATHS),
   ]);
   return [card(plural(answer.count, "session"), table(["Session", "Client address", "Member", "Timeout", "Ephemerals"], rows)),
@@ -36,8 +38,8 @@ function list(answer, after) {
       answer.more && h("a", { href: `${href("sessions")}?after=${answer.sessions.at(-1).id}` }, "Next page"))];
 }
 
-function single({ sessions: [session], member }) {
-  return [card("Summary", facts([["Client address", address(session, member)], ["Member", server(session)], ["Timeout", timeout(session)]])),
+function single({ sessions: [session], unanswered }) {
+  return [card("Summary", facts([["Client address", address(session, unanswered)], ["Member", server(session)], ["Timeout", timeout(session)]])),
     card(plural(session.ephemeral_count, "ephemeral"), note(ephemerals(session, SINGLE_PATHS)))];
 }
 

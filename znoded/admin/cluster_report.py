@@ -1,0 +1,103 @@
+"""GET /cluster: every member and proxy as it reports itself, the leader's view of the lag, and the warnings."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from znoded import __version__
+from znoded.addresses import Address, is_wildcard, with_port
+from znoded.http.route import Answer, Call
+from znoded.metrics.metric import Metric, monitor_values
+from znoded.net.reactor.interface import wall_ms
+from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, ClusterSurvey, Reply
+from znoded.status.health_warnings import ServerMetrics, health_warnings
+from znoded.status.server_status import ServerStatus
+
+TOPIC = "status"
+_STATES = {TOO_OLD: "older", NOT_CONNECTED: "disconnected"}
+
+
+class ClusterReport:
+    """Asks all servers for their status, and answers for this one. It needs no quorum."""
+
+    def __init__(self, server: ServerStatus, survey: ClusterSurvey, is_worker: bool) -> None:
+        """A worker's clients are in its parent's metrics, so it has nothing to add."""
+        self._server = server
+        self._survey = survey
+        survey.on(TOPIC, lambda _question: None if is_worker else self._own_status())
+
+    async def show(self, call: Call) -> Answer:
+        """The servers and the warnings; at a member of a cluster also all that `/members` has."""
+        replies = await self._survey.ask(TOPIC, None)
+        servers = [_server(reply) for reply in replies if reply.error or reply.answer is not None]
+        membership = self._membership()
+        by_name = {server["name"]: server for server in servers}
+        for member in membership.get("members", ()):
+            _add_addresses(member, by_name.get(f"member {member['number']}", {}))
+        for reply in replies:
+            if reply.name == f"member {membership.get('leader')}" and membership:
+                _add_progress(membership, reply.answer)
+        warnings = health_warnings(list(map(ServerMetrics.from_report, servers)), wall_ms() / 1000)
+        return {**membership, "servers": servers, "warnings": [each._asdict() for each in warnings]}
+
+    def _membership(self) -> dict[str, Any]:
+        report = self._server.backend.overview().get("cluster")
+        return report if isinstance(report, dict) and "members" in report else {}
+
+    def _own_status(self) -> Answer:
+        server = self._server
+        metrics = {}
+        if server.serving:
+            metrics = monitor_values(filter(self._is_reported, server.metrics())) | {"zxid": server.zxid}
+        return {
+            "release": __version__,
+            "admin_url": server.admin_url,
+            "client_addresses": server.client_addresses,
+            "secure_client_addresses": server.secure_client_addresses,
+            "metrics": metrics,
+            "membership": self._membership() if metrics.get("server_state") == "leader" else None,
+        }
+
+    def _is_reported(self, metric: Metric) -> bool:
+        """Keep the answers small: there may be hundreds of proxies, and of namespaces."""
+        if metric.name.startswith(("certificate_", "memory_")):
+            return True
+        return not (self._server.backend.is_proxy or metric.labels or metric.zookeeper_name)
+
+
+def _server(reply: Reply) -> dict[str, Any]:
+    """Turn a reply into a row of `servers`."""
+    row = {"name": reply.name, "member": reply.member}
+    match reply.answer:
+        case {
+            "release": str(),
+            "admin_url": str(),
+            "client_addresses": list(),
+            "secure_client_addresses": list(),
+            "metrics": dict(),
+        }:
+            own = {key: value for key, value in reply.answer.items() if key != "membership"}
+            return own | row | {"state": "answered", "error": None}
+    return row | {"state": _STATES.get(reply.error, "failed"), "error": reply.error or "sent an invalid answer"}
+
+
+def _add_addresses(member: dict[str, Any], server: dict[str, Any]) -> None:
+    """Add where a member listens. A port on all interfaces is reached at the host of its peer address."""
+    member["admin_url"] = server.get("admin_url", "")
+    for key in ("client_addresses", "secure_client_addresses"):
+        addresses = map(str, server.get(key, ()))
+        member[key] = [
+            with_port(member["peer"], Address.parse(each).port) if is_wildcard(each) else each for each in addresses
+        ]
+
+
+def _add_progress(membership: dict[str, Any], leaders_answer: object) -> None:
+    """Add what only the leader knows, unless it answered in another term."""
+    members = {each["raft_id"]: each for each in membership["members"]}
+    match leaders_answer:
+        case {"membership": {"term": term, "members": list(rows)}} if term == membership["term"]:
+            for row in rows:
+                match row:
+                    case {"raft_id": int(raft_id), "match_index": index, "lag_entries": lag, "blocks": str(blocks)}:
+                        if member := members.get(raft_id):
+                            member.update(match_index=index, lag_entries=lag, blocks=member["blocks"] or blocks)
