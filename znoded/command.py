@@ -49,6 +49,7 @@ COMMANDS_BY_TASK = {
     },
     "Check a cluster": {
         "status": "znoded.cli.cluster.status:status",
+        "whoami": "znoded.cli.cluster.whoami:whoami",
         "top": "znoded.cli.cluster.top:top",
         "alarms": "znoded.cli.cluster.alarms:alarms",
         "drill": "znoded.cli.cluster.drill:drill",
@@ -123,7 +124,8 @@ class _Subcommands(click.Group):
 
 @click.group(cls=_Subcommands, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120})
 @click.version_option(__version__, message="znoded %(version)s")
-def _znoded() -> None:
+@click.option("--profile", metavar="NAME", help="The cluster to talk to; also after the command.")
+def _znoded(profile: str | None) -> None:
     """Run and operate a znoded cluster. To start a server: znoded serve"""
 
 

@@ -1,6 +1,6 @@
 """Reads the files that operators write: each with a size limit, and text as editors and shells on any system save it.
 
-Every refusal is an OSError whose `strerror` is the cause.
+The `strerror` of an OSError is the cause.
 """
 
 from __future__ import annotations
@@ -8,6 +8,8 @@ from __future__ import annotations
 import codecs
 import errno
 import re
+import tomllib
+import unicodedata
 
 MAX_TEXT_BYTES = 1 << 20
 #: For keys, certificates and stores.
@@ -40,6 +42,28 @@ def read_text(path: str, *, fallback: str = "utf-8", max_bytes: int = MAX_TEXT_B
         return decode(content, fallback)
     except ValueError as error:
         raise OSError(errno.EILSEQ, str(error), path) from error
+
+
+def read_tables(path: str) -> dict[str, object]:
+    """The tables of a TOML file. Raises ValueError with the cause."""
+    text = ""
+    try:
+        text = read_text(path)
+        return tomllib.loads(text)
+    except OSError as error:
+        fault = "is not TOML" if error.errno == errno.EILSEQ else "cannot be read"
+        raise ValueError(f"the file {fault}: {error.strerror}") from error
+    except (ValueError, RecursionError) as error:  # those of TOML are ValueErrors
+        raise ValueError(f"the file is not TOML: {error}{_odd_character(text, error)}") from error
+
+
+def _odd_character(text: str, error: Exception) -> str:
+    """Names the character at a syntax error if it looks like another or like none, as in text from a web page."""
+    at = re.search(r"at line (\d+), column (\d+)", str(error))
+    character = text.split("\n")[int(at[1]) - 1][int(at[2]) - 1 :][:1] if at else ""
+    if character.isascii() and character.isprintable():
+        return ""
+    return f"; the character there is U+{ord(character):04X} {unicodedata.name(character, '')}".rstrip()
 
 
 def decode(content: bytes, fallback: str = "utf-8") -> str:

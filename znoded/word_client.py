@@ -12,14 +12,19 @@ if TYPE_CHECKING:  # a container's health check must start quickly
     import ssl
 
 MAX_ANSWER_BYTES = 1 << 26
+#: Ask znoded for its `Directory`, without or with the other members. Any other server answers them as `srvr`.
+ASK_IDENTITY, ASK_MEMBERS = b"srvr znoded identity\n", b"srvr znoded members\n"
+
+
+def connect(address: tuple[str, int], timeout_s: float, tls: ssl.SSLContext | None, name: str) -> socket.socket:
+    """A connection to a client port, whose certificate must have this name. Raises OSError."""
+    plain = socket.create_connection(address, timeout_s)
+    return tls.wrap_socket(plain, server_hostname=name) if tls else plain
 
 
 def ask_word(address: tuple[str, int], word: bytes, timeout_s: float, tls: ssl.SSLContext | None = None) -> str:
     """A server's answer to a word. An empty word only connects. Raises OSError."""
-    with (
-        socket.create_connection(address, timeout_s) as plain,
-        tls.wrap_socket(plain, server_hostname=address[0]) if tls else plain as stream,
-    ):
+    with connect(address, timeout_s, tls, address[0]) as stream:
         return b"".join(answer_parts(stream, word, timeout_s)).decode(errors="replace") if word else ""
 
 

@@ -9,11 +9,8 @@ GB = 10**9
 HOURLY = {"backup_interval_seconds": 3600.0}
 
 
-def certificate(use, left_days, lifetime_days):
-    return {
-        f"{use}_certificate_expiry_timestamp_seconds": NOW_S + left_days * DAY_S,
-        f"{use}_certificate_lifetime_seconds": lifetime_days * DAY_S,
-    }
+def certificate(use, left_days):
+    return {f"{use}_certificate_expiry_timestamp_seconds": NOW_S + left_days * DAY_S}
 
 
 def disk(free_gb, size_gb):
@@ -36,11 +33,10 @@ def warnings(leader, other):
         (HOURLY | {"scheduled_backup_due_seconds": 7200.5}, {}, "is 2h overdue at member 1"),
         ({"backup_interval_seconds": 0}, HOURLY, "none is taken while member 1 leads"),
         ({}, {"failed_backup_timestamp_seconds": NOW_S}, "member 2 failed at 2027-01-15 08:00:00 UTC"),
-        ({}, certificate("peer", 13, 365) | certificate("admin", 13, 365), "member 2 (peer, admin) expires in 13d"),
-        ({}, certificate("client_ca", -1, 3650), "(client CA) expired at 2027-01-14 08:00:00 UTC"),
-        ({}, certificate("api", 0.125, 1), "expires in 3h"),
-        ({}, certificate("api", 1, 1) | certificate("api_2", 5, 365), "(api) expires in 5d"),
-        ({}, certificate("api", -1e30, 1), "expired at an unknown time"),
+        ({}, certificate("peer", 13) | certificate("admin", 13), "member 2 (peer, admin) expires in 13d"),
+        ({}, certificate("client_ca", -1), "(client CA) expired at 2027-01-14 08:00:00 UTC"),
+        ({}, certificate("api", 0.125), "expires in 3h"),
+        ({}, certificate("api", -1e30), "expired at an unknown time"),
         ({}, disk(1, 20), "disk: member 2 has only 1.0 GB of 20.0 GB free"),
         ({}, disk(0, 20) | {"writes_accepted": 0}, "disk: member 2 refuses writes"),
         ({}, memory(80), "memory: the tree takes 80% of what member 2 has"),
@@ -60,7 +56,7 @@ ORDINARY = {
     "former leader": (HOURLY, HOURLY | {"scheduled_backup_failures": 3}),
     "success elsewhere": ({"last_backup_timestamp_seconds": NOW_S}, {"failed_backup_timestamp_seconds": NOW_S - 9}),
     "old failure": ({"failed_backup_timestamp_seconds": NOW_S - 2 * DAY_S}, {}),
-    "renewed in time": (certificate("peer", 0.3, 1), certificate("peer", 15, 365)),
+    "renewed in time": (certificate("peer", 300), certificate("peer", 15)),
     "small and large disk": (disk(0.5, 1), disk(100, 2000)),
     "memory": (memory(79), {"memory_used_bytes": 5, "memory_room_bytes": 0}),
     "no numbers": ({"disk_size_bytes": "nan", "keyspace_limit_bytes": "inf"}, {"backpressure": [None]}),

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
-import errno
 import os
 import re
-import tomllib
-import unicodedata
 from collections.abc import Mapping
 
 from znoded.config import zoo_cfg
@@ -15,7 +12,7 @@ from znoded.config.checks import contradictions
 from znoded.config.fields import read_section
 from znoded.config.schema import Config
 from znoded.config.values import Problem
-from znoded.input_files import read_text
+from znoded.input_files import read_tables
 
 
 class ConfigError(ValueError):
@@ -38,27 +35,12 @@ def load_toml(path: str, overrides: Mapping[str, object] | None = None) -> Confi
 
 def read_toml(path: str) -> dict[str, object]:
     """The tables of a TOML file, unchecked. Raises ConfigError."""
-    text = ""
     try:
-        text = read_text(path)
-        return tomllib.loads(text)
-    except OSError as error:
-        fault = "is not TOML" if error.errno == errno.EILSEQ else "cannot be read"
-        raise ConfigError(path, [Problem("the file", f"{fault}: {error.strerror}")]) from error
-    except (ValueError, RecursionError) as error:  # those of TOML are ValueErrors
-        advice = "; a zoo.cfg is read with --zoo-cfg" if path.endswith((".cfg", ".properties")) else ""
-        raise ConfigError(
-            path, [Problem("the file", f"is not TOML: {error}{_odd_character(text, error)}{advice}")]
-        ) from error
-
-
-def _odd_character(text: str, error: Exception) -> str:
-    """Names the character at a syntax error if it looks like another or like none, as in text from a web page."""
-    at = re.search(r"at line (\d+), column (\d+)", str(error))
-    character = text.split("\n")[int(at[1]) - 1][int(at[2]) - 1 :][:1] if at else ""
-    if character.isascii() and character.isprintable():
-        return ""
-    return f"; the character there is U+{ord(character):04X} {unicodedata.name(character, '')}".rstrip()
+        return read_tables(path)
+    except ValueError as error:
+        is_zoo_cfg = path.endswith((".cfg", ".properties")) and not isinstance(error.__cause__, OSError)
+        fault = str(error).removeprefix("the file ") + ("; a zoo.cfg is read with --zoo-cfg" if is_zoo_cfg else "")
+        raise ConfigError(path, [Problem("the file", fault)]) from error
 
 
 def load_zoo_cfg(

@@ -30,6 +30,7 @@ from znoded.server.sessions.local_session import LocalSession
 from znoded.server.shedding import Shedding
 from znoded.server.state import ServerState
 from znoded.status.certificates import CertificateExpiry
+from znoded.status.directory import Directory
 from znoded.status.four_letter_words import Words
 from znoded.status.load import recording
 from znoded.status.server_status import ServerStatus
@@ -98,6 +99,8 @@ class Server(Generic[BackendT]):
             tick=self.shedding.tick,
         )
         status = ServerStatus(state, availability, hosting.listeners, state.clients, role.status)
+        words = hosting.make_words(state, availability, feed, status)
+        self.directory = words.directory = Directory(status, lambda: backend.cluster_id, self.survey)
         number = state.number if hosting.number is None else hosting.number
         self.front_end: FrontEnd[BackendT] = FrontEnd(
             state=state,
@@ -105,7 +108,7 @@ class Server(Generic[BackendT]):
             backend=backend,
             reactor=reactor,
             leases=leases,
-            words=hosting.make_words(state, availability, feed, status),
+            words=words,
             role=role,
             hooks=hooks,
             ports=ClientPorts(hosting.listeners, hosting.has_own_ports, hosting.on_listening),

@@ -55,7 +55,7 @@ from znoded.proxy.workers.messages import (
 )
 from znoded.proxy.workers.progress import ParentFeed, indexes_in
 from znoded.server.listeners import Listeners
-from znoded.status.four_letter_words import TRACE_MASK_BYTES, Words
+from znoded.status.four_letter_words import MAX_ARGUMENT_BYTES, Words
 from znoded.status.server_status import ServerStatus
 from znoded.status.slow_log import SlowLog, measured_requests
 from znoded.status.survey_messages import Ask, decode
@@ -184,7 +184,7 @@ class _Process:
     def _relay(self, cell: int, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
         number = next(self._word_numbers)
         self._relayed[number] = then
-        self._channel.send(Word(cell, number, word, argument[:TRACE_MASK_BYTES]))
+        self._channel.send(Word(cell, number, word, argument[:MAX_ARGUMENT_BYTES]))
 
     # ---- the stop
 

@@ -94,6 +94,8 @@ class Gate:
         A page that is rebound to this listener has no login, and fails the browser's check of a TLS certificate.
         """
         config = self._config()
+        if request.isSecure() and not config.admin.hosts:
+            return True
         hosts = [host for host in request.hosts if name_of(host) not in config.admin.hosts]
         if not is_known(hosts, (), request.getHost()):
             return False

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections import Counter
 from collections.abc import Iterator
-from typing import NamedTuple
-
-from cryptography.x509 import Certificate
+from dataclasses import replace
+from datetime import datetime
+from operator import attrgetter
 
 from znoded.access.tls import settings_of
 from znoded.config import Config
@@ -17,39 +16,33 @@ from znoded.net.listen import certificate_files
 from znoded.net.tls.key_stores import Password, is_binary_store, load_keys, load_trusted, pem_certificates
 
 
-class _Validity(NamedTuple):
-    end_s: int
-    lifetime_s: int
-
-
 class CertificateExpiry:
     """Reads a file again when it has changed, as the listeners do."""
 
     def __init__(self, config: Config) -> None:
         self._files = list(dict.fromkeys(_configured(config)))
-        self._read: dict[tuple[str, bool], tuple[tuple[int, int, int], list[_Validity]]] = {}
+        self._read: dict[tuple[str, bool], tuple[tuple[int, int, int], int]] = {}
 
     def metrics(self) -> Iterator[Metric]:
-        """The end and the lifetime of the certificate that limits each file."""
-        for use, path, chain in self._chains():
-            yield from _metrics(min(chain), use=use, file=os.fsencode(path).decode(errors="replace"))
-
-    def mntr_metrics(self) -> Iterator[Metric]:
-        """The end and the lifetime of each certificate, without its file. Further ones of a use are `USE_2` and on."""
-        counts: Counter[str] = Counter()
-        for use, _, chain in self._chains():
-            for validity in chain:
-                counts[use] += 1
-                key = use if counts[use] == 1 else f"{use}_{counts[use]}"
-                yield from _metrics(validity, key=key)
-
-    def _chains(self) -> Iterator[tuple[str, str, list[_Validity]]]:
-        """Each use with its file and chain. A file that cannot be read keeps its last chain, which stays in use."""
+        """One for each file. A file that cannot be read keeps its last value: its old certificates stay in use."""
         for use, path, password in self._files:
             is_ca = use.endswith("_ca")
             self._refresh(path, password, is_ca=is_ca)
             if (path, is_ca) in self._read:
-                yield use, path, self._read[path, is_ca][1]
+                yield gauge(
+                    "certificate_expiry_timestamp_seconds",
+                    self._read[path, is_ca][1],
+                    "seconds since 1970",
+                    "When a certificate file expires",
+                    PARENT,
+                    use=use,
+                    file=os.fsencode(path).decode(errors="replace"),
+                )
+
+    def mntr_metrics(self) -> Iterator[Metric]:
+        """The first end for each use, without the names of the files."""
+        by_use = {each.labels["use"]: each for each in sorted(self.metrics(), key=attrgetter("value"), reverse=True)}
+        return (replace(each, labels={"key": use}) for use, each in sorted(by_use.items()))
 
     def _refresh(self, path: str, password: Password, *, is_ca: bool) -> None:
         try:
@@ -57,23 +50,12 @@ class CertificateExpiry:
             version = (status.st_ino, status.st_mtime_ns, status.st_size)
             if (path, is_ca) in self._read and self._read[path, is_ca][0] == version:
                 return
-            self._read[path, is_ca] = (version, _longest_chain(path, password, is_ca=is_ca))
+            self._read[path, is_ca] = (version, int(_expiry(path, password, is_ca=is_ca).timestamp()))
         except (OSError, ValueError):
             return
 
 
-def _metrics(validity: _Validity, **labels: str) -> Iterator[Metric]:
-    text = "When a certificate file expires"
-    yield gauge("certificate_expiry_timestamp_seconds", validity.end_s, "seconds since 1970", text, PARENT, **labels)
-    yield gauge("certificate_lifetime_seconds", validity.lifetime_s, "seconds", "From start to end", PARENT, **labels)
-
-
-def _validity(certificate: Certificate) -> _Validity:
-    end = certificate.not_valid_after_utc
-    return _Validity(int(end.timestamp()), int((end - certificate.not_valid_before_utc).total_seconds()))
-
-
-def _longest_chain(path: str, password: Password, *, is_ca: bool) -> list[_Validity]:
+def _expiry(path: str, password: Password, *, is_ca: bool) -> datetime:
     """A chain fails with its first expired link. A file often holds the old CA or key beside its successor."""
     if not is_binary_store(path):
         certificates = list(pem_certificates(read_pem_or_der(path)))
@@ -82,7 +64,7 @@ def _longest_chain(path: str, password: Password, *, is_ca: bool) -> list[_Valid
         chains = [[each] for each in load_trusted(path, password.read())]
     else:
         chains = [key.chain for key in load_keys(path, password.read())]
-    return max((list(map(_validity, chain)) for chain in chains), key=min)
+    return max(min(each.not_valid_after_utc for each in chain) for chain in chains)
 
 
 def _configured(config: Config) -> Iterator[tuple[str, str, Password]]:

@@ -14,12 +14,16 @@ from znoded.jute.op_traits import OPS
 from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.interface import wall_ms
 from znoded.status import reports
+from znoded.status.directory import Directory
 from znoded.status.process import environment
 from znoded.status.reports import long_hex
 from znoded.status.server_status import READ_ONLY, ServerStatus
 from znoded.status.server_view import ConnectionView
+from znoded.word_client import ASK_IDENTITY, ASK_MEMBERS
 
 TRACE_MASK_BYTES = 8
+#: No word reads more of what follows it.
+MAX_ARGUMENT_BYTES = 32
 #: What telnet sends on its way out.
 TELNET_CLOSE = b"\xff\xf4\xff\xfd"
 #: ZooKeeper's own default. Nothing is traced by it here; it is kept for tools that set it and read it back.
@@ -49,6 +53,7 @@ class Words:
         self.trace_mask = DEFAULT_TRACE_MASK
         #: Calls its second argument when `server` has what a word needs. That takes a while if there are workers.
         self.refresh = refresh
+        self.directory: Directory | None = None
         self.allow(allow)
         self._always: dict[bytes, Callable[[], str]] = {
             b"ruok": lambda: "imok",
@@ -84,7 +89,10 @@ class Words:
 
     def ask(self, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
         """Call `then` with the `answer`, now or a little later."""
-        self.refresh(word if self.is_allowed(word) else b"", lambda: then(self.answer(word, argument)))
+        if self.directory and (question := word + argument) in (ASK_IDENTITY, ASK_MEMBERS):
+            self.directory.answer(question == ASK_MEMBERS and self.is_allowed(b"conf"), then)  # which lists them too
+        else:
+            self.refresh(word if self.is_allowed(word) else b"", lambda: then(self.answer(word, argument)))
 
     def answer(self, word: bytes, argument: bytes) -> bytes:
         """What to send before the connection is closed, for a word that `is_word` knows.
@@ -137,9 +145,7 @@ class Words:
 
     def _envi(self) -> str:
         admin = {"znoded.admin": self.server.admin_url} if self.server.admin_url else {}
-        history = {"znoded.history_limit_bytes": str(self.server.history_limit_bytes)}
-        proxy = {"znoded.is_proxy": "true"} if self.server.config.is_proxy else {}
-        return "Environment:\n" + _lines(environment() | history | proxy | admin, "=")
+        return "Environment:\n" + _lines(environment() | admin, "=")
 
     def _dirs(self) -> str:
         return _lines(reports.directory_sizes(self.server), ": ")

@@ -16,8 +16,8 @@ DAY_S = 86_400
 NEARLY_FULL = 0.8
 #: A disk is nearly full with less free space than both of these.
 DISK_FREE_SHARE, DISK_FREE_BYTES = 0.1, 10 * 10**9
-#: A certificate is near its end with less time left than both. Short-lived ones are renewed before that share.
-CERTIFICATE_LEFT_SHARE, CERTIFICATE_LEFT_S = 0.2, 14 * DAY_S
+#: As in the Prometheus alert.
+CERTIFICATE_LEFT_S = 14 * DAY_S
 #: A scheduled backup may take as long as its interval, within these bounds.
 BACKUP_MIN_S, BACKUP_MAX_S = 10, 3_600
 _EXPIRY = "_certificate_expiry_timestamp_seconds"
@@ -106,9 +106,8 @@ def _certificates(server: ServerMetrics, now_s: float) -> Iterator[str]:
     """Listeners often share a certificate, which then gets one warning."""
     uses: dict[int, list[str]] = {}
     for use in (key.removesuffix(_EXPIRY) for key in server.values if key.endswith(_EXPIRY)):
-        end_s, lifetime_s = server.number(use + _EXPIRY), server.number(f"{use}_certificate_lifetime_seconds")
-        if end_s - now_s < min(CERTIFICATE_LEFT_S, CERTIFICATE_LEFT_SHARE * lifetime_s):
-            uses.setdefault(end_s, []).append(use.rstrip("_0123456789").replace("_ca", " CA"))
+        if (end_s := server.number(use + _EXPIRY)) - now_s < CERTIFICATE_LEFT_S:
+            uses.setdefault(end_s, []).append(use.replace("_ca", " CA"))
     for end_s, names in sorted(uses.items()):
         ends = f"expires in {rough_duration(int(end_s - now_s))}," if end_s > now_s else "expired"
         yield f"a certificate of {server.name} ({', '.join(dict.fromkeys(names))}) {ends} at {_time(end_s)}; renew it"

@@ -6,6 +6,7 @@ Paths are not checked: one that cannot be is just not there (protocol facts 2). 
 from __future__ import annotations
 
 import struct
+from itertools import islice
 from typing import TYPE_CHECKING, TypeAlias
 
 from znoded.jute.errors import ErrorCode
@@ -13,10 +14,11 @@ from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, encode_int, encode_strings
 from znoded.jute.records import ACL_VECTOR
-from znoded.tree.acl import ADMIN, OPEN_ACL, READ, Identities, allowed, redacted, shown_id
+from znoded.tree.acl import ADMIN, OPEN_ACL, READ, SUPER, Identities, allowed, redacted, shown_id
 from znoded.tree.commands import encode_identities
 from znoded.tree.pulse import paced
 from znoded.tree.reconfig import CONFIG
+from znoded.tree.tenants.policy import MORE_ROLES
 from znoded.tree.znode import STAT_BYTES, stat_of
 
 if TYPE_CHECKING:
@@ -40,6 +42,8 @@ _SUCCESS_HEADER = {op: MULTI_HEADER.pack(op, False, ErrorCode.OK) for op in (GET
 _ERROR_HEADER = {err: MULTI_HEADER.pack(Op.ERROR, False, err) for err, _, _ in (_NO_AUTH, _NO_NODE)}
 #: The op and the end mark of a `MULTI_HEADER`, and the length of the path behind it.
 _MULTI_READ_HEAD = struct.Struct(">i?4xi")
+#: Each may name roles at 100 prefixes.
+ROLES_PAGE_TENANTS = 20
 
 
 def read(tree: Tree, op: int, path: bytes, identities: Identities, has_role: int = False) -> SplitReply:
@@ -167,3 +171,12 @@ def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: i
 def who_am_i(identities: Identities) -> Reply:
     """op whoAmI: the identities of the connection; of scheme digest the user only."""
     return ErrorCode.OK, encode_identities((scheme, shown_id(scheme, name)) for scheme, name in identities)
+
+
+def own_roles(tree: Tree, identities: Identities, start: int) -> Reply:
+    """op whoAmI with `ASK_ROLES`: one page of the connection's roles. The superuser needs none."""
+    tenants = {} if tree.tenants is None or SUPER in identities else tree.tenants.by_name
+    end = start + ROLES_PAGE_TENANTS
+    page = islice(tenants.values(), start, end)
+    roles = [(role.encode(), path) for tenant in page for role, path in tenant.policy.roles_of(identities)]
+    return ErrorCode.OK, encode_identities(roles + [(MORE_ROLES, b"%d" % end)] * (end < len(tenants)))

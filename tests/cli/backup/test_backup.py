@@ -96,9 +96,11 @@ def test_a_download_that_breaks_off_leaves_no_file(archive: Path, tmp_path: Path
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
         def serve_half() -> None:
-            with listener.accept()[0] as connection:
-                connection.recv(4096)
-                connection.sendall(b"HTTP/1.0 200 OK\r\n\r\n" + archive.read_bytes()[:100_000])
+            while True:
+                with listener.accept()[0] as connection:
+                    if b"GET /backup" in connection.recv(4096):
+                        return connection.sendall(b"HTTP/1.0 200 OK\r\n\r\n" + archive.read_bytes()[:100_000])
+                    connection.sendall(b"HTTP/1.0 404 Not Found\r\n\r\n")
 
         thread = threading.Thread(target=serve_half)
         thread.start()

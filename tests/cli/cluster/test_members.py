@@ -38,7 +38,7 @@ def ask(posted: list[Any]) -> Iterator[Ask]:
 
     class Listener(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            if self.path == "/cluster":  # as 0.5 answers
+            if self.path.startswith(("/cluster", "/commands")):  # as 0.5 answers
                 self.send_error(404)
                 return
             assert self.path == "/members"

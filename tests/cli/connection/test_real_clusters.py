@@ -89,7 +89,8 @@ def cut_once(server, after_bytes):
 
 def test_a_dead_host_does_not_use_up_the_timeout(server):
     with dead_host() as dead:
-        with Connection(f"{dead},{server.address}", timeout_s=3600).open(in_order=True) as client:
+        connection = Connection(f"{dead},{server.address}", timeout_s=3600)
+        with connection.open(connection.session_addresses()) as client:
             assert client.exists("/")
         message = Znoded(f"{dead},127.0.0.1:{free_port()}").fails("ls", "--timeout", 0.5)
     assert f"{dead}: no answer" in message

@@ -22,6 +22,7 @@ from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history import conditional_writes, deletions, history_limit, revert
 from znoded.cli.history.conditional_writes import Writer, multi
@@ -604,7 +605,8 @@ class TestHistoryLimit:
     @pytest.mark.parametrize(("count", "is_kept"), [(10, True), (25, False)])
     def test_with_an_unknown_limit_the_history_decides_afterwards(self, znoded, client, count, is_kept):
         self.fill(client, count)
-        with patch.object(history_limit, "LIMIT_FIELD", "absent"):
+        ask = history_limit.HistoryLimit._ask
+        with patch.object(history_limit.HistoryLimit, "_ask", lambda *each: ask(*each) | {"history_limit_bytes": None}):
             message = znoded("rm", "-r", "/a").err
         assert message.startswith("it may not be possible to undo this")
         assert ("znoded revert" in message, "after all" in message) == (is_kept, not is_kept)
@@ -639,7 +641,8 @@ def test_rm_names_the_admin_listener_of_its_own_cluster(server, forgetful, clien
     assert printed(done.err)[-2:] == ["--admin", f"http://127.0.0.1:{server.admin_port}"]
 
 
-def test_rm_guesses_no_admin_listener(forgetful):
+def test_rm_guesses_no_admin_listener(forgetful, monkeypatch):
+    monkeypatch.setattr(Server, "admin_urls", lambda _: iter(()))
     znoded = Znoded(forgetful.address)
     znoded.ok("create", "/unnamed")
     told = znoded("rm", "-r", "/unnamed").err

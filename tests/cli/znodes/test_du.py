@@ -3,10 +3,11 @@
 import pytest
 from kazoo.security import make_acl
 
+from tests.cli.connection.tap import Tap
 from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
 from tests.support.server_process import ServerProcess, free_port
-from znoded.cli.connection import admin_discovery
+from znoded.cli.connection.servers import Server
 from znoded.cli.znodes import du
 
 
@@ -33,7 +34,7 @@ def test_the_server_a_client_and_the_history_give_the_same(server, monkeypatch, 
     both = Znoded(server.address + chroot, server.admin_port)
     hosts = Znoded(server.address + chroot)
     with monkeypatch.context() as patch:
-        patch.setattr(admin_discovery, "environment_of", lambda *_: {})  # as with ZooKeeper
+        patch.setattr(Server, "admin_urls", lambda _: iter(()))  # as with ZooKeeper
         walked = hosts(*arguments)
     assert both(*arguments, "--at", server.revision) == walked
     monkeypatch.delattr(du, "_walked")
@@ -50,7 +51,8 @@ def test_what_only_a_client_port_allows_is_counted_there(server):
     assert only_admin.fails("du", "/absent") == "/absent: no such znode\n"
 
 
-def test_without_an_answer_from_the_admin_listener_only_given_hosts_are_used(server):
+def test_without_an_answer_from_the_admin_listener_only_given_hosts_are_used(server, monkeypatch):
+    monkeypatch.setattr(Server, "admin_urls", lambda _: iter(()))
     closed = free_port()
     done = Znoded(server.address, closed)("du", "/local")
     assert (done.status, done.out.splitlines()[-1], "counting through --hosts" in done.err) == (
@@ -68,5 +70,7 @@ def test_the_listener_of_another_cluster_is_not_believed(server, start_server):
 
 
 def test_a_listener_that_the_user_did_not_name_gets_no_sasl_password(server, monkeypatch):
-    monkeypatch.setattr(admin_discovery, "admin_client", lambda *_: pytest.fail("the password would be sent in clear"))
-    assert Znoded(server.address).json("du", "/app/big", "--auth", "sasl:bob:secret")["bytes"] == 3000
+    with Tap(server.admin_port) as listener:
+        monkeypatch.setattr(Server, "admin_urls", lambda _: iter([f"http://{listener.address}"]))
+        assert Znoded(server.address).json("du", "/app/big", "--auth", "sasl:bob:secret")["bytes"] == 3000
+    assert (b"/znode/sizes" in listener.sent, b"Authorization" in listener.sent) == (True, False)

@@ -71,7 +71,7 @@ class TestOnZnoded(TreeCommands):
         assert [each["kind"] for each in znoded.json("history", "/p/gone")] == ["deleted", "data_changed", "created"]
         assert "-old\n+new\n" in znoded.ok("history", "/p/gone", "--diff")
         assert "hidden by ACLs" in znoded.fails("history", "/p/secret")
-        assert "give --admin" in Znoded(chrooted).fails("get", "/p", "--at", then)
+        assert Znoded(chrooted).ok("dump", "/p", "--at", then, *ANN) == dumped
 
     def test_a_subtrees_changes_and_their_authors(self, server, chrooted):
         znoded, operator = Znoded(chrooted, server.admin_port), ("--data-dir", server.data_dir)
@@ -174,6 +174,7 @@ def test_status_warns_of_backpressure_and_still_succeeds(server, monkeypatch):
         assert changed.keys() <= figures.keys()
         return figures | changed
 
+    monkeypatch.setattr(Connection, "admin_if_found", lambda _: None)
     monkeypatch.setattr(cluster_view, "figures_of", behind)
     assert f"a checkpoint is behind at {server.address} (100.0 MB of 134.2 MB)" in znoded.ok("status")
     assert znoded.json("status")["backpressure"] is True

@@ -13,7 +13,7 @@ from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ONLY_ANN, disconnected
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
-from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes import recursive_watch
 from znoded.cli.znodes.watch import Watcher
@@ -67,7 +67,7 @@ def test_a_transaction_that_is_cut_off_is_printed_once(server, writer, capsys):
 
 def test_it_says_when_the_history_cannot_replay(server, writer, capsys):
     writer.create("/gone")
-    admin = AdminClient(f"127.0.0.1:{server.admin_port}")
+    admin = admin_client(server.admin_url, None, None)
     with watching(server, writer) as (client, take):
         with disconnected(client):
             writer.delete("/gone")

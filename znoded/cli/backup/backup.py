@@ -15,7 +15,8 @@ import click
 from znoded.atomic_file import atomic_file
 from znoded.backup.extras import S3
 from znoded.cli.backup.source import BackupSource, source_options
-from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm

@@ -7,7 +7,8 @@ from typing import Any, cast
 import click
 
 from znoded.cli.backup.source import BackupSource, is_data_directory, source_options
-from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line, print_table, time_text, warn
 from znoded.platforms import require_posix
 from znoded.tree.differences import State, differences

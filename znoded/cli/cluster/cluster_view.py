@@ -3,26 +3,20 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, field
-from functools import wraps
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any
 
 import click
 
 from znoded.addresses import Address, host_of, is_wildcard
-from znoded.cli.connection.admin_client import (
-    AdminClient,
-    AdminError,
-    admin_address_flags,
-    admin_client,
-    is_admin_given,
-)
+from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import diagnosis
 from znoded.cli.connection.kazoo_handler import CLOSED
-from znoded.cli.connection.zk_client import Command, Connection, connection_options
+from znoded.cli.connection.zk_client import Connection
 from znoded.status.health_warnings import ServerMetrics
 
 #: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.
@@ -172,6 +166,14 @@ def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
     view.servers += [ServerMetrics(each.name, each.figures) for each in others]
     _estimate_lags(view)
     return view
+
+
+def unreachable(connection: Connection, addresses: list[Address]) -> Iterator[MemberView]:
+    """Those of the hosts that do not serve, such as a dead proxy, which the cluster no longer lists."""
+    for address in addresses:
+        _ask(connection, host := MemberView(None, address))
+        if host.problem:
+            yield replace(host, is_voter=False)
 
 
 def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
@@ -374,26 +376,3 @@ def _problem_in(figures: dict[str, str]) -> str:
     if figures.get("server_state") != "read-only":
         return ""
     return "read-only: cut off from the cluster" if "proxy_name" in figures else "read-only: no quorum"
-
-
-def cluster_options(command: Command) -> Command:
-    """Give a click command the connection and admin options. It gets `connection` and `admin`.
-
-    `admin` is None if `--hosts` names a cluster and `--admin` is not given: the default may be another cluster's.
-    """
-
-    @admin_address_flags
-    @connection_options
-    @wraps(command)
-    def with_both(connection: Connection, admin: str, data_dir: str | None, **others: Any) -> int | None:
-        client = admin_client(admin, connection.auth, data_dir) if is_admin_given() or not connection.hosts else None
-        return command(connection=connection, admin=client, **others)
-
-    return with_both
-
-
-def required(admin: AdminClient | None) -> AdminClient:
-    """Raises ClickException without an admin listener."""
-    if admin is None:
-        raise click.ClickException("this needs a member's admin listener: give --admin URL")
-    return admin

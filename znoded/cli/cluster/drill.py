@@ -20,11 +20,11 @@ from click.core import ParameterSource
 from kazoo.exceptions import CancelledError
 from kazoo.protocol.states import KazooState
 
-from znoded.addresses import Address
-from znoded.cli.cluster.cluster_view import ClusterView, MemberView, cluster_options, figures_of, look, required
+from znoded.cli.cluster.cluster_view import ClusterView, MemberView, figures_of, look
 from znoded.cli.cluster.probe import run_probe
 from znoded.cli.cluster.transfer_leader import TRANSFER_TIMEOUT_S
-from znoded.cli.connection.admin_client import AdminClient, AdminError, is_admin_given
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import ERRORS, Connection, about, checked_path
 from znoded.cli.output import Coloured, json_option, print_json, print_line, print_table, session_text, warn
 from znoded.cli.seconds import Seconds
@@ -153,10 +153,9 @@ EXPIRED_KEY = "stale_sessions_expired"
 )
 @click.option("--count", type=click.IntRange(1), help="Exit after so many probes.")
 @json_option
-@cluster_options
+@connection_options
 def drill(
     connection: Connection,
-    admin: AdminClient | None,
     path: str,
     command: str | None,
     observe_s: float | None,
@@ -173,15 +172,13 @@ def drill(
     """
     path = checked_path(path)
     _refuse_unused(probe)
+    connection = replace(connection, has_default=False)
     if probe:
-        if admin is not None and not connection.hosts and is_admin_given():
-            connection = _with_hosts(connection, look(connection, admin))
         return run_probe(connection, path, listen, interval_s, count, as_json)
-    admin = required(admin)
+    admin = connection.admin
     before = look(connection, admin)
     leader = _require_redundancy(before)
-    connection = _with_hosts(connection, before)
-    with _clients(connection, admin, child_path(path, f"znoded-drill-{secrets.token_hex(4)}")) as clients:
+    with _clients(connection, child_path(path, f"znoded-drill-{secrets.token_hex(4)}")) as clients:
         time.sleep(WARM_UP_S)
         warn(f"{counted(len(clients), 'session')} hold locks and write; failing over from {leader.name}")
         start_s = time.monotonic()
@@ -223,44 +220,25 @@ def _require_redundancy(view: ClusterView) -> MemberView:
     return view.leader
 
 
-def _with_hosts(connection: Connection, view: ClusterView) -> Connection:
-    if connection.hosts:
-        return connection
-    hosts = [str(Address(*member.address)) for member in view.members if member.address and not member.problem]
-    if not hosts:
-        raise click.ClickException("the members' server lines have no client addresses: give --hosts")
-    return replace(connection, hosts=",".join(hosts))
-
-
 @contextmanager
-def _clients(connection: Connection, admin: AdminClient, root: str) -> Iterator[list[DrillClient]]:
+def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
     """A running client at each host. Their sessions and znodes are removed afterwards, whatever happens."""
-    hosts = [str(Address(*address)) for address in connection.addresses]
-    with connection.open() as client, about(root):
-        _require_same_cluster(admin, client.client_id[0])
+    hosts = connection.probed_addresses()
+    with connection.open(hosts) as client, about(root):
+        connection.require_same_cluster(client)
         connection.result(client.create_async(root))
         try:
             with ExitStack() as stack:
                 clients = []
                 for number, host in enumerate(hosts):
-                    own = replace(connection, hosts=",".join(hosts[number:] + hosts[:number]) + connection.chroot)
-                    session = stack.enter_context(own.open(in_order=True))
-                    clients.append(DrillClient(own, session, f"{root}/{number}", host))
+                    session = stack.enter_context(connection.open(hosts[number:] + hosts[:number]))
+                    clients.append(DrillClient(connection, session, f"{root}/{number}", str(host)))
                     stack.callback(clients[-1].stop)
                 for number, each in enumerate(clients):
                     each.start(rival=clients[number - 1])
                 yield clients
         finally:
             _remove(connection, client, root)
-
-
-def _require_same_cluster(admin: AdminClient, session_id: int) -> None:
-    try:
-        admin.json("GET", f"/sessions?id={session_text(session_id)}")
-    except AdminError as error:
-        if error.code != "no_session":
-            raise
-        raise click.ClickException("refusing the drill: --hosts and --admin name different clusters") from error
 
 
 def _remove(connection: Connection, client: Any, root: str) -> None:

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import click
-from click.core import ParameterSource
 
 from znoded.cli.cluster.zones import placement_columns
-from znoded.cli.connection.admin_client import AdminClient, admin_client, admin_flags, admin_options
+from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.options import admin_options, connection_flags, connection_of, given_flags
 from znoded.cli.output import json_option, print_json
 
 TIMEOUT_S = 5.0
@@ -20,25 +20,21 @@ HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client")
 
 
 @click.group(invoke_without_command=True)
-@admin_flags
 @click.option("--incarnations", is_flag=True, help="Also show the data directory that each member is bound to.")
 @json_option
+@connection_flags()
 @click.pass_context
-def members(
-    context: click.Context, admin: str, auth: str | None, data_dir: str | None, incarnations: bool, as_json: bool
-) -> int:
+def members(context: click.Context, incarnations: bool, as_json: bool) -> int:
     """Show the members of a cluster and their lag. Exits with 1 if one is unhealthy or unfit, or none leads.
 
     The subcommands change the members. They need the operator token or the superuser.
     """
     if context.invoked_subcommand is not None:
-        given = {name: value for name, value in (("auth", auth), ("data_dir", data_dir)) if value is not None}
-        if context.get_parameter_source("admin") is not ParameterSource.DEFAULT:
-            given["admin"] = admin
-        context.default_map = {context.invoked_subcommand: {**given, "as_json": as_json}}
+        context.default_map = {context.invoked_subcommand: {"as_json": as_json}}
         return 0
     try:
-        client = admin_client(admin, auth, data_dir)
+        client = connection_of(given_flags()).admin
+        client.find()
     except click.BadParameter as error:
         if error.param_hint != "--admin":
             raise

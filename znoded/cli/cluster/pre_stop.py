@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 import click
 
 from znoded.cli.cluster.members import CHANGE_TIMEOUT_S
-from znoded.cli.connection.admin_client import operator_token
+from znoded.cli.connection.credentials import operator_token
 from znoded.net.http.remote_readiness import State, connection_to, readiness_at
 
 TIMEOUT_S = 3.0

@@ -32,7 +32,7 @@ def take_lock(connection: Connection, lock: str) -> float:
     while it is disconnected.
     """
     result = connection.result
-    with connection.open() as client, about(lock):
+    with connection.open(connection.probed_addresses()) as client, about(lock):
         for tries_left in reversed(range(QUEUE_TRIES)):
             with suppress(NodeExistsError):
                 result(client.create_async(lock))

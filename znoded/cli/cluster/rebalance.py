@@ -12,7 +12,8 @@ import click
 
 from znoded.cli.cluster.cluster_view import membership_of
 from znoded.cli.cluster.rebalance_plan import Load, Plan, excess, shares
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_options
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line, print_table, warn
 from znoded.cli.seconds import Seconds
 from znoded.units import counted

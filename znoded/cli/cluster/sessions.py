@@ -10,8 +10,9 @@ from urllib.parse import urlencode
 
 import click
 
-from znoded.cli.cluster.cluster_view import cluster_options, look, required
-from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.cluster.cluster_view import look
+from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.options import admin_options, connection_options
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_line, print_table, warn
 from znoded.units import counted
@@ -25,10 +26,10 @@ _CONS_LINE = re.compile(r"^ /(\S+)\[\d+\]\(.*\bsid=(0x[0-9a-f]+)", re.MULTILINE)
 @click.command()
 @click.argument("session", required=False)
 @json_option
-@cluster_options
-def sessions(connection: Connection, admin: AdminClient | None, session: str | None, as_json: bool) -> None:
+@connection_options
+def sessions(connection: Connection, session: str | None, as_json: bool) -> None:
     """List the sessions of the cluster with member, address and ephemerals; or one SESSION with all its ephemerals."""
-    admin = required(admin)
+    admin = connection.admin
     pages = list(_pages(admin, session))
     found = [each for page in pages for each in page["sessions"]]
     unanswered = {name: why for page in pages for name, why in page.get("unanswered", {}).items()}

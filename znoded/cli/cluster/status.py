@@ -17,14 +17,16 @@ from znoded.cli.cluster.cluster_view import (
     MemberView,
     ProxyView,
     cells_of,
-    cluster_options,
     look,
     proxies_of,
+    unreachable,
 )
 from znoded.cli.cluster.zones import Voter, placement_columns, survives_zone_loss, zone_summary
-from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_discovery import NamedBy
+from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped
+from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped, warn
 from znoded.feature_level import first_release
 from znoded.status.health_warnings import ServerMetrics, health_warnings
 from znoded.units import counted, rough_duration
@@ -78,17 +80,17 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 
 @click.command()
 @json_option
-@cluster_options
-def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> int:
+@connection_options
+def status(connection: Connection, as_json: bool) -> int:
     """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
     So it does while a member is unfit, or there is an alarm (see znoded alarms). Warnings about backups,
     certificates, disks and memory do not change the exit status.
 
-    With --hosts alone it asks only those servers, which may be ZooKeeper. If all that it asks are proxies, it exits
-    with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
+    Without an admin listener it asks only the servers at --hosts, which may be ZooKeeper. If those are proxies, it
+    exits with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
     """
-    view = look(connection, admin)
+    view, admin = _look(connection)
     warnings = health_warnings(view.servers, time.time())
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
@@ -141,6 +143,23 @@ def status(connection: Connection, admin: AdminClient | None, as_json: bool) -> 
     if alarms:
         print_wrapped(f"{counted(alarms, 'alarm')}: a state has diverged; znoded alarms list says whose", "red")
     return int(not is_healthy)
+
+
+def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
+    """The whole cluster and the listener that showed it; or else, or if they are proxies, the servers at the hosts."""
+    if connection.named_by is not NamedBy.HOSTS:
+        return look(connection, connection.admin), connection.admin
+    admin, servers = connection.admin_if_found(), connection.cluster.servers
+    if admin and (admin.find().is_given or not any(each.is_proxy or each.is_zookeeper for each in servers.values())):
+        try:
+            view = look(connection, admin)
+        except AdminError as error:
+            warn(f"asking only --hosts, since {error.message}")
+        else:
+            if not admin.find().is_given and not any(map(_fault, view.members)):
+                view.members += unreachable(connection, [each for each in connection.addresses if each not in servers])
+            return view, admin
+    return look(connection, None), None
 
 
 def _sizes(source: MemberView) -> Iterator[str]:

@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
@@ -19,17 +19,9 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
-from znoded.cli.cluster.cluster_view import required
-from znoded.cli.connection.admin_client import (
-    TIMEOUT_S,
-    AdminClient,
-    AdminError,
-    admin_address_flags,
-    admin_client,
-    is_admin_given,
-)
-from znoded.cli.connection.admin_discovery import named_listener
-from znoded.cli.connection.zk_client import Connection, checked_path, connection_options
+from znoded.cli.connection.admin_client import TIMEOUT_S, AdminClient, AdminError
+from znoded.cli.connection.options import connection_options
+from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
@@ -70,7 +62,7 @@ class _Source:
             try:
                 self.ask()
                 self.error = ""
-            except AdminError as error:
+            except click.ClickException as error:
                 self.error = error.message
                 time.sleep(1)
 
@@ -83,12 +75,9 @@ class _Source:
 @click.option("--depth", type=click.IntRange(0, 64), help="Sum up subtrees, this many levels below PATH.")
 @click.option("--once", is_flag=True, help="Print one report, also in a terminal.")
 @json_option
-@admin_address_flags
 @connection_options
 def top(
     connection: Connection,
-    admin: str,
-    data_dir: str | None,
     path: str,
     sort: str,
     limit: int | None,
@@ -108,7 +97,7 @@ def top(
         "limit": limit or (100 if is_live else ROWS),
         "interval_ms": round(interval * 1000),
     }
-    listener = _listener(replace(connection, token_dir=data_dir), admin)
+    listener = connection.admin
     source = _Source(listener, query if depth is None else {**query, "depth": depth}, connection.chroot)
     source.ask()
     tree, path = PastTree(connection, listener, None), checked_path(path)
@@ -122,17 +111,6 @@ def top(
         print_json(source.report)
     else:
         _print(source.report)
-
-
-def _listener(connection: Connection, url: str) -> AdminClient:
-    """With `--hosts` alone, the default of `--admin` is not used: it may be another cluster's."""
-    if is_admin_given() or not connection.hosts:
-        return admin_client(url, connection.auth, connection.token_dir)
-    with connection.open() as client:
-        try:
-            return required(named_listener(connection, client))
-        except AdminError as error:
-            raise AdminError(f"{error.message}; give another admin listener with --admin URL") from None
 
 
 def _print(report: Any) -> None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import click
 
-from znoded.cli.connection.admin_client import AdminClient, admin_options
+from znoded.cli.connection.admin_client import AdminClient
+from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line
 
 #: Longer than a member waits for a read and then for the new leader.

@@ -1,61 +1,174 @@
-"""Finds the admin listener of the server that a Kazoo client is connected to."""
+"""Chooses among the admin listeners that the user and the servers name: only those of the cluster, the best first."""
 
 from __future__ import annotations
 
-from contextlib import suppress
+import json
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, as_completed, wait
+from contextlib import AbstractContextManager, closing, suppress
+from enum import Enum, auto
+from functools import partial
 from typing import Any
-from urllib.parse import urlsplit
+
+import click
 
 from znoded.addresses import Address
-from znoded.cli.connection.admin_client import AdminClient, admin_client
+from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
-from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import session_text
-from znoded.word_client import ask_word
-
-#: The key of `envi` that has the listener's URL.
-ADMIN_KEY = "znoded.admin"
+from znoded.cli.connection.discovery import Discovery, OtherCluster, in_background
+from znoded.cli.connection.servers import Server, parse_server
+from znoded.cli.output import session_text, warn
 
 
-def ask_server(connection: Connection, client: Any, word: bytes) -> str:
-    """Its answer to a four-letter word; empty if there is none."""
-    with suppress(OSError):
-        return ask_word(client.handler.dialled, word, DIAGNOSIS_TIMEOUT_S, connection.tls_context)
-    return ""
+class NamedBy(Enum):
+    """Which option says what cluster is meant: the one from the stronger source, such as a flag."""
+
+    HOSTS = auto()
+    ADMIN = auto()
+    BOTH = auto()
+    DEFAULTS = auto()
 
 
-def environment_of(connection: Connection, client: Any) -> dict[str, str]:
-    """The keys and values of `envi`."""
-    return dict(line.partition("=")[::2] for line in ask_server(connection, client, b"envi").splitlines())
+def session_route(client: Any) -> str:
+    """The route that shows a Kazoo client's session, and answers 404 at any other cluster."""
+    return f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}"
 
 
-def has_session(admin: AdminClient, client: Any, timeout_s: float) -> bool:
-    """Whether the admin listener is of the client's cluster. Raises AdminError."""
-    session = session_text((client.client_id or [0])[0]) or 0
-    return admin.json_if_found("GET", f"/sessions?id={session}", timeout_s=timeout_s) is not None
+class AdminDiscovery:
+    """Finds the admin listeners of one command. `token_member` is the member whose operator token it has."""
+
+    def __init__(
+        self,
+        cluster: Discovery,
+        given: Sequence[Listener],
+        named_by: NamedBy,
+        token_member: int | None,
+        listener_at: Callable[[str], Listener],
+        open_session: Callable[[], AbstractContextManager[Any]],
+    ) -> None:
+        self._cluster = cluster
+        self._given = given
+        self._named_by = named_by
+        self._token_member = token_member
+        self._listener_at = listener_at
+        self._open_session = open_session
+
+    def listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
+        """Each listener that may be used, with its cluster id. `failures` gets why others may not.
+
+        A slow one is passed over at first, and waited for when the others have failed. Raises OtherCluster.
+        """
+        end_s = time.monotonic() + timeout_s
+        slow: dict[Future[Server], Listener] = {}
+        second_best: list[tuple[tuple[bool, ...], Listener, str]] = []
+
+        def judged(answers: Iterable[Future[Server]]) -> Iterator[tuple[Listener, str]]:
+            for answer in answers:
+                listener = slow.pop(answer)
+                try:
+                    drawbacks = self._drawbacks(listener, server := answer.result())
+                except AdminError as error:
+                    failures.append(error)
+                    continue
+                if any(drawbacks):
+                    second_best.append((drawbacks, listener, server.cluster_id))
+                else:
+                    yield listener, server.cluster_id
+
+        def prompt(listeners: Iterable[Listener]) -> Iterator[Future[Server]]:
+            answers = {in_background(partial(_identity, each, timeout_s)): each for each in listeners}
+            slow.update(answers)
+            deadline_s = time.monotonic() + DIAGNOSIS_TIMEOUT_S
+            return (each for each in answers if wait([each], deadline_s - time.monotonic()).done)
+
+        def remaining() -> Iterator[tuple[Listener, str]]:
+            second_best.sort(key=lambda each: each[0])
+            while second_best:
+                yield second_best.pop(0)[1:]
+
+        if self._named_by in (NamedBy.HOSTS, NamedBy.BOTH):
+            self._cluster.ask_hosts(timeout_s if self._named_by is NamedBy.HOSTS else DIAGNOSIS_TIMEOUT_S)
+        yield from list(judged(prompt(self._given)))  # all are compared before one is used
+        if self._named_by is not NamedBy.ADMIN:
+            self._cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S if second_best else end_s - time.monotonic())
+        yield from judged(prompt(self._announced()))
+        yield from remaining()
+        for answer in as_completed(list(slow)):
+            yield from judged([answer])
+            yield from remaining()
+
+    def _announced(self) -> Iterator[Listener]:
+        """Those that the servers name. One that the user named too is left out, unless its name was refused."""
+        servers = sorted([*self._cluster.sources.values(), *self._cluster.members], key=lambda s: not s.has_leader)
+        for url in dict.fromkeys(url for each in servers for url in each.admin_urls()):
+            if url not in self._cluster.sources:
+                with suppress(click.BadParameter):
+                    yield self._listener_at(url)
+
+    def _drawbacks(self, listener: Listener, server: Server) -> tuple[bool, ...]:
+        """What speaks for another listener, the gravest first. Raises AdminError if this one must not be used."""
+        names_cluster = listener.is_given and self._named_by is not NamedBy.HOSTS
+        try:
+            is_proven = self._is_proven(listener, server, names_cluster)
+        except OtherCluster as error:
+            if names_cluster and self._named_by is not NamedBy.DEFAULTS:
+                raise
+            if listener.is_given and not names_cluster:
+                warn(f"not using {listener.url}: it belongs to another cluster than the hosts")
+                self._given = [each for each in self._given if each is not listener]
+            raise AdminError(error.message) from error
+        if not is_proven and (self._cluster.pinned_id or not (names_cluster or self._is_vouched_for(listener))):
+            raise AdminError(f"{listener.url} cannot be shown to be of this cluster")
+        if is_proven and listener.url not in self._cluster.sources and not self._cluster.members:
+            self._cluster.add(listener.url, _describe(listener, server))
+        if listener.is_given and (server.is_proxy or (self._named_by is NamedBy.ADMIN and len(self._given) == 1)):
+            return ()  # the user wants this server's view
+        return not is_proven, self._token_member not in (None, server.member), not server.has_leader
+
+    def _is_proven(self, listener: Listener, server: Server, names_cluster: bool) -> bool:
+        """Whether it is certain to be of the cluster. Raises OtherCluster if it is certain not to be."""
+        cluster = self._cluster
+        cluster.check(listener.url, server)
+        if (server.cluster_id and cluster.cluster_id) or cluster.pinned_id:
+            return bool(server.cluster_id)
+        hosts = {address: each for address, each in cluster.servers.items() if each.is_znoded}
+        if not hosts or self._named_by is NamedBy.ADMIN:
+            return names_cluster
+        if not any(each.has_leader for each in hosts.values()):
+            return False
+        try:  # znoded 0.5 shows no id, but only its own cluster knows a session
+            with self._open_session() as client:
+                route = session_route(client)
+                return route.partition("=")[2] in str(_get(listener, route, login=False))
+        except click.ClickException as error:
+            if isinstance(error, AdminError) and error.code == "no_session":
+                raise OtherCluster(str(next(iter(hosts))), listener.url) from error
+            return False
+
+    def _is_vouched_for(self, listener: Listener) -> bool:
+        """Whether a server that has no id names the listener, and a certificate or the user confirms the address."""
+        urls = {url for each in self._cluster.servers.values() if not each.cluster_id for url in each.admin_urls()}
+        return listener.url in urls and (listener.has_tls or listener.is_given)
 
 
-def reached(url: str, client: Any) -> str:
-    """A listener on all interfaces is reached at the host of the client port."""
-    host = client.handler.dialled[0]
-    with suppress(ValueError):
-        parts = urlsplit(url)
-        if parts.port and (parts.hostname in ("0.0.0.0", "::") or (parts.hostname, host) == ("127.0.0.1", "localhost")):
-            return parts._replace(netloc=str(Address(host, parts.port))).geturl()
-    return url
+def _identity(listener: Listener, timeout_s: float) -> Server:
+    connection, server = listener.connect(timeout_s)
+    connection.close()
+    return server
 
 
-def named_listener(connection: Connection, client: Any) -> AdminClient | None:
-    """The one that the server names, if it is at the server's host and shows anybody that it knows this session.
+def _describe(listener: Listener, identity: Server) -> Server:
+    """The server with its listeners and the other members, as far as it tells. Of 0.5 it has the client ports."""
+    with suppress(AdminError, AttributeError, TypeError):
+        if identity.is_znoded:
+            return parse_server(json.dumps(_get(listener, "/cluster/listeners")).encode(), listener.host) or identity
+        settings = _get(listener, "/commands/conf")
+        ports = {"client": settings.get("client_port", -1), "client_tls": settings.get("secureClientPort", -1)}
+        return Server(listeners={kind: Address(listener.host, port) for kind, port in ports.items() if port > 0})
+    return identity
 
-    The user did not choose it, so it gets no credentials that the client port keeps off the wire.
-    """
-    if (url := environment_of(connection, client).get(ADMIN_KEY)) is None:
-        return None
-    anonymous = AdminClient(reached(url, client))
-    if anonymous.host != client.handler.dialled[0] or not has_session(anonymous, client, DIAGNOSIS_TIMEOUT_S):
-        return None
-    is_in_clear = not connection.uses_tls and (connection.auth or "digest:").startswith("digest:")
-    if is_in_clear or anonymous.url.startswith("https:"):
-        return admin_client(anonymous.url, connection.auth, connection.token_dir)
-    return anonymous
+
+def _get(listener: Listener, path: str, login: bool = True) -> Any:
+    with closing(listener.connect(DIAGNOSIS_TIMEOUT_S)[0]) as connection:
+        return listener.decode(listener.request(connection, "GET", path, None, DIAGNOSIS_TIMEOUT_S, login), path)

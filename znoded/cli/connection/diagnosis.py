@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 from znoded.addresses import Address
-from znoded.cli.connection.kazoo_handler import CLOSED, Problems
+from znoded.cli.connection.kazoo_handler import CLOSED, Problems, cause_in
 from znoded.cli.output import printable
 from znoded.word_client import ask_word
 
@@ -17,17 +17,28 @@ NEEDS_TLS = "this port requires TLS; give --tls or --tls-ca"
 NO_QUORUM = "it is not serving: no quorum, or it is still starting"
 
 
-def connect_causes(addresses: list[tuple[str, int]], problems: Problems, context: ssl.SSLContext | None) -> str:
+def connect_causes(addresses: list[Address], problems: Problems, context: ssl.SSLContext | None) -> str:
+    """Why Kazoo gets no session at these hosts."""
+    seen = {each: problems.unresolved.get(each.host) or problems.causes.get(each, "no answer") for each in addresses}
+    return _explained(seen, context)
+
+
+def failure_causes(failures: dict[Address, BaseException], context: ssl.SSLContext | None) -> str:
+    """Why these hosts did not answer a four-letter word."""
+    seen = {each: cause_in(str(getattr(error, "strerror", None) or error)) for each, error in failures.items()}
+    return _explained(seen, context)
+
+
+def _explained(seen: dict[Address, str], context: ssl.SSLContext | None) -> str:
     """`HOST:PORT,...: cause; ...`. A server that is not serving is the likeliest cause, and comes first."""
 
-    def cause(address: tuple[str, int]) -> str:
-        found = problems.unresolved.get(address[0]) or problems.causes.get(address, "no answer")
-        return diagnosis(address, found, context) if found in (CLOSED, "no answer") else found
+    def cause(address: Address) -> str:
+        return diagnosis(address, seen[address], context) if seen[address] in (CLOSED, "no answer") else seen[address]
 
     hosts: dict[str, list[str]] = {NO_QUORUM: []}
-    with ThreadPoolExecutor(len(addresses)) as pool:
-        for address, text in zip(addresses, pool.map(cause, addresses), strict=True):
-            hosts.setdefault(text, []).append(str(Address(*address)))
+    with ThreadPoolExecutor(len(seen)) as pool:
+        for address, text in zip(seen, pool.map(cause, seen), strict=True):
+            hosts.setdefault(text, []).append(str(address))
     return printable("; ".join(f"{','.join(names)}: {text}" for text, names in hosts.items() if names))
 
 

@@ -9,12 +9,15 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from weakref import WeakSet
 
 from kazoo.exceptions import KazooException, SASLException, SessionClosedRequireSaslError
 from kazoo.handlers.threading import AsyncResult, KazooTimeoutError, SequentialThreadingHandler
 
+from znoded.addresses import Address
+from znoded.cli.connection.servers import Dial
 from znoded.cli.output import printable
 
 #: For the first TCP connect to an address, and for the first handshake. It doubles with each timeout.
@@ -25,9 +28,16 @@ CLOSED = "it closes the connection"
 class Handler(SequentialThreadingHandler):  # type: ignore[misc]
     """Kazoo's own spends the whole timeout on one dead host, and adds the system's CAs to the configured ones."""
 
-    def __init__(self, context: ssl.SSLContext | None, host_count: int, timeout_s: float) -> None:
+    def __init__(
+        self,
+        context: Callable[[], ssl.SSLContext | None],
+        verify: Callable[[Address, Dial], None],
+        host_count: int,
+        timeout_s: float,
+    ) -> None:
         super().__init__()
         self._context = context
+        self._verify = verify
         self._host_count = host_count
         self._share_s = timeout_s / host_count
         self._timeouts: Counter[tuple[str, int]] = Counter()
@@ -42,22 +52,26 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
     def create_connection(self, address: tuple[str, int], hostname: str, timeout: float, **_: object) -> socket.socket:
         self.dialled = hostname, address[1]
         share_s = min(timeout, self._share_s)
+        dial, timeouts = partial(self._dial, address, hostname, share_s), self._timeouts[address]
+        try:
+            self._verify(Address(hostname, address[1]), dial)
+            stream = dial()
+        except TimeoutError:
+            self._silent_handshakes += self._timeouts[address] == timeouts
+            raise
+        stream.settimeout(share_s)
+        self._in_handshake.add(stream)
+        return stream
+
+    def _dial(self, address: tuple[str, int], hostname: str, share_s: float) -> socket.socket:
         try:
             stream = socket.create_connection(address, _doubled(self._timeouts[address], share_s))
         except TimeoutError:
             self._timeouts[address] += 1
             raise
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self._context:
-            stream.settimeout(self._handshake_s(share_s))
-            try:
-                stream = self._context.wrap_socket(stream, server_hostname=hostname)
-            except TimeoutError:
-                self._silent_handshakes += 1
-                raise
-        stream.settimeout(share_s)
-        self._in_handshake.add(stream)
-        return stream
+        stream.settimeout(self._handshake_s(share_s))
+        return context.wrap_socket(stream, server_hostname=hostname) if (context := self._context()) else stream
 
     def select(self, readers: list[Any], writers: list[Any], others: list[Any], timeout: float) -> Any:
         """The kernel accepts connections for a frozen server, so the wait for its first answer is short too."""
@@ -136,13 +150,18 @@ class Problems(logging.Handler):
         if message.startswith("Cannot resolve") and isinstance(record.args, tuple):
             self.unresolved[str(record.args[0])] = "the name does not resolve"
         elif self._handler.dialled and not message.startswith("Transition"):
-            if any(sign in message for sign in ("broken", "Broken", "reset by peer", "EOF", "WRONG_VERSION")):
-                message = CLOSED
-            elif message in ("None", "timed out") or "time-out" in message:
-                message = "no answer"
-            elif "CERTIFICATE_VERIFY_FAILED" in message:
-                option = "--tls-any-name skips this check" if "mismatch" in message else "--tls-ca names its CA"
-                message = f"the server's certificate is not accepted ({option}): {message}"
-            elif "CERTIFICATE" in message or "UNKNOWN_CA" in message:
-                message = f"it requires a client certificate that it trusts (--tls-cert): {message}"
-            self.causes[self._handler.dialled] = printable(message)
+            self.causes[self._handler.dialled] = cause_in(message)
+
+
+def cause_in(message: str) -> str:
+    """Why a connection failed, from the message of its error."""
+    if any(sign in message for sign in ("broken", "Broken", "reset by peer", "EOF", "WRONG_VERSION")):
+        return CLOSED
+    if message in ("", "None") or "timed out" in message or "time-out" in message:
+        return "no answer"
+    if "CERTIFICATE_VERIFY_FAILED" in message:
+        option = "--tls-any-name skips this check" if "mismatch" in message else "--tls-ca names its CA"
+        message = f"the server's certificate is not accepted ({option}): {message}"
+    elif "CERTIFICATE" in message or "UNKNOWN_CA" in message:
+        message = f"it requires a client certificate that it trusts (--tls-cert): {message}"
+    return printable(message)

@@ -1,19 +1,18 @@
-"""How subcommands talk to a client port: the options `--hosts`, `--auth` and `--tls`, and a connected Kazoo client."""
+"""The connection of a command to its cluster: Kazoo sessions at the client ports, and the admin listeners."""
 
 from __future__ import annotations
 
 import importlib.util
 import json
 import logging
-import os
 import ssl
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, fields
-from functools import cached_property, wraps
+from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any, TypeVar
 
 import click
@@ -22,13 +21,17 @@ from kazoo.client import KazooClient
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.hosts import collect_hosts
 
-from znoded.addresses import Address
-from znoded.cli.completion import safe_to_offer
-from znoded.cli.connection.admin_client import operator_token
-from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes
-from znoded.cli.connection.kazoo_handler import CLOSED, Handler, Problems
-from znoded.cli.output import printable, stacked
-from znoded.cli.seconds import Seconds
+from znoded.addresses import Address, is_loopback
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy, session_route
+from znoded.cli.connection.admin_listener import DEFAULT_URL, Listener
+from znoded.cli.connection.credentials import authorization_of, operator_token, token_owner
+from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes, failure_causes
+from znoded.cli.connection.discovery import Discovery, OtherCluster
+from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, Handler, Problems
+from znoded.cli.connection.servers import Server
+from znoded.cli.connection.tls_settings import Store, TlsSettings
+from znoded.cli.output import printable
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.login_schemes import DIGEST, OPERATOR, SASL
 from znoded.tree.moves.state import NOTICES, Phase
@@ -122,11 +125,24 @@ class Connection:
     kerberos_service: str = "zookeeper"
     #: Of a member among the hosts, whose operator token makes the session a superuser's.
     token_dir: str | None = None
+    admin_urls: str | None = None
+    admin_ca: str | None = None
+    admin_cert: str | None = None
+    admin_key: str | None = None
+    cluster_id: str = ""
+    profile: str | None = None
+    #: The cluster of the profile, if flags name other addresses and its password would go there.
+    home: Server | None = None
+    named_by: NamedBy = NamedBy.HOSTS
+    #: Whether the default hosts count although there are `admin_urls`: a forgotten variable must not redirect an `rm`.
+    has_default: bool = False
+    #: The option that gives `admin_urls`.
+    admin_option: str = "--admin"
 
     @property
-    def addresses(self) -> list[tuple[str, int]]:
-        """Each host and port."""
-        return self._parsed()[0]
+    def addresses(self) -> list[Address]:
+        """Each host and port of `hosts`."""
+        return [Address(*each) for each in self._parsed()[0]]
 
     @property
     def chroot(self) -> str:
@@ -153,24 +169,147 @@ class Connection:
         return bool(self.tls or self.tls_ca or self.tls_cert or self.tls_any_name)
 
     @cached_property
+    def _tls(self) -> TlsSettings:
+        ca = Store("--tls-ca", self.tls_ca, "ZNODED_TLS_CA_PASSWORD", self.tls_ca_password_file)
+        own = Store("--tls-cert", self.tls_cert, "ZNODED_TLS_PASSWORD", self.tls_password_file, self.tls_key)
+        return TlsSettings(ca, own, self.tls_any_name)
+
+    @property
     def tls_context(self) -> ssl.SSLContext | None:
         """None without TLS. Raises ClickException if a file cannot be used."""
-        if self.tls_key and not self.tls_cert:
-            raise click.ClickException("--tls-key needs --tls-cert")
-        if not self.uses_tls:
-            return None
-        from znoded.cli.connection.tls_files import client_context
-        from znoded.net.tls.key_stores import Password, TlsFilesError
+        return self._tls.context() if self.uses_tls or self.tls_key else None
 
+    # ---- the cluster
+
+    @cached_property
+    def cluster(self) -> Discovery:
+        """What the servers have said of the cluster."""
+        cluster = Discovery(self.addresses, lambda: self.tls_context, self.timeout_s, self.cluster_id)
+        if self.home:
+            cluster.add(f"profile {self.profile}", self.home)
+        if self.token_dir is not None:
+            cluster.add(f"--data-dir {self.token_dir}", token_owner(self.token_dir))
+        return cluster
+
+    def identity(self) -> Server:
+        """The cluster's id, as far as a server answers."""
+        if self.named_by is not NamedBy.ADMIN:
+            self.cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S)
+        else:
+            self.admin_if_found()
+        is_zookeeper = not self.cluster.cluster_id and any(each.is_zookeeper for each in self.cluster.servers.values())
+        return Server(self.cluster.cluster_id, is_zookeeper=is_zookeeper)
+
+    def by_hosts(self) -> Connection:
+        """The connection of a command that needs no admin listener, and so passes over one of another cluster."""
+        return replace(self, named_by=NamedBy.HOSTS) if self.named_by is NamedBy.BOTH else self
+
+    def cluster_name(self) -> str:
+        """How a question names the cluster that a session is open at."""
+        place = self.hosts or ",".join(map(str, self.session_addresses()))
+        profile = f" (profile {self.profile})" if self.profile else ""
+        name = f"cluster {self.cluster.cluster_id}" if self.cluster.cluster_id else "the cluster"
+        return printable(f"{name} at {place}{profile}")
+
+    # ---- the admin listeners
+
+    @cached_property
+    def admin(self) -> AdminClient:
+        """The client of the cluster's admin listeners. It connects when it is first used."""
+        return AdminClient(self._admin_listeners, self.timeout_s)
+
+    def admin_if_found(self) -> AdminClient | None:
+        """`admin` if a listener answers soon, for a command that can do without. Raises OtherCluster."""
         try:
-            password = Password(os.environ.get("ZNODED_TLS_PASSWORD", ""), self.tls_password_file).read()
-            ca_password = Password(os.environ.get("ZNODED_TLS_CA_PASSWORD", ""), self.tls_ca_password_file).read()
-            ca_password = ca_password or (password if self.tls_ca == self.tls_cert else "")
-            context = client_context(self.tls_ca, ca_password, self.tls_cert, self.tls_key, password)
-        except TlsFilesError as error:
-            raise click.ClickException(printable(f"cannot load the TLS files: {error}")) from error
-        context.check_hostname = not self.tls_any_name
-        return context
+            self.admin.find(min(self.timeout_s, WORD_TIMEOUT_S))
+        except (AdminError, click.BadParameter):
+            return None
+        return self.admin
+
+    def _admin_listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
+        yield from self._admin_discovery.listeners(timeout_s, failures)
+        if self.cluster.servers:
+            none = "" if failures else "no server at --hosts names an admin listener of znoded: "
+            failures.append(AdminError(f"{none}give {self.admin_option} URL"))
+        elif self.named_by is not NamedBy.ADMIN:
+            causes = failure_causes(self.cluster.failures(), self.tls_context)
+            failures.insert(0, AdminError(f"cannot connect to {causes}"))
+
+    @cached_property
+    def _admin_discovery(self) -> AdminDiscovery:
+        urls = DEFAULT_URL if self.named_by is NamedBy.DEFAULTS else self.admin_urls
+        given = [] if urls is None else [self._listener(each.strip(), self.admin_option) for each in urls.split(",")]
+        member = token_owner(self.token_dir).member
+        return AdminDiscovery(self.cluster, given, self.named_by, member, self._listener, self.open)
+
+    def _listener(self, url: str, option: str = "") -> Listener:
+        """A listener that the user did not choose gets no credentials that the client port keeps off the wire."""
+        tls = self._admin_tls if option or not self.tls_ca else [each for each in self._admin_tls if each.ca.path]
+        listener = Listener(url, authorization_of(self.auth, self.token_dir), tls, option)
+        is_secured = self.uses_tls or "https:" in (self.admin_urls or "")
+        is_local = is_loopback(listener.host) and (self.token_dir or all(is_loopback(at) for at, _ in self.addresses))
+        is_plain_secret = self.token_dir or (self.auth or "").startswith("digest:")
+        is_safe = listener.has_tls or (is_plain_secret and (is_local or not is_secured))
+        if listener.authorization and not (option or is_safe):
+            listener.authorization = ""
+        return listener
+
+    @cached_property
+    def _admin_tls(self) -> list[TlsSettings]:
+        """The client port's files stand in for those that are not given, as far as a listener works with them."""
+        option, client = self.admin_option, self._tls
+        ca = Store(f"{option}-ca", self.admin_ca, "ZNODED_ADMIN_CA_PASSWORD")
+        own = Store(f"{option}-cert", self.admin_cert, "ZNODED_ADMIN_KEY_PASSWORD", key=self.admin_key)
+        if own.key and not own.path:
+            raise click.UsageError(f"{option}-key needs {option}-cert")
+        cas = [ca] if ca.path else [client.ca, ca] if client.ca.path else [client.ca]
+        owns = [own] if own.path else [client.own, own] if client.own.path else [client.own]
+        choices = [TlsSettings(trusted, each, self.tls_any_name and trusted != ca) for trusted in cas for each in owns]
+        return [client if each == client else each for each in choices]
+
+    def require_same_cluster(self, client: Any) -> None:
+        """Raise OtherCluster unless `admin` is of the session's cluster. 0.5 has no id, but knows the session."""
+        servers = self.cluster.servers.values()
+        if self.admin.cluster_id and servers and all(each.cluster_id for each in servers):
+            return
+        if self.admin.json_if_found("GET", session_route(client), timeout_s=self.timeout_s) is None:
+            raise OtherCluster(str(Address(*client.handler.dialled)), self.admin.url)
+
+    # ---- the client ports
+
+    def session_addresses(self) -> list[Address]:
+        """Where to open a session: at the hosts, or at the server of the admin listener. Raises ClickException."""
+        cluster = self.cluster
+        if self.named_by is NamedBy.ADMIN:
+            self.admin.find()
+        if self.named_by is not NamedBy.ADMIN or self.hosts or self.has_default:
+            cluster.ask_hosts(FIRST_CONNECT_TIMEOUT_S)
+        if self.named_by is not NamedBy.ADMIN or self.hosts or cluster.servers:
+            return self.addresses
+        if addresses := [each for server in cluster.sources.values() for each in server.addresses(self._port_kind)]:
+            return addresses
+        kind = "with" if self.uses_tls else "without"
+        raise click.ClickException(
+            f"{self.admin.url} shows no client port {kind} TLS: give --hosts and its TLS options"
+        )
+
+    def probed_addresses(self) -> list[Address]:
+        """Where a drill connects: at the hosts, and without any at all members."""
+        return [*self.session_addresses(), *(() if self.hosts else self._other_addresses())]
+
+    def _other_addresses(self) -> list[Address]:
+        """The client ports of the other members. A user of a proxy, a tunnel or a load balancer stays with that."""
+        kind, cluster = self._port_kind, self.cluster
+        for address, server in cluster.servers.items():
+            if all(each.port != address.port for each in server.addresses(kind)):
+                return []
+        if any(server.is_proxy for server in cluster.sources.values()):
+            return []
+        return [address for member in cluster.members for address in member.addresses(kind)]
+
+    @property
+    def _port_kind(self) -> str:
+        return "client_tls" if self.uses_tls else "client"
 
     def check(self) -> None:
         """Raises ClickException if an option is wrong."""
@@ -199,23 +338,39 @@ class Connection:
         return options
 
     @contextmanager
-    def open(self, *, in_order: bool = False) -> Iterator[Any]:
+    def open(self, at: Sequence[Address] = (), *, any_member: bool = True) -> Iterator[Any]:
         """A connected `KazooClient` for the block. Its session is closed afterwards, also on Ctrl-C and SIGTERM.
 
-        `in_order` tries the hosts in their order. Raises ClickException, also for Kazoo's errors in the block.
+        With `any_member` it may also go on at a member that is not among the hosts. With `at` it tries just these, in
+        their order, and without the operator token. Raises ClickException, also for Kazoo's errors in the block.
         """
-        with self._session(self.addresses, in_order) if self.token_dir is None else self._as_operator() as client:
-            yield client
+        self.check()
+        with interrupted_by_sigterm():
+            addresses = list(at) or self.session_addresses()
+            others = self._other_addresses() if any_member and not at else []
+            everywhere = list(dict.fromkeys([*addresses, *others]))
+            if self.token_dir is None or at:
+                session = self._session(addresses, everywhere, in_order=bool(at))
+            else:
+                session = self._as_operator(everywhere)
+            with session as client:
+                if not at and addresses == self.addresses and not self.cluster.servers:  # they were slow, or down
+                    self.cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S)
+                if self.named_by is NamedBy.ADMIN and self.cluster.servers:
+                    with suppress(AdminError):
+                        self.require_same_cluster(client)
+                yield client
 
     @contextmanager
-    def _as_operator(self) -> Iterator[Any]:
+    def _as_operator(self, addresses: list[Address]) -> Iterator[Any]:
         """Each member has a token of its own, so the hosts are tried until one accepts it."""
         assert self.token_dir is not None
         token, causes = operator_token(self.token_dir), []
-        for address in self.addresses:
+        member, servers = token_owner(self.token_dir).member, self.cluster.servers
+        for address in sorted(addresses, key=lambda each: each in servers and servers[each].member != member):
             with ExitStack() as held:
                 try:
-                    client = held.enter_context(self._session([address], True))
+                    client = held.enter_context(self._session([address], [address], in_order=True))
                 except click.ClickException as error:
                     causes.append(error.message)
                     continue
@@ -223,7 +378,7 @@ class Connection:
                     self.result(client.add_auth_async(OPERATOR.text, token))
                 except exceptions.AuthFailedError:
                     causes.append(
-                        f"{Address(*address)} refuses the operator token: --hosts must name the member that has "
+                        f"{address} refuses the operator token: --hosts must name the member that has "
                         "this data directory, which needs znoded 0.4"
                     )
                     continue
@@ -232,16 +387,16 @@ class Connection:
         raise click.ClickException("; ".join(dict.fromkeys(causes)))
 
     @contextmanager
-    def _session(self, addresses: list[tuple[str, int]], in_order: bool) -> Iterator[Any]:
+    def _session(self, addresses: list[Address], everywhere: list[Address], in_order: bool) -> Iterator[Any]:
         logins = self._auth_options()
         is_kerberos = logins.get("sasl_options", {}).get("mechanism") == "GSSAPI"
         if is_kerberos and not all(map(importlib.util.find_spec, ("puresasl", "kerberos"))):
             raise click.ClickException("a Kerberos login needs libraries: pip install 'znoded[kerberos]'")
-        handler = Handler(self.tls_context, len(addresses), self.timeout_s)
+        handler = Handler(lambda: self.tls_context, self.cluster.verify, len(everywhere), self.timeout_s)
         problems = Problems(handler)
         logger = logging.Logger("kazoo", logging.WARNING)
         logger.addHandler(problems)
-        hosts = ",".join(str(Address(*address)) for address in addresses)
+        hosts = ",".join(map(str, addresses))
         client = KazooClient(
             hosts + self.chroot,
             timeout=self.timeout_s,
@@ -251,29 +406,31 @@ class Connection:
             logger=logger,
             **logins,
         )
-        with interrupted_by_sigterm():
-            try:
-                with about(hosts):
-                    self._connect(client, addresses, problems)
-                    yield client
-            except click.ClickException as error:
-                if problems.has_login_failed:  # Kazoo logs in after it is connected, and then only says "closed"
-                    advice = f"run kinit; the servers' principal must be {self.kerberos_service}/HOST"
-                    if is_kerberos:
-                        message = f"{hosts}: Kerberos authentication failed; {advice} (--kerberos-service)"
-                        raise click.ClickException(printable(message)) from error
-                    raise failure(hosts, exceptions.AuthFailedError()) from error
-                if isinstance(error, RequestFailed) and handler.needs_login:
-                    raise failure(error.path, exceptions.SessionClosedRequireSaslError()) from error
-                if isinstance(error, RequestFailed):
-                    raise self._with_cause(client, addresses, problems, error) from error.error
-                raise
-            finally:
-                closing = threading.Thread(target=_close, args=(client,), daemon=True)
-                closing.start()
-                closing.join(CLOSE_TIMEOUT_S if client.connected else 0)
+        if not any(each.has_leader for each in self.cluster.sources.values()):
+            client.hosts = everywhere
+        try:
+            with about(hosts):
+                self._connect(client, addresses, problems)
+                client.hosts = everywhere
+                yield client
+        except click.ClickException as error:
+            if problems.has_login_failed:  # Kazoo logs in after it is connected, and then only says "closed"
+                advice = f"run kinit; the servers' principal must be {self.kerberos_service}/HOST"
+                if is_kerberos:
+                    message = f"{hosts}: Kerberos authentication failed; {advice} (--kerberos-service)"
+                    raise click.ClickException(printable(message)) from error
+                raise failure(hosts, exceptions.AuthFailedError()) from error
+            if isinstance(error, RequestFailed) and handler.needs_login:
+                raise failure(error.path, exceptions.SessionClosedRequireSaslError()) from error
+            if isinstance(error, RequestFailed):
+                raise self._with_cause(client, addresses, problems, error) from error.error
+            raise
+        finally:
+            closing = threading.Thread(target=_close, args=(client,), daemon=True)
+            closing.start()
+            closing.join(CLOSE_TIMEOUT_S if client.connected else 0)
 
-    def _connect(self, client: Any, addresses: list[tuple[str, int]], problems: Problems) -> None:
+    def _connect(self, client: Any, addresses: list[Address], problems: Problems) -> None:
         is_live = client.start_async()
         deadline_s = time.monotonic() + self.timeout_s
         while not is_live.wait(0.05):
@@ -285,7 +442,7 @@ class Connection:
                 raise click.ClickException(f"cannot connect to {connect_causes(addresses, problems, self.tls_context)}")
 
     def _with_cause(
-        self, client: Any, addresses: list[tuple[str, int]], problems: Problems, failed: RequestFailed
+        self, client: Any, addresses: list[Address], problems: Problems, failed: RequestFailed
     ) -> RequestFailed:
         if isinstance(failed.error, (*CONNECTION_LOST, KazooTimeoutError)):
             deadline_s = time.monotonic() + DIAGNOSIS_TIMEOUT_S
@@ -338,107 +495,6 @@ def pipelined(items: Iterable[T], send: Callable[[T], Any]) -> Iterator[tuple[T,
         if len(sent) >= WINDOW:
             yield sent.popleft()
     yield from sent
-
-
-_connection_flags = stacked(
-    click.option(
-        "--hosts",
-        metavar="HOST:PORT,...[/CHROOT]",
-        envvar="ZNODED_HOSTS",
-        show_envvar=True,
-        help=f"Client ports of znoded or ZooKeeper.  [default: {DEFAULT_HOSTS}]",
-    ),
-    click.option(
-        "--auth",
-        metavar="SCHEME:SECRET",
-        envvar="ZNODED_AUTH",
-        show_envvar=True,
-        help="digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos.",
-    ),
-    click.option("--add-auth", metavar="SCHEME:SECRET", multiple=True, help="One more identity, as zkCli's addauth."),
-    click.option(
-        "--kerberos-service",
-        metavar="NAME",
-        envvar="ZNODED_KERBEROS_SERVICE",
-        default="zookeeper",
-        show_default=True,
-        help="The servers' principal is NAME/HOST.",
-    ),
-    click.option(
-        "--timeout",
-        "timeout_s",
-        metavar="SECONDS",
-        type=Seconds(0.1, 3600),
-        default=TIMEOUT_S,
-        show_default=True,
-        help="For connecting, each request, and the session.",
-    ),
-    click.option("--tls", is_flag=True, envvar="ZNODED_TLS", help="Use TLS. The other TLS options imply it."),
-    click.option("--tls-ca", metavar="FILE", envvar="ZNODED_TLS_CA", help="Trust only these CAs: PEM, PKCS12, JKS."),
-    click.option("--tls-cert", metavar="FILE", envvar="ZNODED_TLS_CERT", help="Client certificate: PEM, PKCS12, JKS."),
-    click.option("--tls-key", metavar="FILE", envvar="ZNODED_TLS_KEY", help="Its private key, if in another file."),
-    click.option(
-        "--tls-password-file",
-        metavar="FILE",
-        envvar="ZNODED_TLS_PASSWORD_FILE",
-        help="The password of that key or store; or set ZNODED_TLS_PASSWORD.",
-    ),
-    click.option(
-        "--tls-ca-password-file",
-        metavar="FILE",
-        envvar="ZNODED_TLS_CA_PASSWORD_FILE",
-        help="The password of the --tls-ca store; or set ZNODED_TLS_CA_PASSWORD.",
-    ),
-    click.option("--tls-any-name", is_flag=True, help="Accept a trusted certificate that names another host."),
-)
-
-
-def connection_options(command: Command) -> Command:
-    """Give a click command the options. It gets a `Connection` as its parameter `connection`."""
-
-    @_connection_flags
-    @wraps(command)
-    def with_connection(**options: Any) -> int | None:
-        connection = Connection(
-            **{each.name: options.pop(each.name) for each in fields(Connection) if each.name in options}
-        )
-        return command(connection=connection, **options)
-
-    return with_connection
-
-
-#: As `connection_options`, and `--data-dir` for the operator token in place of a superuser's login.
-superuser_options = stacked(
-    click.option(
-        "--data-dir",
-        "token_dir",
-        metavar="DIRECTORY",
-        help="The data directory of a member among --hosts: be the superuser by its operator token.",
-    ),
-    connection_options,
-)
-
-
-def _complete_path(context: click.Context, _parameter: click.Parameter, typed: str) -> list[str]:
-    parent, _, start = typed.rpartition("/")
-    given = {each.name: value for each in fields(Connection) if (value := context.params.get(each.name))}
-    connection = Connection(**{**given, "timeout_s": 2.0})
-    try:
-        with connection.open() as client:
-            names = connection.result(client.get_children_async(checked_path(parent or "/")))
-    except click.ClickException:
-        return []
-    return safe_to_offer(f"{parent}/{name}" for name in names if name.startswith(start))
-
-
-def path_argument(default: str | None = None) -> Callable[[Command], Command]:
-    """The argument PATH: checked, and completed from the server by the shell."""
-
-    def check(context: click.Context, _parameter: click.Parameter, text: str) -> str:
-        return text if context.resilient_parsing else checked_path(text)
-
-    optional: dict[str, Any] = {} if default is None else {"default": default}
-    return click.argument("path", callback=check, shell_complete=_complete_path, **optional)
 
 
 # ---- the notices in /zookeeper/moves, which say where a tenant is

@@ -33,7 +33,7 @@ class Rights:
     def of(cls, connection: Connection, client: Any) -> Rights:
         """Asks the server."""
         digests = [(DIGEST.name, digest_id(secret.encode())) for of, secret in client.auth_data if of == DIGEST.text]
-        return cls([*sorted(digests), *(each for each in _who_am_i(connection, client) if each[0] != DIGEST.name)])
+        return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != DIGEST.name)])
 
     def missing(self, acl: Sequence[Any], needed: int) -> list[Perm]:
         """Those of the needed permissions that the ACL does not give."""
@@ -82,9 +82,9 @@ def _granted(acl: Sequence[Any], identity: Any) -> int:
     return perms
 
 
-def _who_am_i(connection: Connection, client: Any) -> list[tuple[bytes, bytes]]:
+def who_am_i(connection: Connection, client: Any, record: bytes = b"") -> list[tuple[bytes, bytes]]:
     """The scheme and the id of each identity of the connection. A digest identity has only its user."""
     reply = connection.result(
-        send_request(client, Op.WHO_AM_I, b"", lambda data, at: WhoAmIReply.decode(Reader(data, at)))
+        send_request(client, Op.WHO_AM_I, record, lambda data, at: WhoAmIReply.decode(Reader(data, at)))
     )
     return [(each.scheme or b"", each.user or b"") for each in reply.client_infos or ()]

@@ -11,8 +11,9 @@ from urllib.parse import urlencode
 
 import click
 
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_address_flags
-from znoded.cli.connection.zk_client import Connection, connection_options, path_argument
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.deletions import PAGE_CHANGES, SUBTREE_TIMEOUT_S, hint_with_deleted
 from znoded.cli.output import (
     Coloured,
@@ -27,7 +28,7 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
-from znoded.cli.znodes.tree_reader import PastTree, history_client, is_missing, server_path, stat_fields, znode_of
+from znoded.cli.znodes.tree_reader import PastTree, is_missing, server_path, stat_fields, znode_of
 from znoded.units import counted
 
 _COLOURS = {"created": "green", "deleted": "red", "+": "green", "-": "red"}
@@ -59,12 +60,9 @@ TERMINAL_CHANGES = 40
 )
 @click.option("--diff", is_flag=True, help="Show how each change altered the text.")
 @json_option
-@admin_address_flags
 @connection_options
 def history(
     connection: Connection,
-    admin: str,
-    data_dir: str | None,
     path: str,
     recursive: bool,
     no_fold: bool,
@@ -78,9 +76,7 @@ def history(
     """
     is_cut = count is None and recursive and is_terminal() and not as_json
     count = TERMINAL_CHANGES if is_cut else count
-    pages = _Pages(
-        history_client(connection, admin, data_dir), connection, path, min(count or PAGE_CHANGES, PAGE_CHANGES)
-    )
+    pages = _Pages(connection.admin, connection, path, min(count or PAGE_CHANGES, PAGE_CHANGES))
     changes = islice(pages.of_subtree(not no_fold) if recursive else pages.of_znode(), count)
     if as_json:
         print_json([{**each, **{key: _fields(each[key]) for key in ("previous", "current")}} for each in changes])

@@ -7,10 +7,9 @@ from typing import Any
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
+from znoded.cli.connection.servers import Server
 from znoded.tree.history.log import BLOCK_BYTES, SEGMENT_BYTES, SEGMENTS_LEAST
 
-#: Fields of `/znode/revision`. `envi` has them too, behind `znoded.`.
-LIMIT_FIELD, PROXY_FIELD = "history_limit_bytes", "is_proxy"
 #: The smallest `history.bytes`. A server that does not tell its limit, as znoded 0.5, is trusted with no more.
 MIN_LIMIT_BYTES = 1 << 20
 
@@ -18,17 +17,13 @@ MIN_LIMIT_BYTES = 1 << 20
 class HistoryLimit:
     """The limit of the server that a revert would read from."""
 
-    def __init__(
-        self, listener: AdminClient | None, timeout_s: float, environment: dict[str, str] | None = None
-    ) -> None:
-        """Ask the listener, unless the `envi` of the same server has the limit."""
+    def __init__(self, listener: AdminClient | None, timeout_s: float, server: Server | None = None) -> None:
+        """Ask the listener. If that does not tell, the limit is that of the `server` at the client port."""
         self._listener = listener
         self._timeout_s = timeout_s
-        told: dict[str, Any] = {key.removeprefix("znoded."): value for key, value in (environment or {}).items()}
-        if not told.get(LIMIT_FIELD, "").isdecimal():
-            told = self._ask(DIAGNOSIS_TIMEOUT_S)
-        self._known_bytes = int(told[LIMIT_FIELD]) if LIMIT_FIELD in told else None
-        self.is_of_proxy = bool(told.get(PROXY_FIELD))
+        answer, server = self._ask(DIAGNOSIS_TIMEOUT_S), server or Server()
+        self._known_bytes: int | None = answer.get("history_limit_bytes") if answer else server.history_limit_bytes
+        self.is_of_proxy = bool(answer.get("is_proxy") if answer else server.is_proxy)
         self.size_bytes = self._known_bytes or MIN_LIMIT_BYTES
 
     def has_room(self, change_bytes: int) -> bool:

@@ -9,7 +9,6 @@ import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -17,17 +16,10 @@ import click
 from kazoo.handlers.threading import KazooTimeoutError
 
 from znoded.cli.backup.source import BackupSource, source_options
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_address_flags
-from znoded.cli.connection.admin_discovery import has_session
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.repeats import when_available
-from znoded.cli.connection.zk_client import (
-    CONNECTION_LOST,
-    Connection,
-    RequestFailed,
-    about,
-    connection_options,
-    path_argument,
-)
+from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, about
 from znoded.cli.history.access_rights import Rights
 from znoded.cli.history.change_size import revert_bytes
 from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Action, Writer
@@ -47,7 +39,6 @@ from znoded.cli.znodes.tree_reader import (
     TreeReader,
     Walk,
     Znode,
-    history_client,
     parent_path,
     path_hint,
     server_path,
@@ -81,7 +72,6 @@ ALLOW_REUSE = "--allow-sequence-reuse"
 @click.option(ALLOW_REUSE, is_flag=True, help="Leave such a counter behind instead, so that its numbers repeat.")
 @json_option
 @connection_options
-@admin_address_flags
 def revert(
     connection: Connection,
     path: str,
@@ -96,8 +86,6 @@ def revert(
     max_sequence_steps: int,
     allow_sequence_reuse: bool,
     as_json: bool,
-    admin: str,
-    data_dir: str | None,
 ) -> None:
     """Put a subtree back as it was, from the history or from a backup. It shows the difference, and asks."""
     if (to is None) == (backup is None):
@@ -108,8 +96,7 @@ def revert(
         raise click.UsageError("--json needs --yes or --dry-run")
     if f"{server_path(connection, path)}/".startswith(f"{SYSTEM}/"):
         raise click.ClickException(f"refusing to revert {SYSTEM}: it belongs to the server")
-    history = history_client(connection, admin, data_dir)
-    connection = replace(connection, token_dir=data_dir)
+    history = connection.admin
     connection.check()
     past = partial(PastTree, connection, history, own_hash=True)
     target: TreeReader | None = None
@@ -128,8 +115,10 @@ def revert(
     with _lost_member(connection, lambda: has_begun), connection.open() as client, about(path):
         live = LiveTree(connection, client)
         with _before_the_first_write(history):
-            if not when_available(connection, lambda: has_session(history, client, connection.timeout_s)):
-                raise Refusal(f"{history.url} is not of the cluster at --hosts", "give --admin one of its members")
+            when_available(connection, partial(connection.require_same_cluster, client))
+            if backup is not None and len({stored.cluster_id, connection.cluster.cluster_id} - {""}) > 1:
+                which = f"{name} is of cluster {stored.cluster_id}, and this is {connection.cluster_name()}"
+                warn(f"warning: different clusters (a restore or a recovery makes a new one): {which}")
             if target is None:
                 assert to is not None
                 point = when_available(connection, lambda: point_of(history, to))
@@ -160,7 +149,7 @@ def revert(
         notice.warn()
         if plan and not dry_run:
             if not yes:
-                _ask()
+                _ask(connection)
                 with _before_the_first_write(history):
                     present = present_revision(connection, client)
                     if not deleted_only:  # a create cannot overwrite what others have written
@@ -203,7 +192,7 @@ def _lost_member(connection: Connection, has_begun: Callable[[], bool]) -> Itera
         if not has_begun():
             message = f"{message.removesuffix('; a write may have been applied')}; nothing was changed"
         if connection.token_dir and isinstance(failed.error, (*CONNECTION_LOST, KazooTimeoutError)):
-            message += "; if this member stays down, repeat the command on another, with its --data-dir and --admin"
+            message += "; if this member stays down, repeat the command on another, with its --data-dir"
         raise click.ClickException(message) from failed
 
 
@@ -351,9 +340,9 @@ def _headline(difference: Difference, plan: Plan, path: str, name: str, is_dry_r
     return f"{start}{path} to {name}{absent}: {summary(difference)}"
 
 
-def _ask() -> None:
+def _ask(connection: Connection) -> None:
     sys.stdout.flush()
-    print("Make these changes? [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"This is {connection.cluster_name()}. Make these changes? [y/N] ", end="", file=sys.stderr, flush=True)
     answer = sys.stdin.buffer.readline(100) if sys.stdin else b""
     if not (answer and sys.stdin.isatty()):  # no newline was echoed
         print(file=sys.stderr)

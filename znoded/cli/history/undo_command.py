@@ -11,20 +11,14 @@ from contextlib import contextmanager
 from itertools import groupby
 from typing import Any
 
-from znoded.cli.connection.admin_client import DEFAULT_URL, URL_VARIABLE, given_files
+from znoded.cli.connection.admin_listener import DEFAULT_URL
+from znoded.cli.connection.options import FLAGS, given_flags
 from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.history_limit import HistoryLimit
 from znoded.cli.output import warn
 
-#: The fields of a `Connection` whose options are repeated. The others hold passwords.
-_FLAGS = {"token_dir": "--data-dir"} | {
-    name: f"--{name.replace('_', '-')}"
-    for name in (
-        *("hosts", "kerberos_service", "tls", "tls_ca", "tls_cert", "tls_key", "tls_any_name"),
-        *("tls_password_file", "tls_ca_password_file"),
-    )
-}
+_NOT_REPEATED = ("auth", "add_auth", "admin_urls", "timeout_s")
 
 
 def present_revision(connection: Connection, client: Any) -> int:
@@ -34,17 +28,17 @@ def present_revision(connection: Connection, client: Any) -> int:
 
 
 def revert_command(connection: Connection, admin_url: str, path: str, source: Sequence[str]) -> str:
-    """With the connection options of the running command, but no password."""
+    """The command with the running one's profile and flags, or without a profile all its options; but no password."""
     words, defaults = ["znoded", "revert", path, *source], Connection()
-    for name, flag in _FLAGS.items():
-        if (value := getattr(connection, name)) and value != getattr(defaults, name):
+    names = {"profile", *given_flags()} if connection.profile else FLAGS
+    for name, flag in FLAGS.items():
+        value = getattr(connection, name)
+        if name in names and name not in _NOT_REPEATED and value != getattr(defaults, name):
             words += [flag] if value is True else [flag, value]
-    if connection.auth == "kerberos":
+    if connection.auth == "kerberos" and "auth" in names:
         words += ["--auth", "kerberos"]
-    if admin_url and (connection.hosts or admin_url != DEFAULT_URL or os.environ.get(URL_VARIABLE)):
-        words += ["--admin", admin_url]
-    for name, file in given_files().items():
-        words += [f"--admin-{name}", file]
+    if admin_url and "admin_urls" in names and (connection.hosts or connection.admin_urls or admin_url != DEFAULT_URL):
+        words += ["--admin", connection.admin_urls if not connection.hosts and connection.admin_urls else admin_url]
     return subprocess.list2cmdline(words) if sys.platform == "win32" else " ".join(map(_quoted, words))
 
 
@@ -59,8 +53,13 @@ def _quoted(word: str) -> str:
 
 def print_command(connection: Connection, heading: str, command: str) -> None:
     """On standard error, with the command in a line of its own."""
-    has_password = connection.add_auth or connection.auth not in (None, "kerberos", os.environ.get("ZNODED_AUTH"))
-    warn(f"{heading}, with your login in ZNODED_AUTH:" if has_password else f"{heading}:")
+    flags = given_flags()
+    has_password = "add_auth" in flags or flags.get("auth") not in (None, "kerberos", os.environ.get("ZNODED_AUTH"))
+    warn(
+        f"{heading}, with your login in {'--auth' if connection.profile else 'ZNODED_AUTH'}:"
+        if has_password
+        else f"{heading}:"
+    )
     warn(f"  {command}")
 
 
@@ -127,6 +126,7 @@ class UndoNotice:
         return revert_command(self._connection, self._admin_url, self._path, self._options)
 
     def _print(self, command: str, is_certain: bool = True) -> None:
-        where = "" if self._admin_url else f", with the URL of a member's admin listener in {URL_VARIABLE}"
+        option = "--admin" if self._connection.profile else "ZNODED_ADMIN"
+        where = "" if self._admin_url else f", with the URL of a member's admin listener in {option}"
         condition = "" if is_certain else ", if the history still has that revision"
         print_command(self._connection, self._heading + where + condition, command)

@@ -207,7 +207,8 @@ class LockHolder:
             stop_waiting()
 
         caller.listen(on_signal, on_killed)
-        with self.connection.open() as client, about(self.path):
+        # A member that cannot be reached from here would use up the time in which the lock can be kept.
+        with self.connection.open(any_member=not self.connection.hosts) as client, about(self.path):
             fenced = (FencedReadLock if self.is_shared else FencedLock)(
                 client,
                 self.path,

@@ -8,7 +8,8 @@ import sys
 
 import click
 
-from znoded.cli.connection.zk_client import Connection, connection_options, path_argument
+from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.seconds import Seconds
 from znoded.platforms import has_linux_processes, needs_linux
 

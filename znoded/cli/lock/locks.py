@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from znoded.cli.connection.zk_client import path_argument
+from znoded.cli.connection.options import path_argument
 from znoded.cli.output import (
     Coloured,
     json_option,

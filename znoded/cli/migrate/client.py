@@ -12,7 +12,8 @@ from urllib.parse import urlencode
 
 import click
 
-from znoded.cli.connection.admin_client import AdminClient, AdminError, admin_options
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.options import admin_options
 from znoded.cli.output import failing_on, print_json
 from znoded.migrate.checks.named import CHECKS, lines_of
 from znoded.migrate.errors import RequestFailed
@@ -45,6 +46,8 @@ class MigrationClient:
         except AdminError as error:
             refusal = error.message.partition(f" answers {HTTPStatus.CONFLICT}: ")[2]  # shown without the URL
             raise RequestFailed(refusal or error.message, error.status) from error
+        except click.UsageError:
+            raise
         except click.ClickException as error:  # the token cannot be read
             raise RequestFailed(error.message, HTTPStatus.UNAUTHORIZED) from error
 

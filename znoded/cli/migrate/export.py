@@ -7,7 +7,8 @@ from typing import Any
 
 import click
 
-from znoded.cli.connection.admin_client import admin_client, admin_flags
+from znoded.cli.connection.options import connection_options, given_flags
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.migrate.client import MigrationClient, report, waive_option
 from znoded.cli.output import failing_on, json_option
 from znoded.cli.signals import interrupted_by_sigterm
@@ -35,17 +36,10 @@ _STILL_FROZEN = "The cluster is frozen: repeat the command, or let the cluster g
 )
 @json_option
 @waive_option
-@admin_flags
+@connection_options
 @failing_on(RequestFailed)
 def export(
-    out_dir: str | None,
-    live: bool,
-    abort: bool,
-    as_json: bool,
-    waive: tuple[str, ...],
-    admin: str,
-    auth: str | None,
-    data_dir: str | None,
+    out_dir: str | None, live: bool, abort: bool, as_json: bool, waive: tuple[str, ...], connection: Connection
 ) -> None:
     """Write OUT_DIR, a dataDir that ZooKeeper 3.8 and 3.9 start from.
 
@@ -56,23 +50,19 @@ def export(
         raise click.UsageError("--abort needs --live")
     if waive and not live:
         raise click.UsageError("--waive needs --live")
+    admin, data_dir = MigrationClient(lambda: connection.admin), given_flags().get("token_dir")
     if abort:
-        response = _client(admin, auth, data_dir).take_step("thaw", waive, as_json)
+        response = admin.take_step("thaw", waive, as_json)
         done = f"the cluster orders writes again, at zxid {response['zxid']:#x}; delete the export and every copy of it"
         report(response, as_json, done)
     elif out_dir is None:
         raise click.UsageError("Missing argument 'OUT_DIR'.")
     elif live:
-        _export_live(out_dir, _client(admin, auth, data_dir), waive, as_json)
+        _export_live(out_dir, admin, waive, as_json)
     elif data_dir is None:
         raise click.UsageError("Missing option '--data-dir', or '--live' for a running cluster.")
     else:
         _export_stopped(out_dir, data_dir, as_json)
-
-
-def _client(admin: str, auth: str | None, data_dir: str | None) -> MigrationClient:
-    client = admin_client(admin, auth, data_dir)
-    return MigrationClient(lambda: client)
 
 
 def _export_stopped(out_dir: str, data_dir: str, as_json: bool) -> None:

@@ -12,13 +12,9 @@ from typing import Any
 
 import click
 
-from znoded.cli.connection.admin_client import (
-    AdminClient,
-    AdminError,
-    admin_options,
-    authorization_of,
-    tls_options,
-)
+from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection.options import connection_flags, connection_of, connection_options, given_flags
+from znoded.cli.connection.zk_client import TIMEOUT_S, Connection
 from znoded.cli.output import failing_on, json_option, print_json, print_line, stacked, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds
@@ -37,6 +33,8 @@ POLL_S = 0.25
 #: An abort does not need the target in order to make the tenant writable, so it waits no longer than this for it.
 ABORT_TARGET_TIMEOUT_S = 5.0
 _TRANSIENT = (0, HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
+_TLS_FILES = ("ca", "cert", "key")
+_OF_ONE_CLUSTER = ("profile", "hosts", "admin_urls", "cluster_id", "token_dir")
 _UNFINISHED = "A move that has begun stays as it is: run the same command to resume it, or add --abort"
 
 
@@ -52,12 +50,14 @@ name_argument = click.argument("name", callback=_checked_name)
 
 
 class AdminCluster:
-    """One member's admin listener. A request is repeated for `timeout_s`, since every step is safe to repeat."""
+    """A cluster's admin listeners. A request is repeated for `timeout_s`, since every step is safe to repeat."""
 
-    def __init__(self, client: AdminClient, flag: str, timeout_s: float) -> None:
-        self.url = client.url
-        self._client = client
-        self._flag = flag
+    def __init__(self, connection: Connection, timeout_s: float) -> None:
+        self.url = (
+            connection.admin.url if connection.admin_if_found() else connection.admin_urls or connection.hosts or ""
+        )
+        self._client = connection.admin
+        self._flag = connection.admin_option
         self._timeout_s = timeout_s
 
     def call(self, route: str, **fields: object) -> Any:
@@ -122,6 +122,7 @@ class Report(ExitStack):
 def _side_options(side: str, role: str) -> Callable[[Any], Any]:
     return stacked(
         click.option(f"--{side}", f"{side}_url", metavar="URL", help=f"The admin listener of a member of the {role}."),
+        click.option(f"--{side}-profile", metavar="NAME", help=f"Or the profile of the {role}."),
         click.option(
             f"--{side}-auth",
             metavar="digest:USER:PASSWORD",
@@ -130,41 +131,51 @@ def _side_options(side: str, role: str) -> Callable[[Any], Any]:
             help="Its superuser, in place of --auth.",
         ),
         click.option(f"--{side}-data-dir", metavar="DIRECTORY", help="Or its data directory, for the operator token."),
-        tls_options(side),
+        *(click.option(f"--{side}-{each}", metavar="FILE", help=f"In place of --admin-{each}.") for each in _TLS_FILES),
     )
 
 
-def _cluster(side: str, options: dict[str, Any], timeout_s: float) -> AdminCluster | None:
-    url = options[f"{side}_url"]
-    if url is None:
+def _cluster(side: str, options: dict[str, Any], timeout_s: float, is_default: bool = False) -> AdminCluster | None:
+    """The cluster that the options of one side name. With `is_default`, also one that a profile or `--hosts` names."""
+    fields = {"url": "admin_urls", "profile": "profile", "auth": "auth", "data_dir": "token_dir"}
+    fields |= {each: f"admin_{each}" for each in _TLS_FILES}
+    own = {name: value for key, name in fields.items() if (value := options[f"{side}_{key}"]) is not None}
+    common = given_flags()
+    if own.keys() & {"admin_urls", "profile"}:
+        shared = {name: value for name, value in common.items() if name not in _OF_ONE_CLUSTER}
+        common = {"profile": None, **shared}
+    elif not is_default or not (common.keys() & {"profile", "hosts", "admin_urls"} or os.environ.get("ZNODED_PROFILE")):
         return None
-    auth = options[f"{side}_auth"] or options["auth"] or os.environ.get("ZNODED_AUTH") or None
-    client = AdminClient(url, authorization_of(auth, options[f"{side}_data_dir"]), side)
-    return AdminCluster(client, f"--{side}", timeout_s)
+    if own.keys() & {"admin_cert", "admin_key"}:
+        own = {"admin_cert": None, "admin_key": None, **own}
+    flags = {**common, **own, "admin_option": f"--{side}", "timeout_s": min(timeout_s, TIMEOUT_S)}
+    return AdminCluster(connection_of(flags), timeout_s)
 
 
 @click.command()
 @name_argument
 @_side_options("from", "source")
 @_side_options("to", "target")
-@click.option("--auth", metavar="digest:USER:PASSWORD", help="The superuser of both.  [env var: ZNODED_AUTH]")
-@tls_options()
 @click.option("--abort", is_flag=True, help="Take an unfinished move back.")
 @click.option("--force", is_flag=True, help="With --abort: the other cluster is gone for good, so do not ask it.")
 @click.option(
     "--timeout", type=Seconds(0.1, 3600), default=30.0, show_default=True, help="Retry a failed request for so long."
 )
 @json_option
+@connection_flags("timeout_s")
 @failing_on(MoveFailed)
 def move(name: str, abort: bool, force: bool, timeout: float, as_json: bool, **options: Any) -> int | None:
     """Move a tenant to another cluster. Run it again to resume a move that was interrupted.
 
     The tenant's writes are refused during the copy. Then the sessions that have ephemerals or watches in it end, and it
     becomes writable at the target when they have timed out.
+
+    Without --from, the source is the cluster of --profile or --hosts. --auth and the TLS options are for both.
     """
     if force and not abort:
         raise click.UsageError("--force needs --abort")
-    source = _cluster("from", options, timeout)
+    is_target_alone = force and (options["to_url"] or options["to_profile"])
+    source = _cluster("from", options, timeout, is_default=not is_target_alone)
     target = _cluster("to", options, min(timeout, ABORT_TARGET_TIMEOUT_S) if abort and source else timeout)
     if source is None and not (force and target):
         raise click.UsageError("Missing option '--from'.")
@@ -206,14 +217,18 @@ def _abort(aborter: Aborter, name: str, has_target: bool, as_json: bool) -> int:
 
 @click.command()
 @name_argument
-@admin_options
+@json_option
+@connection_options
 @failing_on(MoveFailed)
-def forget(admin: AdminClient, name: str) -> None:
+def forget(connection: Connection, name: str, as_json: bool) -> None:
     """Free the name of a tenant that moved away, so that its path can be used in this cluster again."""
-    cluster = AdminCluster(admin, "--admin", ABORT_TARGET_TIMEOUT_S)
+    cluster = AdminCluster(connection, ABORT_TARGET_TIMEOUT_S)
     placement = view_of(cluster, name).placement
     if placement.phase is not Phase.AWAY:
         why = "its move is unfinished" if placement.is_unfinished else "its name is not blocked"
-        raise click.ClickException(f"{name} has not moved away from {admin.url}: {why}")
+        raise click.ClickException(f"{name} has not moved away from {cluster.url}: {why}")
     take_step(cluster, "forget", name, placement)
-    print_line(f"/{name} is free again at {admin.url}; a client that still uses it there will not be refused")
+    if as_json:
+        print_json({"tenant": name, "result": "forgotten"})
+    else:
+        print_line(f"/{name} is free again at {cluster.url}; a client that still uses it there will not be refused")

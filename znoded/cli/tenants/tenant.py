@@ -10,21 +10,10 @@ from functools import wraps
 from typing import IO, Any
 
 import click
-from click.core import ParameterSource
 from kazoo import exceptions
 
-from znoded.addresses import Address
-from znoded.cli.connection.admin_client import admin_address_flags, admin_client, is_admin_given
-from znoded.cli.connection.zk_client import (
-    NOTICES_ROOT,
-    Command,
-    Connection,
-    about,
-    connection_options,
-    is_notice,
-    notice_text,
-    pipelined,
-)
+from znoded.cli.connection.options import connection_options
+from znoded.cli.connection.zk_client import NOTICES_ROOT, Command, Connection, about, is_notice, notice_text, pipelined
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.tenants.move import forget, move, name_argument
 from znoded.cli.znodes.tree_reader import LiveTree, about_typed, is_missing, similar_path
@@ -57,23 +46,13 @@ tenant.add_command(forget)
 
 
 def _cluster_options(command: Command) -> Command:
-    """The connection options without a chroot, and the operator token. `--admin` may name its member."""
+    """The connection options without a chroot."""
 
     @connection_options
-    @admin_address_flags
     @wraps(command)
-    def with_cluster(connection: Connection, admin: str, data_dir: str | None, **others: Any) -> int | None:
-        addresses = connection.addresses
-        if data_dir is not None and not connection.hosts and is_admin_given():
-            member = admin_client(admin, None, data_dir)
-            ports = member.json("GET", "/commands/conf")
-            if connection.uses_tls or ports.get("client_port", -1) <= 0:
-                raise click.ClickException("give --hosts with the member's TLS client port, and the TLS options")
-            addresses = [(member.host, ports["client_port"])]
-        elif click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE and not data_dir:
-            raise click.ClickException("--admin is used only with --data-dir; policies are reached by --hosts")
-        hosts = ",".join(str(Address(*address)) for address in addresses)
-        return command(connection=replace(connection, hosts=hosts, token_dir=data_dir), **others)
+    def with_cluster(connection: Connection, **others: Any) -> int | None:
+        hosts = connection.hosts and ",".join(map(str, connection.addresses))
+        return command(connection=replace(connection, hosts=hosts), **others)
 
     return with_cluster
 
@@ -313,10 +292,14 @@ def _create(connection: Connection, client: Any, name: str, text: bytes, with_to
 
 @tenant.command()
 @name_argument
+@json_option
 @_cluster_options
-def remove(connection: Connection, name: str) -> None:
+def remove(connection: Connection, name: str, as_json: bool) -> None:
     """Remove a tenant's policy. Its znodes stay, protected by their ACLs alone."""
     with connection.open() as client, about_typed(LiveTree(connection, client), f"{ROOT}/{name}"):
         _require_here(name, _moves(connection, client, name).get(name))
         connection.result(client.delete_async(f"{ROOT}/{name}"))
-    print_line(f"removed the policy of {name}; the znodes in /{name} stay, and only their ACLs protect them")
+    if as_json:
+        print_json({"tenant": name, "result": "removed"})
+    else:
+        print_line(f"removed the policy of {name}; the znodes in /{name} stay, and only their ACLs protect them")

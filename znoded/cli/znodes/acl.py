@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import click
 
-from znoded.cli.connection.zk_client import path_argument
+from znoded.cli.connection.options import path_argument
 from znoded.cli.output import json_option, print_json, print_table
 from znoded.cli.znodes.acl_text import entry_text, parse_arguments
 from znoded.cli.znodes.tree_reader import LiveTree, TreeReader, Walk, read_one, reader_options

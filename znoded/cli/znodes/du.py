@@ -4,27 +4,21 @@ from __future__ import annotations
 
 import http.client
 import json
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
 import click
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from znoded.cli.connection.admin_client import (
-    ANSWER_BYTES_MOST,
-    AdminClient,
-    AdminError,
-    admin_address_flags,
-    admin_client,
-    is_admin_given,
-)
-from znoded.cli.connection.admin_discovery import has_session, named_listener
-from znoded.cli.connection.zk_client import Connection, RequestFailed, connection_options, failure, path_argument
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_listener import MAX_ANSWER_BYTES
+from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.zk_client import Connection, RequestFailed, failure
 from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.tree_reader import LiveTree, PastTree, TreeReader, Walk, about_typed, history_client, server_path
+from znoded.cli.znodes.tree_reader import LiveTree, PastTree, TreeReader, Walk, about_typed, server_path
 from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
 from znoded.units import counted
 
@@ -55,14 +49,11 @@ class Query:
     help=f"List only so many.  [default: {TERMINAL_ROWS} on a terminal, else {ROWS_MOST}]",
 )
 @click.option("--sort", "order", type=click.Choice(ORDERS), default=ORDERS[0], show_default=True, help="Largest first.")
-@click.option("--at", type=MomentType(), help=f"Read the past, through --admin: {FORMS}.")
+@click.option("--at", type=MomentType(), help=f"Read the past: {FORMS}.")
 @json_option
-@admin_address_flags
 @connection_options
 def du(
     connection: Connection,
-    admin: str,
-    data_dir: str | None,
     path: str,
     depth: int,
     count: int | None,
@@ -73,9 +64,9 @@ def du(
     """Show znodes, bytes and ephemerals per child, largest first."""
     query = Query(path, depth, count or (TERMINAL_ROWS if is_terminal() and not as_json else ROWS_MOST), order)
     if at is None:
-        report = _present(connection, admin, data_dir, query)
+        report = _present(connection.by_hosts(), query)
     else:
-        history = history_client(connection, admin, data_dir)
+        history = connection.admin
         with revision_at(history, at) as revision:
             report = _walked(PastTree(connection, history, revision), query)
     if as_json:
@@ -89,31 +80,21 @@ def du(
     return 1 if report["denied_count"] else 0
 
 
-def _present(connection: Connection, admin: str, data_dir: str | None, query: Query) -> Report:
-    """With `--admin` alone, the default of `--hosts` is not used: it may be another cluster's."""
-    if is_admin_given() and not connection.hosts:
-        given = admin_client(admin, connection.auth, data_dir)
-        with about_typed(PastTree(connection, given, None), query.path):
-            return measured_by_server(connection, given, query)
-    connection = replace(connection, token_dir=data_dir)
+def _present(connection: Connection, query: Query) -> Report:
+    """Let an admin listener count; with hosts, walk the tree if none can."""
+    if connection.admin_urls and not connection.hosts:
+        with about_typed(PastTree(connection, connection.admin, None), query.path):
+            return measured_by_server(connection, connection.admin, query)
     with connection.open() as client:
         tree = LiveTree(connection, client)
         try:
-            listener = _given_listener(tree, admin) if is_admin_given() else named_listener(connection, client)
+            listener = connection.admin if connection.admin_urls else connection.admin_if_found()
             report = None if listener is None else measured_by_server(connection, listener, query)
         except click.ClickException as error:
             report = None
-            if is_admin_given() and not isinstance(error, RequestFailed):
+            if connection.admin_urls and not isinstance(error, RequestFailed):
                 warn(f"counting through --hosts, since {error.message}")
         return report if report is not None and _is_denied_too(tree, report) else _walked(tree, query)
-
-
-def _given_listener(tree: LiveTree, url: str) -> AdminClient:
-    connection = tree.connection
-    listener = admin_client(url, connection.auth, connection.token_dir)
-    if not has_session(listener, tree.client, connection.timeout_s):
-        raise AdminError(f"{listener.url} belongs to another cluster or cell")
-    return listener
 
 
 def _is_denied_too(tree: LiveTree, report: Report) -> bool:
@@ -132,7 +113,7 @@ def measured_by_server(connection: Connection, admin: AdminClient, query: Query)
             count_progress("Counting znodes", None) as advance,
         ):
             done = 0
-            while "progress" in (line := json.loads(response.readline(ANSWER_BYTES_MOST))):
+            while "progress" in (line := json.loads(response.readline(MAX_ANSWER_BYTES))):
                 advance(line["progress"] - done)
                 done = line["progress"]
             start = len(connection.chroot)

@@ -14,7 +14,8 @@ import click
 from kazoo.exceptions import NoAuthError
 
 from znoded.atomic_file import atomic_file
-from znoded.cli.connection.zk_client import RequestFailed, path_argument
+from znoded.cli.connection.options import path_argument
+from znoded.cli.connection.zk_client import RequestFailed
 from znoded.cli.output import json_option, printable, value_fields, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.znodes.acl_text import entry_text, lacks_hash

@@ -12,8 +12,9 @@ import click
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
+from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.repeats import repeated, repeated_result
-from znoded.cli.connection.zk_client import Connection, about, path_argument, superuser_options
+from znoded.cli.connection.zk_client import Connection, about
 from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
@@ -44,7 +45,7 @@ USER = "znoded-load"
 )
 @click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
 @json_option
-@superuser_options
+@connection_options
 def load(
     connection: Connection,
     path: str,

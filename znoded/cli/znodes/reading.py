@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from znoded.cli.connection.zk_client import path_argument
+from znoded.cli.connection.options import path_argument
 from znoded.cli.output import (
     Coloured,
     as_text,

@@ -5,34 +5,19 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from functools import partial, wraps
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
 from urllib.parse import urlencode
 
 import click
-from click.core import ParameterSource
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import ACL, Id
 
-from znoded.cli.connection.admin_client import (
-    AdminClient,
-    AdminError,
-    admin_address_flags,
-    admin_client,
-    is_admin_given,
-)
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.repeats import repeated, repeated_result, when_available
-from znoded.cli.connection.zk_client import (
-    ERRORS,
-    Command,
-    Connection,
-    RequestFailed,
-    about,
-    connection_options,
-    failure,
-)
+from znoded.cli.connection.zk_client import ERRORS, Command, Connection, RequestFailed, about, failure
 from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.output import session_text, warn
 from znoded.cli.suggestions import similar_name
@@ -316,32 +301,19 @@ class Walk:
         return 1 if self.denied else 0
 
 
-def history_client(connection: Connection, admin: str, data_dir: str | None) -> AdminClient:
-    """The admin listener to read the past from. It is not guessed when `--hosts` names a cluster."""
-    if connection.hosts and not is_admin_given():
-        raise click.ClickException("the past is read from a member's admin listener: give --admin URL")
-    return admin_client(admin, connection.auth, data_dir)
-
-
 def reader_options(command: Command) -> Command:
     """Give a click command the connection options and `--at`. It gets a `TreeReader` as its parameter `tree`."""
 
+    @click.option("--at", type=MomentType(), help=f"Read the past: {FORMS}.")
     @connection_options
-    @click.option("--at", type=MomentType(), help=f"Read the past, through --admin: {FORMS}.")
-    @admin_address_flags
     @wraps(command)
-    def with_tree(
-        connection: Connection, at: Moment | None, admin: str, data_dir: str | None, **others: Any
-    ) -> int | None:
+    def with_tree(connection: Connection, at: Moment | None, **others: Any) -> int | None:
         if at is not None:
-            history = history_client(connection, admin, data_dir)
+            history = connection.admin
             with revision_at(history, at) as revision:
                 past = PastTree(connection, history, revision)
                 with about_typed(past, others["path"]):
                     return command(tree=past, **others)
-        if click.get_current_context().get_parameter_source("admin") is ParameterSource.COMMANDLINE:
-            raise click.ClickException("--admin is used only with --at; the present is read by --hosts")
-        connection = replace(connection, token_dir=data_dir)
         with connection.open() as client, about_typed(live := LiveTree(connection, client), others["path"]):
             return command(tree=live, **others)
 

@@ -14,16 +14,9 @@ from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError,
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KazooState, KeeperState
 
+from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.repeats import repeated_result
-from znoded.cli.connection.zk_client import (
-    CONNECTION_LOST,
-    Connection,
-    about,
-    failure,
-    path_argument,
-    pipelined,
-    superuser_options,
-)
+from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, failure, pipelined
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
 from znoded.cli.znodes.recursive_watch import Notification, RecursiveWatch
@@ -51,7 +44,7 @@ class Event(NamedTuple):
 @click.option("-r", "--recursive", is_flag=True, help="Print every change in the subtree, with values.")
 @click.option("-n", "--count", type=click.IntRange(1), help="Exit after so many changes.")
 @json_option
-@superuser_options
+@connection_options
 def watch(connection: Connection, path: str, recursive: bool, count: int | None, as_json: bool) -> None:
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
     with connection.open() as client, about(path):

@@ -15,18 +15,9 @@ import click
 from kazoo.exceptions import ConnectionLoss, NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from kazoo.protocol.states import KazooState
 
+from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result, wait_for_reconnect
-from znoded.cli.connection.zk_client import (
-    Command,
-    Connection,
-    RequestFailed,
-    about,
-    checked_path,
-    failure,
-    path_argument,
-    pipelined,
-    superuser_options,
-)
+from znoded.cli.connection.zk_client import Command, Connection, RequestFailed, about, checked_path, failure, pipelined
 from znoded.cli.history.deletion_notice import deletion_notice
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
@@ -86,7 +77,7 @@ def _value(value: str | None, file: BinaryIO | None, is_null: bool) -> bytes | N
 @click.option("-e", "--ephemeral", is_flag=True, help="Keep running; the znode is deleted when this command ends.")
 @click.option("--acl", "entries", metavar="SCHEME:ID:PERMISSIONS", multiple=True, help="An ACL entry; repeatable.")
 @json_option
-@superuser_options
+@connection_options
 def create(
     connection: Connection,
     path: str,
@@ -152,7 +143,7 @@ def create_path(connection: Connection, client: Any, path: str) -> None:
 @_value_options
 @_version_option
 @json_option
-@superuser_options
+@connection_options
 def set_(
     connection: Connection,
     path: str,
@@ -180,7 +171,7 @@ def set_(
 @click.option("-n", "--dry-run", is_flag=True, help="Only print what would be deleted.")
 @_version_option
 @json_option
-@superuser_options
+@connection_options
 def rm(
     connection: Connection,
     path: str,
@@ -198,6 +189,7 @@ def rm(
         raise click.ClickException(f"refusing to delete {SYSTEM}: it belongs to the server")
     if recursive and version != -1:
         raise click.ClickException("--version cannot be used with --recursive")
+    connection = connection.by_hosts()
     with connection.open() as client, about_typed(tree := LiveTree(connection, client), path), ExitStack() as stack:
         paths = [] if force and not list(tree.read([path])) else [path]
         if not paths and (hint := path_hint(tree, path)):

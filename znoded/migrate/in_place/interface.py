@@ -92,6 +92,6 @@ class Progress:
     def show(self, text: str, details: Callable[[], list[str]] = list) -> None:
         if text == self._text and time.monotonic() < self._printed_s + REMINDER_S:
             return
-        lines = [f"{time.strftime('%X')} {text}", *(details() if text == self._text else ())]
+        lines = [f"{time.strftime('%X %Z')} {text}", *(details() if text == self._text else ())]
         self._text, self._printed_s = text, time.monotonic()
         self._console.say("\n  ".join(lines))

@@ -28,6 +28,7 @@ from znoded.server.limiter import Limiter
 from znoded.server.state import ServerState
 from znoded.tree import reads
 from znoded.tree.reads import EXISTS, Reply, SplitReply, read
+from znoded.tree.tenants.policy import ASK_ROLES
 
 ROOT = b"/"
 NO_NODE = int(ErrorCode.NO_NODE)
@@ -108,6 +109,8 @@ class Answers:
         return error, body
 
     def _who_am_i(self, connection: ClientConnection, record: bytes) -> Reply:
+        if record[: -INT.size] == ASK_ROLES:
+            return reads.own_roles(self._tree, connection.identities, int.from_bytes(record[-INT.size :]))
         return reads.who_am_i(connection.identities)
 
     def _sync(self, connection: ClientConnection, record: bytes) -> Reply:

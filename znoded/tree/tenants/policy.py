@@ -6,14 +6,14 @@ Every member must accept the same policies, so a new key needs a new feature lev
 from __future__ import annotations
 
 import json
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 from znoded.feature_level import CURRENT
 from znoded.jute.records import Acl
 from znoded.login_schemes import SCHEMES, forms_of, scheme_of
-from znoded.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Acls, indexed
+from znoded.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Acls, Identities, allowed, indexed
 from znoded.tree.paths import check_name, check_path
 
 POLICY_BYTES = 64 * 1024
@@ -23,6 +23,9 @@ IDENTITIES_MOST = 1000
 
 _WRITER = READ | WRITE | CREATE | DELETE
 ROLES = {"reader": READ, "writer": _WRITER, "admin": _WRITER | ADMIN}
+#: A whoAmI request with this record, and a number of tenants to skip, gets roles and their paths for an answer. A last
+#: entry `MORE_ROLES` has the next number. ZooKeeper's request has no record.
+ASK_ROLES, MORE_ROLES = b"roles", b"more"
 SIZES = ("max_znodes", "max_bytes", "max_value_bytes", "max_watches")
 RATES = ("reads_per_second", "writes_per_second")
 SECRETS = ("off", "warn", "refuse")
@@ -65,6 +68,14 @@ class Policy:
     def limits(self) -> dict[str, Any]:
         """Everything but the roles: what only the superuser may change."""
         return {key: getattr(self, key) for key in (*SIZES, *RATES, "secrets")}
+
+    def roles_of(self, identities: Identities) -> Iterator[tuple[str, bytes]]:
+        """The highest role that these identities have at each path that names roles."""
+        for roles in filter(None, (self.roles, *reversed(self.prefixes))):
+            for role, right in ("admin", ADMIN), ("writer", WRITE), ("reader", READ):
+                if allowed(roles.acl, right, identities):
+                    yield role, roles.path
+                    break
 
     def roles_at(self, path: bytes) -> Roles | None:
         """The roles of the longest prefix of `path` that names any."""

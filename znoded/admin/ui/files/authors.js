@@ -34,7 +34,7 @@ function quoted(word) {
 export function revertCommand(change, path, first = change.revision) {
   const isEphemeral = (change.current ?? change.previous)?.stat.ephemeral_owner || ABOUT_EPHEMERALS.includes(change.author?.cause);
   if (isEphemeral || /^\/zookeeper(\/|$)/.test(path)) return null;
-  return h("code.command", `znoded revert ${quoted(path)} --to ${BigInt(first) - 1n}`);
+  return h("code.command", `znoded revert ${quoted(path)} --to ${BigInt(first) - 1n}${change.all_existed === false ? " --deleted-only" : ""}`);
 }
 
 /** `load`, but it repeats its last answer while text in `element` is selected: a command must not change as it is copied. */

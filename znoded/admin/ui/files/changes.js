@@ -36,7 +36,7 @@ export function changes(page, path) {
   const render = (answer) => [
     h("section.card", answer.changes.length
       ? [table(["Time and revision", "Change", "By", "Path, and how to undo it"], answer.changes.map(row)),
-        note("A command puts the whole subtree of its path back, so it undoes later changes there too. Add your --hosts and --admin."), authorsNote(answer.changes)]
+        note("Without --deleted-only, a command puts the whole subtree of its path back, so it undoes later changes there too. Add your --profile or --hosts."), authorsNote(answer.changes)]
       : empty("No changes", "Nothing that you may read has changed here within the history that is kept.")),
     answer.has_hidden && note("ACLs hide some changes from you."),
     h("div.bar", cursor && h("a", { href: address }, "Newest changes"), answer.next

@@ -1,0 +1,206 @@
+"""How a command finds its cluster, tells it from another, and goes on when a member fails."""
+
+import shutil
+
+import click
+import pytest
+
+from tests.cli.connection.tap import Tap
+from tests.cli.running import Znoded, connected, line_with
+from tests.support.cluster_processes import CellProcesses
+from tests.support.pki import Pki
+from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
+from znoded.cli.connection import zk_client
+from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection.options import connection_of
+from znoded.cli.connection.servers import Server
+from znoded.cli.connection.zk_client import Connection
+from znoded.tree.reads import ROLES_PAGE_TENANTS
+
+LOGIN = "--auth", "digest:ann:secret"
+
+
+def server_with(tmp_path_factory, value):
+    with ServerProcess(tmp_path_factory.mktemp(value), 'words.allow = ["ruok"]') as server:
+        Znoded(server.address).ok("create", "/name", value)
+        yield server
+
+
+@pytest.fixture(scope="module")
+def production(tmp_path_factory):
+    yield from server_with(tmp_path_factory, "production")
+
+
+@pytest.fixture(scope="module")
+def trial(tmp_path_factory):
+    yield from server_with(tmp_path_factory, "trial")
+
+
+def test_two_clusters_of_equal_rank_are_refused_before_any_login(production, trial):
+    cluster_id = Znoded(production.address).json("whoami")["cluster_id"]
+    with Tap(trial.port) as port, Tap(trial.admin_port) as listener:
+        for command, *options in (
+            ("get", "--hosts", f"{production.address},{port.address}"),
+            ("history", "--hosts", production.address, "--admin", listener.address),
+            ("history", "--admin", f"{production.admin_url},{listener.address}"),
+            ("get", "--hosts", port.address, "--cluster-id", cluster_id),
+            ("history", "--admin", listener.address, "--cluster-id", cluster_id),
+            ("get", "--hosts", port.address, "--data-dir", production.data_dir),
+            ("history", "--admin", listener.address, "--data-dir", production.data_dir),
+        ):
+            assert "different clusters" in Znoded().fails(command, "/name", *options, *LOGIN), options
+    assert not any(sign in port.sent + listener.sent for sign in (b"secret", b"operator", b"Authorization"))
+    assert Znoded(production.address).ok("get", "/name", "--cluster-id", cluster_id.upper()) == "production"
+
+
+def test_a_flag_names_the_cluster_also_when_that_is_down(production, trial):
+    znoded, down = Znoded(trial.address, trial.admin_port), f"127.0.0.1:{free_port()}"
+    for flag, address in ("--hosts", production.address), ("--admin", production.admin_url):
+        assert "production" in znoded.ok("history", "/name", flag, address)
+        assert down in znoded.fails("history", "/name", flag, down)
+        assert "healthy" not in znoded("status", flag, down).out
+    assert "different clusters" in znoded.fails("get", "/name", "--admin", production.admin_url)
+
+
+def test_a_forgotten_variable_does_not_redirect_a_change(production, trial, monkeypatch):
+    znoded = Znoded(admin_port=production.admin_port)
+    monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", trial.address)
+    assert "different clusters" in znoded.fails("rm", "/name")
+    assert znoded.ok("get", "/name", "--admin", production.admin_url) == "production"
+    monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", f"127.0.0.1:{free_port()}")
+    assert znoded.ok("get", "/name") == "production"
+
+
+def test_the_password_of_a_profile_stays_in_its_cluster(production, trial, tmp_path):
+    (profile := tmp_path / "p.toml").write_text(f"hosts = '{production.address}'\nauth = 'digest:ann:secret'")
+    with Tap(trial.port) as port:
+        command = "--profile", profile, "get", "/name", "--hosts", port.address
+        assert "different clusters" in Znoded().fails(*command)
+        assert Znoded().ok(*command, "--auth", "digest:bob:other") == "trial"
+        assert b"secret" not in port.sent
+        port.target = production.port
+        assert Znoded().ok(*command) == "production"
+
+
+def test_an_address_that_changes_its_cluster_gets_no_login(production, trial):
+    with Tap(production.port) as port, Tap(production.admin_port) as listener:
+        connection = Connection(f"{port.address},{production.address}", LOGIN[1], admin_urls=listener.address)
+        assert connection.admin.url.endswith(listener.address)
+        port.target, listener.target = trial.port, trial.admin_port
+        listener.sent.clear()
+        assert connection.admin.json("GET", "/cluster/listeners")["cluster_id"] == connection.cluster.cluster_id
+        with connection.open(connection.addresses) as client:
+            assert client.get("/name")[0] == b"production"
+    assert (b"secret" in port.sent, b"Authorization" in listener.sent) == (False, False)
+
+
+def test_a_session_follows_a_cluster_that_was_replaced_as_a_whole(production, trial, capsys):
+    with Tap(production.port) as port:
+        connection = Connection(port.address)
+        pinned = Connection(port.address, cluster_id=connection.identity().cluster_id)
+        pinned.identity()
+        port.target = trial.port
+        with connection.open() as client:
+            assert client.get("/name")[0] == b"trial"
+        assert "has replaced cluster" in capsys.readouterr().err
+        with pytest.raises(click.ClickException, match="different clusters"), pinned.open():
+            pass
+
+
+def test_a_read_is_sent_again_and_a_change_is_not(production):
+    with Tap(production.admin_port) as listener:
+        listener.drop_after = b" /alarms"
+        flags = {"admin_urls": listener.address, "token_dir": str(production.data_dir)}
+        assert connection_of(flags).admin.json("GET", "/alarms")["alarms"] == []
+        with pytest.raises(AdminError, match="may have been made"):
+            connection_of(flags).admin.json("POST", "/alarms/clear")
+    assert "/alarms/clear" not in production.log()
+
+
+def test_zookeeper_is_another_cluster_unless_it_is_being_migrated():
+    zookeeper = Server(is_zookeeper=True)
+    others = Server("01"), Server("01", is_migrating=True), zookeeper, Server()
+    assert [zookeeper.differs_from(each) for each in others] == [True, False, False, False]
+
+
+def test_a_login_that_needs_tls_goes_only_to_a_listener_that_has_it_or_was_given():
+    listener = Connection(auth=LOGIN[1], tls=True)._listener
+    assert not listener("http://zk1.example").authorization
+    assert listener("https://zk1.example").authorization
+    assert listener("http://zk1.example", "--admin").authorization
+
+
+def test_whoami_and_a_question_name_the_cluster(production):
+    znoded, last = Znoded(production.address), f"t{ROLES_PAGE_TENANTS}"
+    with Connection(production.address, token_dir=str(production.data_dir)).open() as client:
+        for number in range(ROLES_PAGE_TENANTS):
+            client.create(f"/zookeeper/tenants/t{number}", b'{"roles": {"admin": ["sasl:bob"]}}', makepath=True)
+    grant = "tenant", "set", last, "--data-dir", production.data_dir, "--grant"
+    znoded.ok(*grant, "reader", "ip:127.0.0.0/8")
+    znoded.ok(*grant, "writer", "ip:127.0.0.1", "--prefix", f"/{last}/jobs")
+    me = znoded.json("whoami", *LOGIN)
+    assert (sorted(me["identities"]), me["superuser"]) == (["digest:ann", "ip:127.0.0.1"], False)
+    assert me["roles"] == [{"role": "reader", "path": f"/{last}"}, {"role": "writer", "path": f"/{last}/jobs"}]
+    assert me["admin"] == {"identities": ["digest:ann"], "operator": False, "url": production.admin_url}
+    assert "role\tsuperuser" in znoded.ok("whoami", "--data-dir", production.data_dir)
+    before = znoded.json("create", "/asked")["stat"]["czxid"] - 1
+    assert f"cluster {me['cluster_id']} at {production.address}" in znoded("revert", "/asked", "--to", before).err
+
+
+def test_a_backup_of_another_cluster_gets_a_warning(production, trial, tmp_path):
+    Znoded(trial.address).ok("backup", tmp_path / "b", "--data-dir", trial.data_dir)
+    errors = [
+        Znoded(each.address)("revert", "/name", "-n", "--from-backup", tmp_path / "b").err
+        for each in (production, trial)
+    ]
+    assert ["different clusters" in each for each in errors] == [True, False]
+
+
+@pytest.mark.slow
+def test_one_host_leads_to_the_other_members(tmp_path):
+    with CellProcesses(tmp_path, lambda _number: "client.drain_ms = 0\n") as cell:
+        leader = cell.leader()
+        named, other = (each for each in cell if each is not leader)
+        znoded = Znoded(named.address)
+        wait_until(lambda: len(Connection(named.address).admin.json("GET", "/cluster/listeners")["members"]) == 2)
+        znoded.ok("alarms", "clear", "--data-dir", other.data_dir)
+        znoded.ok("create", "/a", "--data-dir", other.data_dir)
+        admin = connection_of({"admin_urls": named.admin_url}).admin
+        assert admin.url == named.admin_url
+        with znoded.process("watch", "/a", "--timeout", 4) as watch, connected(leader.address) as client:
+            line_with(watch, "exists /a")
+            named.pause()
+            client.set("/a", b"later")
+            assert admin.json("GET", "/znode?path=/a")["stat"]["version"] == 1
+            assert "later" in Znoded(cell.addresses, named.admin_port).ok("history", "/a")
+            line_with(watch, "later")
+        named.kill()
+        assert "operator token" in Znoded(cell.addresses).fails("alarms", "clear", "--data-dir", named.data_dir)
+
+
+@pytest.mark.slow
+def test_both_ports_follow_renewed_certificates(tmp_path, tmp_path_factory):
+    def renew(name):
+        pki = Pki(tmp_path_factory.mktemp(name), f"{name}-ca")
+        shutil.copy(pki.ca, tmp_path / "ca")
+        shutil.copy(pki.issue(name).pem, tmp_path / "own")
+
+    def identities():
+        try:
+            with connection.open():
+                return connection.admin.json("GET", "/whoami")["identities"]
+        except click.ClickException:
+            return None
+
+    renew("old")
+    address, files = f"127.0.0.1:{free_port()}", f"client_ca = '{tmp_path}/ca', certificate = '{tmp_path}/own'"
+    connection = Connection(address, tls_ca=f"{tmp_path}/ca", tls_cert=f"{tmp_path}/own")
+    server = ServerProcess(tmp_path, f"client.tls = {{ listen = ['{address}'], {files} }}\nadmin.tls = {{ {files} }}")
+    server.launch()
+    try:
+        wait_until(lambda: identities() == ["x509:CN=old"])
+        renew("new")
+        wait_until(lambda: identities() == ["x509:CN=new"])
+    finally:
+        server.kill()

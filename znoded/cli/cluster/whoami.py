@@ -1,0 +1,73 @@
+"""`znoded whoami`: the cluster that the options lead to, and who the user is there."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from znoded.addresses import Address
+from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection.options import connection_options
+from znoded.cli.connection.profile import profile_path
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.history.access_rights import who_am_i
+from znoded.cli.output import json_option, print_json, print_table
+from znoded.jute.primitives import encode_int
+from znoded.tree.acl import SUPER
+from znoded.tree.tenants.policy import ASK_ROLES, MORE_ROLES, ROLES
+
+
+@click.command()
+@json_option
+@connection_options
+def whoami(connection: Connection, as_json: bool) -> None:
+    """Show the cluster, and your identities and roles as the server sees them."""
+    with connection.open() as client:
+        identities, roles = who_am_i(connection, client), _roles(connection, client)
+        server = str(Address(*client.handler.dialled))
+    report: dict[str, Any] = {
+        "profile": connection.profile and str(profile_path(connection.profile)),
+        "cluster_id": connection.cluster.cluster_id or None,
+        "server": server,
+        "chroot": connection.chroot or None,
+        "identities": [b":".join(each).decode(errors="replace") for each in identities if each != SUPER],
+        "superuser": SUPER in identities,
+        "roles": roles,
+        "admin": _at_admin_listener(connection),
+    }
+    if as_json:
+        print_json(report)
+        return
+    rows = [
+        (key.replace("_", " "), report[key]) for key in ("profile", "cluster_id", "server", "chroot") if report[key]
+    ]
+    rows += [("identity", each) for each in report["identities"]]
+    rows += [("role", "superuser")] * report["superuser"]
+    rows += [("role", f"{each['role']} of {each['path']}") for each in roles]
+    print_table((), [*rows, ("admin listener", _admin_text(report["admin"]))])
+
+
+def _roles(connection: Connection, client: Any) -> list[dict[str, str]]:
+    """The roles in tenants. ZooKeeper and znoded 0.5 answer with the identities instead, and so show none."""
+    roles: list[dict[str, str]] = []
+    start: bytes | None = b"0"
+    while start is not None:
+        page = who_am_i(connection, client, ASK_ROLES + encode_int(int(start)))
+        texts = ((role.decode(errors="replace"), path.decode(errors="replace")) for role, path in page)
+        roles += [{"role": role, "path": path} for role, path in texts if role in ROLES]
+        start = dict(page).get(MORE_ROLES)
+    return roles
+
+
+def _at_admin_listener(connection: Connection) -> dict[str, Any]:
+    try:
+        return {**(connection.admin.json_if_found("GET", "/whoami") or {}), "url": connection.admin.url}
+    except AdminError as error:
+        return {"error": error.message}
+
+
+def _admin_text(admin: dict[str, Any]) -> str:
+    if "identities" not in admin:
+        return str(admin.get("error") or admin["url"])
+    return f"{admin['url']}, as {'operator' if admin['operator'] else ', '.join(admin['identities']) or 'anonymous'}"

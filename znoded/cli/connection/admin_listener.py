@@ -1,0 +1,151 @@
+"""HTTP requests to one admin listener. They use no proxy and follow no redirect, since they carry credentials."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from http import HTTPStatus
+from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from typing import Any
+from urllib.parse import urlsplit
+
+import click
+
+from znoded.addresses import Address
+from znoded.cli.connection.credentials import NEGOTIATE
+from znoded.cli.connection.servers import Server, parse_server
+from znoded.cli.connection.tls_settings import TlsSettings
+from znoded.cli.output import printable
+
+DEFAULT_URL = "http://127.0.0.1:8080"
+MAX_ANSWER_BYTES = 1 << 24
+REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+
+
+class AdminError(click.ClickException):
+    """A request failed. `status` is that of the answer, 0 if none came; `code` its error code, if it has one."""
+
+    def __init__(self, message: str, status: int = 0, code: str = "") -> None:
+        super().__init__(printable(message, "\n"))
+        self.status = status
+        self.code = code
+
+
+class Listener:
+    """One admin listener. `option` is the one that names it, and is empty if a server named it."""
+
+    def __init__(self, url: str, authorization: str | None, tls: Sequence[TlsSettings], option: str) -> None:
+        """`tls` are tried in order. Raises click.BadParameter if `url` is no HTTP URL. The scheme may be left out."""
+        self.is_given, self._option = bool(option), option or "--admin"
+        try:
+            parts = urlsplit(url if "://" in url else f"http://{url}")
+            self._port = parts.port
+        except ValueError as error:
+            raise click.BadParameter(f"{url!r} is not a URL: {error}", param_hint=option) from error
+        if parts.scheme not in ("http", "https") or not parts.hostname or parts.username is not None:
+            raise click.BadParameter(f"expected a URL such as {DEFAULT_URL}", param_hint=option)
+        self.has_tls = parts.scheme == "https"
+        self._tls = list(tls) if self.has_tls else []
+        self._prefix = parts.path.rstrip("/")
+        #: Empty if the user has credentials that are kept from this listener.
+        self.authorization = authorization
+        self.has_token = (authorization or "").startswith("Bearer")
+        self.host = parts.hostname
+        self.url = f"{parts.scheme}://{parts.netloc}{self._prefix}"
+
+    def connect(self, timeout_s: float) -> tuple[HTTPConnection, Server]:
+        """An open connection, and what the server said on it of its cluster. Sends no credential. Raises AdminError."""
+        try:
+            return self._identify(self._tls[0] if self._tls else None, timeout_s)
+        except AdminError as error:
+            is_handshake = isinstance(error.__cause__, ssl.SSLError | ConnectionResetError | BrokenPipeError)
+            for tls in self._tls[1:] if is_handshake else ():
+                with suppress(AdminError):
+                    found = self._identify(tls, timeout_s)
+                    self._tls.sort(key=tls.__ne__)
+                    return found
+            raise
+
+    def _identify(self, tls: TlsSettings | None, timeout_s: float) -> tuple[HTTPConnection, Server]:
+        with self._errors(""):
+            if tls is None:
+                connection = HTTPConnection(self.host, self._port, timeout=timeout_s)
+            else:
+                connection = HTTPSConnection(self.host, self._port, timeout=timeout_s, context=tls.context())
+            try:
+                with self._send(connection, "GET", "/cluster/id", None, {}) as response:
+                    return connection, parse_server(response.read(MAX_ANSWER_BYTES), self.host) or Server()
+            except BaseException:
+                connection.close()
+                raise
+
+    def request(
+        self, connection: HTTPConnection, method: str, path: str, body: object, timeout_s: float, login: bool = True
+    ) -> HTTPResponse:
+        """The response to a request with a JSON body or none. Raises AdminError unless its status is 2xx."""
+        headers = {} if body is None else {"Content-Type": "application/json"}
+        if login and self.authorization:
+            headers["Authorization"] = self._ticket() if self.authorization == NEGOTIATE else self.authorization
+        connection.timeout = timeout_s
+        with self._errors(path):
+            response = self._send(connection, method, path, None if body is None else json.dumps(body), headers)
+        if HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
+            return response
+        reason, code = response.reason, ""
+        with suppress(AdminError, KeyError, TypeError):
+            answer = self.decode(response, path)
+            reason, code = str(answer["error"]), str(answer.get("code", ""))
+        if response.status in REFUSALS and self.authorization == "":
+            reason = f"it needs your login, but has no TLS; --admin {self.url} sends the login there in clear text"
+        route = path.partition("?")[0]
+        raise AdminError(f"{self.url}{route} answers {response.status}: {reason}", response.status, code)
+
+    def _send(
+        self, connection: HTTPConnection, method: str, path: str, body: str | None, headers: dict[str, str]
+    ) -> HTTPResponse:
+        if connection.sock is None:
+            connection.connect()
+        connection.sock.settimeout(connection.timeout)
+        if not self.is_given:  # the protection against DNS rebinding allows each address, but not each name
+            headers["Host"] = str(Address(*connection.sock.getpeername()[:2]))
+        connection.request(method, self._prefix + path, body, headers)
+        return connection.getresponse()
+
+    def decode(self, response: HTTPResponse, path: str) -> Any:
+        """The JSON in a response. Raises AdminError."""
+        with self._errors(path), closing(response):
+            return json.loads(response.read(MAX_ANSWER_BYTES))
+
+    def _ticket(self) -> str:
+        from znoded.access.kerberos import KerberosFailure, negotiate_header
+
+        try:
+            return negotiate_header(self.host)
+        except KerberosFailure as failure:
+            advice = f"run kinit, and give {self._option} the member's host name"
+            raise AdminError(f"{failure}; {advice}", HTTPStatus.UNAUTHORIZED) from failure
+
+    @contextmanager
+    def _errors(self, path: str) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, ValueError, HTTPException) as error:
+            why = getattr(error, "strerror", None) or error
+            raise AdminError(f"{self.url}{path.partition('?')[0]} does not answer: {why}{self._hint(error)}") from error
+
+    def _hint(self, error: Exception) -> str:
+        option = self._option
+        if isinstance(error, ssl.SSLCertVerificationError):
+            return f"; {option} must have a name in its certificate, and {option}-ca the CA"
+        if "WRONG_VERSION" in str(error):
+            return f"; this listener does not use TLS: give {option} a URL with http://"
+        if isinstance(error, ssl.SSLError):
+            return f"; {option}-cert gives a client certificate, if it requires one"
+        if not self.is_given:
+            return ""
+        may_need_tls = not self.has_tls and isinstance(error, ConnectionResetError | BadStatusLine)
+        return (
+            f"; {option} names the URL of a member's admin listener" + ", with https:// if it uses TLS" * may_need_tls
+        )

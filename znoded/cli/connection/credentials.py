@@ -1,0 +1,62 @@
+"""The credentials for an admin listener: a login, or the operator token in a member's data directory."""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+from contextlib import suppress
+
+import click
+
+from znoded.cli.connection.servers import Server
+from znoded.input_files import read_text
+from znoded.login_schemes import DIGEST, SASL
+
+#: In place of a header: each request gets a new Kerberos token.
+NEGOTIATE = "Negotiate"
+
+
+def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
+    """The Authorization header for the values of `--auth` and `--data-dir`."""
+    if data_dir is not None:
+        return "Bearer " + operator_token(data_dir)
+    if auth is None:
+        return None
+    if auth == "kerberos":
+        from znoded.config.kerberos import NEEDS_EXTRA, has_library  # it loads Twisted
+
+        if not has_library():
+            raise click.ClickException(NEEDS_EXTRA)
+        return NEGOTIATE
+    scheme, _, user_password = auth.rstrip("\r\n").partition(":")
+    if scheme not in (DIGEST.text, SASL.text) or ":" not in user_password:
+        raise click.BadParameter("expected digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos", param_hint="--auth")
+    return "Basic " + base64.b64encode(os.fsencode(user_password)).decode()
+
+
+def operator_token(data_dir: str) -> str:
+    """The token in the directory that `--data-dir` names. Raises ClickException."""
+    from znoded.access.operator import TOKEN_FILE, read_token  # it loads Twisted, which most commands do not need
+
+    path = os.path.join(data_dir, TOKEN_FILE)
+    try:
+        token = read_token(data_dir)
+    except PermissionError as error:
+        raise click.ClickException(f"cannot read {path}: run this as the user that runs the member") from error
+    except OSError as error:
+        raise click.ClickException(
+            f"cannot read {path}: {error.strerror}; --data-dir names the data directory of the running member"
+        ) from error
+    if not token:
+        raise click.ClickException(f"{path} holds no token: delete it and restart the member")
+    return token.decode()
+
+
+def token_owner(data_dir: str | None) -> Server:
+    """The cluster and the member of a data directory, if it says so. The storage cannot be imported on Windows."""
+    with suppress(OSError):
+        meta = read_text(os.path.join(data_dir, "meta")) if data_dir else ""
+        if found := re.search(r"^cell ([0-9a-f]{32})\nmember (\d+)$", meta, re.MULTILINE):
+            return Server(found[1], member=int(found[2]), is_migrating=True)
+    return Server()

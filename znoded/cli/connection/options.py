@@ -1,0 +1,180 @@
+"""The options of every remote command, and how flags, a profile and variables make one `Connection`."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import wraps
+from typing import Any
+
+import click
+
+from znoded.cli.completion import safe_to_offer
+from znoded.cli.connection.admin_discovery import NamedBy
+from znoded.cli.connection.admin_listener import DEFAULT_URL
+from znoded.cli.connection.profile import profile_names, read_profile
+from znoded.cli.connection.zk_client import DEFAULT_HOSTS, Command, Connection, checked_path
+from znoded.cli.output import stacked, warn
+from znoded.cli.seconds import Seconds
+
+
+def _cluster_id(text: str) -> str:
+    if not re.fullmatch("[0-9a-fA-F]{32}", text):
+        raise click.BadParameter("expected 32 hexadecimal digits, as znoded whoami shows them")
+    return text.lower()
+
+
+_FLAG, _FILE = {"is_flag": True}, {"metavar": "FILE"}
+#: By its key in a profile: the help of each option, and what else click needs.
+_OPTIONS: dict[str, tuple[str, Mapping[str, Any]]] = {
+    "profile": (
+        "A file with the options below: ~/.config/znoded/NAME.toml, or a path.",
+        {"metavar": "NAME", "shell_complete": lambda _context, _option, typed: _complete_profile(typed)},
+    ),
+    "hosts": (
+        f"Client ports of znoded or ZooKeeper.  [default: {DEFAULT_HOSTS}]",
+        {"metavar": "HOST:PORT,...[/CHROOT]"},
+    ),
+    "admin": (f"Admin listeners.  [default: those that --hosts name, else {DEFAULT_URL}]", {"metavar": "URL,..."}),
+    "cluster_id": ("Refuse a server that does not show this id.", {"metavar": "ID", "type": _cluster_id}),
+    "auth": ("digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos.", {"metavar": "SCHEME:SECRET"}),
+    "add_auth": ("One more identity, as zkCli's addauth.", {"metavar": "SCHEME:SECRET", "multiple": True}),
+    "data_dir": ("A member's data directory: be the superuser by its operator token.", {"metavar": "DIRECTORY"}),
+    "kerberos_service": ("The servers' principal is NAME/HOST.  [default: zookeeper]", {"metavar": "NAME"}),
+    "timeout": (
+        "For connecting, each request, and the session.  [default: 10]",
+        {"metavar": "SECONDS", "type": Seconds(0.1, 3600)},
+    ),
+    "tls": ("Use TLS. The other TLS options imply it.", _FLAG),
+    "tls_ca": ("Trust only these CAs: PEM, PKCS12, JKS.", _FILE),
+    "tls_cert": ("Client certificate: PEM, PKCS12, JKS.", _FILE),
+    "tls_key": ("Its private key, if in another file.", _FILE),
+    "tls_password_file": ("The password of that key or store; or set ZNODED_TLS_PASSWORD.", _FILE),
+    "tls_ca_password_file": ("The password of the --tls-ca store; or set ZNODED_TLS_CA_PASSWORD.", _FILE),
+    "tls_any_name": ("Accept a trusted certificate that names another host.", _FLAG),
+    **{f"admin_{each}": (f"For admin listeners, in place of --tls-{each}.", _FILE) for each in ("ca", "cert", "key")},
+}
+_RENAMED = {"admin": "admin_urls", "data_dir": "token_dir", "timeout": "timeout_s"}
+#: By the field of `Connection`.
+FLAGS = {_RENAMED.get(key, key): "--" + key.replace("_", "-") for key in _OPTIONS}
+_VARIABLES = {
+    _RENAMED.get(key, key): f"ZNODED_{key.upper()}"
+    for key in _OPTIONS
+    if key not in ("cluster_id", "add_auth", "data_dir", "timeout", "tls_any_name")
+}
+_ADDRESSES = {"hosts", "admin_urls"}
+#: What is left out of a profile, or of the variables below it, when a stronger source gives the first.
+_COMPANIONS = {"tls_cert": ("tls_key",), "admin_cert": ("admin_key",), "auth": ("token_dir",)}
+
+
+def given_flags(context: click.Context | None = None) -> dict[str, Any]:
+    """The connection flags of the running command and of the groups above it, by the fields of `Connection`."""
+    context = context or click.get_current_context()
+    flags: dict[str, Any] = context.meta.setdefault(__name__, {})
+    if (profile := context.find_root().params.get("profile")) is not None:
+        flags.setdefault("profile", profile)
+    return flags
+
+
+def _keep(context: click.Context, option: click.Parameter, value: object) -> None:
+    if value not in (None, False, ()):
+        given_flags(context)[str(option.name)] = value
+
+
+def connection_flags(*left_out: str) -> Callable[[Any], Any]:
+    """Give a click command or group the options. Their values are in `given_flags`."""
+    options = []
+    for name, (text, settings) in zip(FLAGS, _OPTIONS.values(), strict=True):
+        if name in ("profile", "auth", *_ADDRESSES):
+            text += f"  [env var: {_VARIABLES[name]}]"
+        if name not in left_out:
+            options.append(click.option(FLAGS[name], name, help=text, expose_value=False, callback=_keep, **settings))
+    return stacked(*options)
+
+
+def connection_of(flags: Mapping[str, Any]) -> Connection:
+    """Flags go before the profile, and that before variables. Raises ClickException."""
+    variables: dict[str, Any] = {name: text for name, each in _VARIABLES.items() if (text := os.environ.get(each))}
+    if "tls" in variables:
+        variables["tls"] = click.BOOL(variables["tls"], click.Option(["--tls"]))
+    if (name := flags.get("profile", variables.get("profile"))) is None:
+        is_variable = not flags.get("admin_urls") and not flags.get("token_dir")
+        return Connection(**{**variables, **flags}, named_by=_named_by(flags, variables), has_default=is_variable)
+    options = {
+        key: click.Option([flag, field], **settings)
+        for (key, (_, settings)), (field, flag) in zip(_OPTIONS.items(), FLAGS.items(), strict=True)
+        if key != "profile"
+    }
+    profile = read_profile(name, options)
+    if foreign := [
+        _VARIABLES[each] for each in sorted(_ADDRESSES) if variables.get(each) not in (None, profile.get(each))
+    ]:
+        variables = {}  # they are for another cluster, and so is their login
+        if "profile" not in flags:
+            warn(f"ZNODED_PROFILE names the cluster; ignoring {', '.join(foreign)} and the other variables")
+    stored = _overlaid(variables, profile | {"profile": name})
+    connection = Connection(**_overlaid(stored, flags), named_by=_named_by(flags, stored))
+    if flags.keys() & _ADDRESSES and not connection.cluster_id and {"auth", "add_auth"} & (profile.keys() - flags):
+        return replace(connection, home=Connection(**stored, named_by=_named_by(stored)).identity())
+    return connection
+
+
+def _overlaid(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[str, Any]:
+    replaced = {each for name in upper for each in _COMPANIONS.get(name, ())}
+    return {name: value for name, value in lower.items() if name not in replaced} | dict(upper)
+
+
+def _named_by(*sources: Mapping[str, Any]) -> NamedBy:
+    for source in sources:
+        if given := {each for each in _ADDRESSES if source.get(each) is not None}:
+            return NamedBy.BOTH if given == _ADDRESSES else NamedBy.HOSTS if "hosts" in given else NamedBy.ADMIN
+    return NamedBy.DEFAULTS
+
+
+def connection_options(command: Command) -> Command:
+    """Give a click command the options. It gets a `Connection` as its parameter `connection`."""
+
+    @connection_flags()
+    @wraps(command)
+    def with_connection(**others: Any) -> int | None:
+        return command(connection=connection_of(given_flags()), **others)
+
+    return with_connection  # type: ignore[no-any-return]
+
+
+def admin_options(command: Command) -> Command:
+    """As `connection_options`, for a command that needs only the `AdminClient`, as its parameter `admin`."""
+
+    @connection_options
+    @wraps(command)
+    def with_client(connection: Connection, **others: Any) -> int | None:
+        return command(admin=connection.admin, **others)
+
+    return with_client
+
+
+def _complete_profile(typed: str) -> list[str]:
+    return safe_to_offer(name for name in profile_names() if name.startswith(typed))
+
+
+def _complete_path(context: click.Context, _parameter: click.Parameter, typed: str) -> list[str]:
+    parent, _, start = typed.rpartition("/")
+    try:
+        connection = connection_of(given_flags(context) | {"timeout_s": 2.0})
+        with connection.open() as client:
+            names = connection.result(client.get_children_async(checked_path(parent or "/")))
+    except click.ClickException:
+        return []
+    return safe_to_offer(f"{parent}/{name}" for name in names if name.startswith(start))
+
+
+def path_argument(default: str | None = None) -> Callable[[Command], Command]:
+    """The argument PATH: checked, and completed from the server by the shell."""
+
+    def check(context: click.Context, _parameter: click.Parameter, text: str) -> str:
+        return text if context.resilient_parsing else checked_path(text)
+
+    optional: dict[str, Any] = {} if default is None else {"default": default}
+    return click.argument("path", callback=check, shell_complete=_complete_path, **optional)

@@ -1,0 +1,85 @@
+"""Reads a profile: a TOML file with the connection options of one cluster."""
+
+from __future__ import annotations
+
+import difflib
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from znoded.cli.output import printable
+from znoded.input_files import read_tables
+
+_PATHS = ("FILE", "DIRECTORY")
+#: A list stands for its items with commas between them.
+_LISTS = ("hosts", "admin")
+
+
+def profile_path(name: str) -> Path:
+    """The file of a profile. A name with a slash or with `.toml` at its end is a path."""
+    if name.endswith(".toml") or os.path.dirname(name):
+        return Path(os.path.expanduser(name))
+    return _directory() / f"{name}.toml"
+
+
+def profile_names() -> list[str]:
+    """Those in the user's configuration directory."""
+    return sorted(each.stem for each in _directory().glob("*.toml"))
+
+
+def _directory() -> Path:
+    base = os.environ.get("XDG_CONFIG_HOME") or (os.name == "nt" and os.environ.get("APPDATA"))
+    return Path(base or os.path.expanduser("~/.config"), "znoded")
+
+
+def read_profile(name: str, options: Mapping[str, click.Option]) -> dict[str, Any]:
+    """The values of a profile by the names of their options. `options` are by their keys. Raises ClickException."""
+    path = profile_path(name)
+    try:
+        if not os.path.lexists(path):
+            others = ", ".join(profile_names())
+            raise ValueError("there is no such file" + (others and f"; the profiles are {others}"))
+        values: dict[str, Any] = {}
+        for key, value in read_tables(str(path)).items():
+            if (option := options.get(key.replace("-", "_"))) is None:
+                close = " or ".join(difflib.get_close_matches(key.lower(), options, 1))
+                advice = f"did you mean {close}?" if close else f"the keys are {', '.join(options)}"
+                raise ValueError(f"unknown key {key[:80]!r}; {advice}")
+            if option.name in values:
+                raise ValueError(f"{key} is given twice")
+            values[str(option.name)] = _value(key, value, option, path.resolve().parent)
+        if not values.keys() & {"hosts", "admin_urls"}:
+            raise ValueError('it names no cluster; add hosts = "HOST:PORT,..."')
+    except ValueError as error:
+        raise click.ClickException(printable(f"profile {path}: {error}")) from error
+    return values
+
+
+def _value(key: str, value: object, option: click.Option, directory: Path) -> object:
+    """Raises ValueError. The message does not repeat a text, which may be a password."""
+    if option.is_flag:
+        if not isinstance(value, bool):
+            raise ValueError(f"{key} must be true or false")
+        return value
+    if key == "timeout" and isinstance(value, int | float):
+        value = str(value)
+    may_be_list = option.multiple or key in _LISTS
+    items: list[Any] = value if may_be_list and isinstance(value, list) else [value]
+    if not (items or option.multiple) or not all(isinstance(each, str) and each.strip(", \t\n") for each in items):
+        raise ValueError(f"{key} must be a text in quotes{', or a list of them' * may_be_list}, and not empty")
+    if option.multiple:
+        return tuple(items)
+    text = ",".join(items)
+    if "\0" in text:
+        raise ValueError(f"{key} has a NUL character")
+    if key in _LISTS:
+        return ",".join(filter(None, map(str.strip, text.split(","))))
+    if option.metavar in _PATHS:
+        return str(directory / os.path.expanduser(text))
+    try:
+        return option.type(text)
+    except click.BadParameter as error:
+        raise ValueError(f"{key}: {error.message}") from error

@@ -1,0 +1,82 @@
+"""Tells the command line which cluster a server belongs to, and where its members listen."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import urlsplit
+
+from twisted.internet.defer import Deferred
+
+from znoded.addresses import host_of
+from znoded.config.values import place_of
+from znoded.status.cluster_survey import ClusterSurvey
+from znoded.status.server_status import ServerStatus
+
+TOPIC = "listeners"
+#: Each command waits for this survey, also while a member hangs.
+TIMEOUT_MS = 400
+
+Entry = dict[str, Any]
+
+
+class Directory:
+    """The directory of one member or proxy."""
+
+    def __init__(self, server: ServerStatus, cluster_id: Callable[[], str], survey: ClusterSurvey) -> None:
+        self._server = server
+        self._cluster_id = cluster_id
+        self._survey = survey
+        #: A member that is cut off still names the others, as an earlier survey found them.
+        self._members: dict[int, Entry] = {}
+        survey.on(TOPIC, lambda _question: None if server.backend.is_proxy else self._own_entry())
+
+    def identity(self) -> Entry:
+        """What anybody may know of this server. The cluster id is empty until it has joined."""
+        server = self._server
+        return {
+            "cluster_id": self._cluster_id(),
+            "member": None if server.backend.is_proxy else server.config.member,
+            "has_leader": server.serving and server.has_leader,
+            "is_migrating": server.config.migrate is not None or not server.state.tree.orders_writes,
+        }
+
+    async def describe(self, with_members: bool) -> Entry:
+        """The identity and the listeners of this server, and in `members` those of the other members."""
+        if with_members and self._server.serving:
+            await self._refresh()
+        own = self._own_entry()
+        others = [each for number, each in self._members.items() if with_members and number != own["member"]]
+        return {**own, "members": others}
+
+    def answer(self, with_members: bool, then: Callable[[bytes], None]) -> None:
+        """Call `then` with the description, for a client port."""
+        Deferred.fromCoroutine(self.describe(with_members)).addCallback(lambda entry: then(json.dumps(entry).encode()))
+
+    async def _refresh(self) -> None:
+        replies = [each for each in await self._survey.ask(TOPIC, None, TIMEOUT_MS) if each.member is not None]
+        numbers = {each.member for each in replies}
+        self._members = {key: each | {"has_leader": False} for key, each in self._members.items() if key in numbers}
+        self._members |= {each.member or 0: each.answer for each in replies if isinstance(each.answer, dict)}
+
+    def _own_entry(self) -> Entry:
+        server, config = self._server, self._server.config
+        ensemble = server.backend.ensemble() if server.serving else None
+        own, admin = ensemble and ensemble.own, urlsplit(server.admin_url)
+        listeners = (
+            ("client", config.client.listen, server.client_port),
+            ("client_tls", config.client.tls.listen if config.client.tls else (), server.secure_client_port),
+            (admin.scheme, [config.admin.listen or ""], admin.port or -1),
+        )
+        return {
+            **self.identity(),
+            "history_limit_bytes": server.history_limit_bytes,
+            "names": [host_of(own.client), own.host] if own else [],
+            "admin_path": admin.path,
+            "listeners": {
+                kind: [next((place.interface for place in map(place_of, endpoints) if place), ""), port]
+                for kind, endpoints, port in listeners
+                if port > 0
+            },
+        }
