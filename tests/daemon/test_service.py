@@ -273,6 +273,11 @@ def test_every_metric_of_a_member_is_documented(start_server: Callable[..., Serv
     del documented["A proxy"], documented["Workers"]
     documented["Quotas and sequence counters"] = {"znoded_quotas_exceeded", "znoded_sequence_number_max"}
     documented["Backups"].remove("znoded_last_backup_timestamp_seconds")  # none was made
+    documented["Backups"] -= {
+        "znoded_failed_backup_timestamp_seconds",
+        "znoded_scheduled_backup_due_seconds",
+        "znoded_scheduled_backup_failures",
+    }  # or tried
     assert set(families) == set().union(*documented.values())
     assert {f"znoded_{name}" for name in COUNTERS} <= in_a_cell
 

@@ -28,13 +28,14 @@ CASES = {
     "auth.require": ("member", "proxy"),
     "admin.require": ("standalone", "cells"),
 }
-PROBES = {"/healthz", "/readyz"}
+PROBES = {"/healthz", "/readyz", "/cluster/id"}
 STATUS = {
     "/metrics",
     "/commands",
     "/commands/*",
     "/proxies",
     "/cluster",
+    "/cluster/listeners",
     "/members",
     "/migration",
     "/cells",

@@ -44,7 +44,9 @@ class Pki:
 
     def __init__(self, directory: Path, subject: str = "ca") -> None:
         self._directory = directory
-        self._pair = issue(subject, None, x509.BasicConstraints(True, None))
+        self._pair = issue(
+            subject, None, x509.BasicConstraints(True, None), until=datetime.now(UTC) + timedelta(days=365)
+        )
         self.certificate, self._key = self._pair
         self._name = self.certificate.subject
         self.ca = write(directory / f"{subject}.crt", certificate_pem(self.certificate))

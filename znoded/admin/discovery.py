@@ -7,7 +7,7 @@ from znoded.status.directory import Directory
 from znoded.tree.acl import shown_id
 
 
-class Discovery:
+class DiscoveryRoutes:
     """Of one member or proxy. No route needs a quorum."""
 
     def __init__(self, directory: Directory) -> None:

@@ -12,7 +12,7 @@ from znoded.access.operator import OperatorAccess
 from znoded.admin.alarms import AlarmRoutes
 from znoded.admin.changes import Changes
 from znoded.admin.cluster_report import ClusterReport
-from znoded.admin.discovery import Discovery
+from znoded.admin.discovery import DiscoveryRoutes
 from znoded.admin.listeners import Metrics
 from znoded.admin.load import LoadReports
 from znoded.admin.sessions import Sessions, expire_error
@@ -54,9 +54,9 @@ ROUTES = (
     Route("GET", "/healthz", Status.health, PROBE, ALL),
     Route("GET", "/readyz", RolloutReadiness.readiness, PROBE, CLUSTER_MEMBER),
     Route("GET", "/readyz", Status.readiness, PROBE, RunsOn.STANDALONE | PROXY),
-    Route("GET", "/cluster/id", Discovery.identity, PROBE, ALL),
-    Route("GET", "/cluster/listeners", Discovery.listeners, STATUS, ALL),
-    Route("GET", "/whoami", Discovery.caller, CLIENT, ALL),
+    Route("GET", "/cluster/id", DiscoveryRoutes.identity, PROBE, ALL),
+    Route("GET", "/cluster/listeners", DiscoveryRoutes.listeners, STATUS, ALL),
+    Route("GET", "/whoami", DiscoveryRoutes.caller, CLIENT, ALL),
     Route("GET", "/metrics", Metrics.scrape, STATUS, ALL),
     Route("GET", "/commands", Status.commands, STATUS, ALL),
     Route("GET", "/commands/*", Status.command, STATUS, ALL),
@@ -153,7 +153,7 @@ def front_end_handlers(server: Server[Any], metrics: Collector, readiness: LookA
     return [
         Status(words, readiness),
         Metrics(metrics),
-        Discovery(server.directory),
+        DiscoveryRoutes(server.directory),
         AlarmRoutes(reads, front_end.alarms),
         Znodes(reads),
         Subtree(reads),

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from twisted.internet.defer import Deferred
 
-from znoded.addresses import host_of
+from znoded.addresses import Address, host_of
 from znoded.config.values import place_of
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.server_status import ServerStatus
@@ -47,8 +47,18 @@ class Directory:
         if with_members and self._server.serving:
             await self._refresh()
         own = self._own_entry()
-        others = [each for number, each in self._members.items() if with_members and number != own["member"]]
-        return {**own, "members": others}
+        members = self._likely_members(own) | self._members if with_members else {}
+        return {**own, "members": [each for number, each in members.items() if number != own["member"]]}
+
+    def _likely_members(self, own: Entry) -> dict[int, Entry]:
+        """For a member that is cut off: the hosts of the server lines, with its own ports where a line has none."""
+        ensemble = self._server.backend.ensemble() if self._server.serving and not own["has_leader"] else None
+        members = {}
+        for peer in ensemble.peers if ensemble else ():
+            listeners = {kind: ("", port) for kind, (_, port) in own["listeners"].items()}
+            listeners |= {"client": Address.parse(peer.client)} if peer.client else {}
+            members[peer.number] = own | {"member": peer.number, "names": [peer.host], "listeners": listeners}
+        return members
 
     def answer(self, with_members: bool, then: Callable[[bytes], None]) -> None:
         """Call `then` with the description, for a client port."""

@@ -1,6 +1,7 @@
 """How a command finds its cluster, tells it from another, and goes on when a member fails."""
 
 import shutil
+from contextlib import closing
 
 import click
 import pytest
@@ -11,11 +12,12 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.pki import Pki
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.cli.connection import zk_client
-from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection import admin_listener, zk_client
+from znoded.cli.connection.admin_client import AdminError, admin_client
 from znoded.cli.connection.options import connection_of
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
+from znoded.testing import Cluster
 from znoded.tree.reads import ROLES_PAGE_TENANTS
 
 LOGIN = "--auth", "digest:ann:secret"
@@ -43,6 +45,7 @@ def test_two_clusters_of_equal_rank_are_refused_before_any_login(production, tri
         for command, *options in (
             ("get", "--hosts", f"{production.address},{port.address}"),
             ("history", "--hosts", production.address, "--admin", listener.address),
+            ("rm", "--hosts", production.address, "--admin", listener.address),
             ("history", "--admin", f"{production.admin_url},{listener.address}"),
             ("get", "--hosts", port.address, "--cluster-id", cluster_id),
             ("history", "--admin", listener.address, "--cluster-id", cluster_id),
@@ -76,11 +79,13 @@ def test_the_password_of_a_profile_stays_in_its_cluster(production, trial, tmp_p
     (profile := tmp_path / "p.toml").write_text(f"hosts = '{production.address}'\nauth = 'digest:ann:secret'")
     with Tap(trial.port) as port:
         command = "--profile", profile, "get", "/name", "--hosts", port.address
-        assert "different clusters" in Znoded().fails(*command)
+        assert "not sending the login" in Znoded()(*command).err
         assert Znoded().ok(*command, "--auth", "digest:bob:other") == "trial"
         assert b"secret" not in port.sent
         port.target = production.port
-        assert Znoded().ok(*command) == "production"
+        assert (Znoded().ok(*command), b"secret" in port.sent) == ("production", True)
+        profile.write_text(f"hosts = '127.0.0.1:{free_port()}'\nauth = 'digest:ann:unproven'")
+        assert (Znoded().ok(*command), b"unproven" in port.sent) == ("production", False)
 
 
 def test_an_address_that_changes_its_cluster_gets_no_login(production, trial):
@@ -95,27 +100,40 @@ def test_an_address_that_changes_its_cluster_gets_no_login(production, trial):
     assert (b"secret" in port.sent, b"Authorization" in listener.sent) == (False, False)
 
 
-def test_a_session_follows_a_cluster_that_was_replaced_as_a_whole(production, trial, capsys):
+def test_only_an_observer_follows_a_cluster_that_was_replaced_as_a_whole(production, trial, capsys):
     with Tap(production.port) as port:
-        connection = Connection(port.address)
-        pinned = Connection(port.address, cluster_id=connection.identity().cluster_id)
-        pinned.identity()
+        connection, writer = Connection(port.address), Connection(port.address)
+        assert connection.ask_cluster_id() == writer.ask_cluster_id()
+        connection.cluster.follows_replacement = True
         port.target = trial.port
         with connection.open() as client:
             assert client.get("/name")[0] == b"trial"
         assert "has replaced cluster" in capsys.readouterr().err
-        with pytest.raises(click.ClickException, match="different clusters"), pinned.open():
+        with pytest.raises(click.ClickException, match="different clusters"), writer.open():
             pass
 
 
-def test_a_read_is_sent_again_and_a_change_is_not(production):
-    with Tap(production.admin_port) as listener:
-        listener.drop_after = b" /alarms"
-        flags = {"admin_urls": listener.address, "token_dir": str(production.data_dir)}
-        assert connection_of(flags).admin.json("GET", "/alarms")["alarms"] == []
-        with pytest.raises(AdminError, match="may have been made"):
-            connection_of(flags).admin.json("POST", "/alarms/clear")
-    assert "/alarms/clear" not in production.log()
+def test_hosts_that_are_down_are_not_called_healthy(trial):
+    done = Znoded(f"127.0.0.1:{free_port()}", trial.admin_port)("status")
+    assert (done.status, "no host answers" in done.err) == (1, True)
+
+
+def test_a_move_checks_the_options_of_its_source(production, trial):
+    move = "tenant", "move", "t", "--from", production.admin_url, "--to", trial.admin_url
+    for options in ("--cluster-id", "0" * 32), ("--hosts", trial.address):
+        assert "different clusters" in Znoded().fails(*move, *options)
+
+
+def test_a_long_wait_ends_when_the_server_hangs(start_server, monkeypatch):
+    server = start_server("")
+    monkeypatch.setattr(admin_listener, "TIMEOUT_S", 1)
+    listener = admin_listener.Listener(server.admin_url, None, (), "--admin", 2)
+    with closing(listener.connect(60)[0]) as connection:
+        assert listener.decode(listener.request(connection, "GET", "/load?interval_ms=800", None, 3600), "")
+        server.pause()
+        with pytest.raises(AdminError, match="timed out"):
+            listener.request(connection, "GET", "/load", None, 3600)
+    server.resume()
 
 
 def test_zookeeper_is_another_cluster_unless_it_is_being_migrated():
@@ -166,6 +184,11 @@ def test_one_host_leads_to_the_other_members(tmp_path):
         wait_until(lambda: len(Connection(named.address).admin.json("GET", "/cluster/listeners")["members"]) == 2)
         znoded.ok("alarms", "clear", "--data-dir", other.data_dir)
         znoded.ok("create", "/a", "--data-dir", other.data_dir)
+        with Tap(named.admin_port) as listener:
+            listener.drop_after, flags = b" /alarms", {"admin_urls": listener.address}
+            assert connection_of(flags).admin.json("GET", "/alarms")["alarms"] == []
+            with pytest.raises(AdminError, match="may have been made"):
+                connection_of(flags).admin.json("POST", "/alarms/clear")
         admin = connection_of({"admin_urls": named.admin_url}).admin
         assert admin.url == named.admin_url
         with znoded.process("watch", "/a", "--timeout", 4) as watch, connected(leader.address) as client:
@@ -204,3 +227,13 @@ def test_both_ports_follow_renewed_certificates(tmp_path, tmp_path_factory):
         wait_until(lambda: identities() == ["x509:CN=new"])
     finally:
         server.kill()
+
+
+@pytest.mark.slow
+def test_a_member_that_is_cut_off_leads_to_the_others():
+    with Cluster() as cluster:
+        alone = next(each for each in cluster if each is not cluster.leader())
+        cluster.partition(alone)
+        wait_until(lambda: not admin_client(alone.admin_url, None, None).json("GET", "/cluster/id")["has_leader"])
+        Znoded(alone.hosts).ok("create", "/a", "value", "--timeout", 60)
+        assert "value" in Znoded(cluster.hosts, alone.admin_port).ok("history", "/a")

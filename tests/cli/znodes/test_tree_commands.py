@@ -13,6 +13,7 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded import __version__
 from znoded.cli.cluster import cluster_view
+from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes.dump_format import BadDump, parse_dump
 from znoded.testing.certificates import make_certificates
@@ -174,7 +175,7 @@ def test_status_warns_of_backpressure_and_still_succeeds(server, monkeypatch):
         assert changed.keys() <= figures.keys()
         return figures | changed
 
-    monkeypatch.setattr(Connection, "admin_if_found", lambda _: None)
+    monkeypatch.setattr(Server, "admin_urls", lambda _: iter(()))
     monkeypatch.setattr(cluster_view, "figures_of", behind)
     assert f"a checkpoint is behind at {server.address} (100.0 MB of 134.2 MB)" in znoded.ok("status")
     assert znoded.json("status")["backpressure"] is True

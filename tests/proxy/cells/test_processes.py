@@ -222,6 +222,7 @@ def test_health_metrics_and_pages_cover_all_cells(tier):
 def test_status_lists_the_cells_unless_it_is_asked_about_one(tier):
     url = f"http://127.0.0.1:{tier.proxy.admin_port}"
     headline, *rows = Znoded().ok("status", "--admin", url).splitlines()
+    rows = [row for row in rows if not row.startswith("certificate: ")]  # they last a day
     assert headline.endswith(" serves 2 of 2 cells")
     assert [(row.split()[0], row.split()[-1]) for row in rows] == [("east", "ok"), ("west", "ok")]
     assert "cells" not in json.loads(Znoded().ok("status", "--json", "--admin", f"{url}/cells/west"))

@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 from tests.tenants.moves.cells import Crash, Report, Until
 from tests.tenants.moves.processes import AUTH, TOML, sides, url
 from tests.upgrade.workload import dump
-from znoded.cli.connection.admin_client import admin_client
+from znoded.cli.connection.options import connection_of
 from znoded.cli.tenants.move import AdminCluster
 from znoded.tenants.mover import Mover
 
@@ -29,7 +29,8 @@ LOGIN = [("digest", "super:pw")]
 
 def interrupt(source: ServerProcess, target: ServerProcess, before: str) -> None:
     cells = (
-        Until(AdminCluster(admin_client(url(each), AUTH, None), "--from", 60), before) for each in (source, target)
+        Until(AdminCluster(connection_of({"admin_urls": url(each), "auth": AUTH}), 60), before)
+        for each in (source, target)
     )
     with pytest.raises(Crash):
         Mover("billing", *cells, Report(), lambda: 1 << 40).run()

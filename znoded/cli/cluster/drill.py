@@ -172,7 +172,7 @@ def drill(
     """
     path = checked_path(path)
     _refuse_unused(probe)
-    connection = replace(connection, has_default=False)
+    connection = replace(connection, is_admin_variable=bool(connection.hosts))  # it never uses the default hosts
     if probe:
         return run_probe(connection, path, listen, interval_s, count, as_json)
     admin = connection.admin

@@ -60,6 +60,7 @@ def run_probe(
 ) -> int:
     """Probe `count` times, or until interrupted. Returns 1 if a probe failed."""
     connection.check()
+    connection.cluster.follows_replacement = True
     registry = CollectorRegistry()
     up = Gauge("znoded_probe_up", "1 if the last probe succeeded", registry=registry)
     attempts = Counter("znoded_probe_attempts", "Probes", ["result"], registry=registry)

@@ -25,7 +25,7 @@ from znoded.cli.cluster.zones import Voter, placement_columns, survives_zone_los
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import connection_options
-from znoded.cli.connection.zk_client import Connection
+from znoded.cli.connection.zk_client import WORD_TIMEOUT_S, Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped, warn
 from znoded.feature_level import first_release
 from znoded.status.health_warnings import ServerMetrics, health_warnings
@@ -147,19 +147,24 @@ def status(connection: Connection, as_json: bool) -> int:
 
 def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
     """The whole cluster and the listener that showed it; or else, or if they are proxies, the servers at the hosts."""
-    if connection.named_by is not NamedBy.HOSTS:
-        return look(connection, connection.admin), connection.admin
-    admin, servers = connection.admin_if_found(), connection.cluster.servers
-    if admin and (admin.find().is_given or not any(each.is_proxy or each.is_zookeeper for each in servers.values())):
-        try:
-            view = look(connection, admin)
-        except AdminError as error:
-            warn(f"asking only --hosts, since {error.message}")
-        else:
-            if not admin.find().is_given and not any(map(_fault, view.members)):
-                view.members += unreachable(connection, [each for each in connection.addresses if each not in servers])
-            return view, admin
-    return look(connection, None), None
+    named_by, cluster, admin = connection.named_by, connection.cluster, connection.admin
+    try:
+        is_given = named_by is not NamedBy.HOSTS or admin.find(WORD_TIMEOUT_S).is_given
+        members = [address for address, each in cluster.servers.items() if each.is_znoded and not each.is_proxy]
+        if not is_given and not members:
+            return look(connection, None), None
+        view = look(connection, admin)
+    except (AdminError, click.BadParameter) as error:
+        if named_by is not NamedBy.HOSTS:
+            raise
+        view = look(connection, None)
+        if any(each.cluster_id for each in cluster.servers.values()) and not (view.leader or view.has_only_proxies):
+            warn(f"showing only --hosts, since {error.message}")
+        return view, None
+    has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
+    if has_hosts and not any(map(_fault, view.members)):
+        view.members += unreachable(connection, [each for each in connection.addresses if each not in members])
+    return view, admin
 
 
 def _sizes(source: MemberView) -> Iterator[str]:

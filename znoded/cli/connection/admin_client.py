@@ -8,7 +8,7 @@ from http import HTTPStatus
 from http.client import HTTPResponse
 from typing import Any, TypeVar
 
-from znoded.cli.connection.admin_listener import REFUSALS, Listener
+from znoded.cli.connection.admin_listener import REFUSALS, REPEATABLE_POSTS, TIMEOUT_S, Listener
 from znoded.cli.connection.admin_listener import AdminError as AdminError
 from znoded.cli.connection.credentials import authorization_of
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
@@ -16,10 +16,6 @@ from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 T = TypeVar("T")
 #: As `AdminDiscovery.listeners`.
 Listeners = Callable[[float, list[AdminError]], Iterable[tuple[Listener, str]]]
-
-TIMEOUT_S = 10.0
-#: These change nothing, so they are sent again when no answer comes.
-_READING_POSTS = ("/znode/counters", "/rebalance/count")
 
 
 class AdminClient:
@@ -94,23 +90,23 @@ class AdminClient:
             except AdminError as error:
                 failures.append(error)
                 continue
-            if (key := listener.url if server.member is None else (server.member, listener.is_given)) in asked:
+            if (key := listener.url if server.member is None else server.member) in asked:
                 continue
             asked.add(key)
             self._current = listener, cluster_id
             try:
                 return read(listener, listener.request(connection, method, path, body, timeout_s))
             except AdminError as error:
-                if not error.status and method != "GET" and not path.startswith(_READING_POSTS):
+                if not error.status and method != "GET" and not path.startswith(REPEATABLE_POSTS):
                     raise AdminError(f"{error.message}; the change may have been made") from error
                 is_proxy = error.status == HTTPStatus.MISDIRECTED_REQUEST and not listener.is_given
                 if error.status in REFUSALS and listener.has_token and (failures or not listener.is_given):
-                    self._current, cause = None, _summary(failures or [error])
-                    message = f"{cause.message}; an operator token is good only at its own member, which must be up"
-                    raise AdminError(message, cause.status, cause.code) from error
-                if error.status not in (0, HTTPStatus.SERVICE_UNAVAILABLE) and not is_proxy:
+                    message = f"{error.message}; an operator token is good only at its own member"
+                    failures.append(AdminError(message, error.status, error.code))
+                elif error.status in (0, HTTPStatus.SERVICE_UNAVAILABLE) or is_proxy:
+                    failures.append(error)
+                else:
                     raise
-                failures.append(error)
         raise _summary(failures)
 
     def _choices(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[tuple[Listener, str], float]]:

@@ -10,10 +10,11 @@ from contextlib import AbstractContextManager, closing, suppress
 from enum import Enum, auto
 from functools import partial
 from typing import Any
+from urllib.parse import urlsplit
 
 import click
 
-from znoded.addresses import Address
+from znoded.addresses import Address, is_loopback
 from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery, OtherCluster, in_background
@@ -99,12 +100,12 @@ class AdminDiscovery:
             yield from remaining()
 
     def _announced(self) -> Iterator[Listener]:
-        """Those that the servers name. One that the user named too is left out, unless its name was refused."""
-        servers = sorted([*self._cluster.sources.values(), *self._cluster.members], key=lambda s: not s.has_leader)
+        """The listeners that the servers name."""
+        sources = sorted(self._cluster.sources.values(), key=lambda each: each.is_proxy)
+        servers = sorted([*sources, *self._cluster.members], key=lambda each: not each.has_leader)
         for url in dict.fromkeys(url for each in servers for url in each.admin_urls()):
-            if url not in self._cluster.sources:
-                with suppress(click.BadParameter):
-                    yield self._listener_at(url)
+            with suppress(click.BadParameter):
+                yield self._listener_at(url)
 
     def _drawbacks(self, listener: Listener, server: Server) -> tuple[bool, ...]:
         """What speaks for another listener, the gravest first. Raises AdminError if this one must not be used."""
@@ -118,7 +119,7 @@ class AdminDiscovery:
                 warn(f"not using {listener.url}: it belongs to another cluster than the hosts")
                 self._given = [each for each in self._given if each is not listener]
             raise AdminError(error.message) from error
-        if not is_proven and (self._cluster.pinned_id or not (names_cluster or self._is_vouched_for(listener))):
+        if not is_proven and (self._cluster.pinned_id or not (names_cluster or self._is_vouched_for(listener, server))):
             raise AdminError(f"{listener.url} cannot be shown to be of this cluster")
         if is_proven and listener.url not in self._cluster.sources and not self._cluster.members:
             self._cluster.add(listener.url, _describe(listener, server))
@@ -134,6 +135,8 @@ class AdminDiscovery:
             return bool(server.cluster_id)
         hosts = {address: each for address, each in cluster.servers.items() if each.is_znoded}
         if not hosts or self._named_by is NamedBy.ADMIN:
+            if self._named_by is NamedBy.BOTH and not cluster.sources:
+                warn(f"no host answers, so {listener.url} may be of a different cluster than the hosts")
             return names_cluster
         if not any(each.has_leader for each in hosts.values()):
             return False
@@ -146,10 +149,15 @@ class AdminDiscovery:
                 raise OtherCluster(str(next(iter(hosts))), listener.url) from error
             return False
 
-    def _is_vouched_for(self, listener: Listener) -> bool:
-        """Whether a server that has no id names the listener, and a certificate or the user confirms the address."""
-        urls = {url for each in self._cluster.servers.values() if not each.cluster_id for url in each.admin_urls()}
-        return listener.url in urls and (listener.has_tls or listener.is_given)
+    def _is_vouched_for(self, listener: Listener, server: Server) -> bool:
+        """Whether a znoded 0.5 names this listener at its own host, or on the machine that has a data directory."""
+        port = urlsplit(listener.url).port
+        for address, each in self._cluster.servers.items():
+            is_here = is_loopback(listener.host) and (is_loopback(address.host) or self._token_member is not None)
+            is_named = not each.cluster_id and any(at.port == port for at in each.listeners.values())
+            if is_named and (is_here or listener.host == address.host):
+                return not server.cluster_id
+        return False
 
 
 def _identity(listener: Listener, timeout_s: float) -> Server:

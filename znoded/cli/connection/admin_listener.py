@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+import socket
 import ssl
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from http import HTTPStatus
 from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from multiprocessing.connection import wait
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -21,6 +24,9 @@ from znoded.cli.output import printable
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 MAX_ANSWER_BYTES = 1 << 24
+TIMEOUT_S = 10.0
+#: Like a GET, these may be sent again when no answer comes.
+REPEATABLE_POSTS = ("/znode/counters", "/rebalance/count", "/tenant-move/")
 REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
 
@@ -36,7 +42,9 @@ class AdminError(click.ClickException):
 class Listener:
     """One admin listener. `option` is the one that names it, and is empty if a server named it."""
 
-    def __init__(self, url: str, authorization: str | None, tls: Sequence[TlsSettings], option: str) -> None:
+    def __init__(
+        self, url: str, authorization: str | None, tls: Sequence[TlsSettings], option: str, timeout_s: float = TIMEOUT_S
+    ) -> None:
         """`tls` are tried in order. Raises click.BadParameter if `url` is no HTTP URL. The scheme may be left out."""
         self.is_given, self._option = bool(option), option or "--admin"
         try:
@@ -48,6 +56,7 @@ class Listener:
             raise click.BadParameter(f"expected a URL such as {DEFAULT_URL}", param_hint=option)
         self.has_tls = parts.scheme == "https"
         self._tls = list(tls) if self.has_tls else []
+        self._timeout_s = max(timeout_s, TIMEOUT_S)
         self._prefix = parts.path.rstrip("/")
         #: Empty if the user has credentials that are kept from this listener.
         self.authorization = authorization
@@ -111,7 +120,24 @@ class Listener:
         if not self.is_given:  # the protection against DNS rebinding allows each address, but not each name
             headers["Host"] = str(Address(*connection.sock.getpeername()[:2]))
         connection.request(method, self._prefix + path, body, headers)
+        if method == "GET" or path.startswith(REPEATABLE_POSTS):
+            self._wait_while_alive(connection.sock, connection.timeout or 0)
         return connection.getresponse()
+
+    def _wait_while_alive(self, stream: socket.socket, timeout_s: float) -> None:
+        """Wait for an answer that may take long, but raise TimeoutError once the server answers nothing else."""
+        if timeout_s <= 2 * self._timeout_s:
+            return
+        deadline_s = time.monotonic() + timeout_s
+        while not wait([stream], self._timeout_s / 4):
+            if time.monotonic() > deadline_s:
+                raise TimeoutError("timed out")
+            try:
+                self.connect(self._timeout_s)[0].close()
+            except AdminError as error:
+                if isinstance(error.__cause__, TimeoutError):
+                    raise error.__cause__ from None
+        stream.settimeout(min(timeout_s, 3 * self._timeout_s))
 
     def decode(self, response: HTTPResponse, path: str) -> Any:
         """The JSON in a response. Raises AdminError."""
@@ -138,7 +164,7 @@ class Listener:
     def _hint(self, error: Exception) -> str:
         option = self._option
         if isinstance(error, ssl.SSLCertVerificationError):
-            return f"; {option} must have a name in its certificate, and {option}-ca the CA"
+            return f"; {option} gives its URL, and {option}-ca the CA of its certificate"
         if "WRONG_VERSION" in str(error):
             return f"; this listener does not use TLS: give {option} a URL with http://"
         if isinstance(error, ssl.SSLError):

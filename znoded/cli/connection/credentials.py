@@ -32,7 +32,7 @@ def authorization_of(auth: str | None, data_dir: str | None) -> str | None:
     scheme, _, user_password = auth.rstrip("\r\n").partition(":")
     if scheme not in (DIGEST.text, SASL.text) or ":" not in user_password:
         raise click.BadParameter("expected digest:USER:PASSWORD, sasl:USER:PASSWORD or kerberos", param_hint="--auth")
-    return "Basic " + base64.b64encode(os.fsencode(user_password)).decode()
+    return "Basic " + base64.b64encode(user_password.encode(errors="surrogateescape")).decode()
 
 
 def operator_token(data_dir: str) -> str:
@@ -58,5 +58,5 @@ def token_owner(data_dir: str | None) -> Server:
     with suppress(OSError):
         meta = read_text(os.path.join(data_dir, "meta")) if data_dir else ""
         if found := re.search(r"^cell ([0-9a-f]{32})\nmember (\d+)$", meta, re.MULTILINE):
-            return Server(found[1], member=int(found[2]), is_migrating=True)
+            return Server(found[1], member=int(found[2]), is_migrating=True)  # it may be: `meta` does not say
     return Server()

@@ -14,7 +14,7 @@ from typing import TypeVar
 import click
 
 from znoded.addresses import Address
-from znoded.cli.connection.servers import Dial, Server, ask_server
+from znoded.cli.connection.servers import Dial, Server, ask_server, denies
 from znoded.cli.output import printable, warn
 from znoded.word_client import ASK_IDENTITY, ASK_MEMBERS, connect
 
@@ -57,6 +57,8 @@ class Discovery:
         self.pinned_id = pinned_id
         #: The hosts, admin listeners and files that the user named and that were accepted, by their names in messages.
         self.sources: dict[str, Server] = {}
+        #: For a command that only observes: go on at a cluster that has taken this one's place.
+        self.follows_replacement = False
         self._answers: dict[Address, Future[Server]] = {}
 
     @property
@@ -96,6 +98,14 @@ class Discovery:
             self._wait(self._answers, wait_s)
         for address, server in _answered(self._answers).items():
             self.add(str(address), server)
+        for address, server in self.servers.items():
+            with suppress(OSError):
+                self._confirm(address, server, partial(connect, address, self._timeout_s, self._tls(), address.host))
+
+    def _confirm(self, address: Address, server: Server, dial: Dial) -> None:
+        """Raise OtherCluster if a serving znoded 0.5, which shows no id, does not recognize the cluster's."""
+        if server.answers_probe and self.cluster_id and denies(dial, self.cluster_id):
+            raise OtherCluster(f"the id {self.cluster_id}", str(address))
 
     def _ask_all(self) -> dict[Address, Future[Server]]:
         return {each: in_background(partial(self._ask, each, self._tls())) for each in self._hosts}
@@ -124,15 +134,16 @@ class Discovery:
         server = ask_server(dial, address.host, ASK_IDENTITY)
         try:
             self.check(str(address), server)
+            self._confirm(address, server, dial)
         except OtherCluster as error:
-            if not self._follow_replacement(address, server):
+            if not (server.cluster_id and self._follow_replacement(address, server)):
                 raise ConnectionRefusedError(0, f"refused: {error.message}") from error
         if not server.cluster_id and (self.pinned_id or (address not in self._hosts and self.members)):
             raise ConnectionRefusedError(0, "refused: it shows no cluster id")
 
     def _follow_replacement(self, address: Address, server: Server) -> bool:
         """Go on if most of the hosts, and all that answer, have one new id: after a restore or a tenant's move."""
-        if self.pinned_id or address not in self.servers or len(self.sources) > len(self.servers):
+        if not self.follows_replacement or self.pinned_id or address not in self.servers:
             return False
         answers = self._ask_all()
         self._wait(answers, self._timeout_s)

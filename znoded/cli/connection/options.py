@@ -100,8 +100,8 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
     if "tls" in variables:
         variables["tls"] = click.BOOL(variables["tls"], click.Option(["--tls"]))
     if (name := flags.get("profile", variables.get("profile"))) is None:
-        is_variable = not flags.get("admin_urls") and not flags.get("token_dir")
-        return Connection(**{**variables, **flags}, named_by=_named_by(flags, variables), has_default=is_variable)
+        is_variable = "admin_urls" not in flags
+        return Connection(**{**variables, **flags}, named_by=_named_by(flags, variables), is_admin_variable=is_variable)
     options = {
         key: click.Option([flag, field], **settings)
         for (key, (_, settings)), (field, flag) in zip(_OPTIONS.items(), FLAGS.items(), strict=True)
@@ -116,9 +116,21 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
             warn(f"ZNODED_PROFILE names the cluster; ignoring {', '.join(foreign)} and the other variables")
     stored = _overlaid(variables, profile | {"profile": name})
     connection = Connection(**_overlaid(stored, flags), named_by=_named_by(flags, stored))
-    if flags.keys() & _ADDRESSES and not connection.cluster_id and {"auth", "add_auth"} & (profile.keys() - flags):
-        return replace(connection, home=Connection(**stored, named_by=_named_by(stored)).identity())
-    return connection
+    logins = {"auth", "add_auth"} & (profile.keys() - flags)
+    is_elsewhere = any(not _items(flags, each) <= _items(stored, each) for each in _ADDRESSES)
+    if not logins or not is_elsewhere or connection.cluster_id:
+        return connection
+    rest = {key: value for key, value in stored.items() if key not in logins}
+    anonymous = Connection(**_overlaid(rest, flags), named_by=connection.named_by)
+    cluster_id = Connection(**rest, named_by=_named_by(rest)).ask_cluster_id()
+    if cluster_id and cluster_id == anonymous.ask_cluster_id():
+        return replace(connection, cluster_id=cluster_id)
+    warn(f"not sending the login of profile {name}: the flags may name a different cluster; --auth gives a login")
+    return anonymous
+
+
+def _items(source: Mapping[str, Any], name: str) -> set[str]:
+    return set(source[name].split(",")) if name in source else set()
 
 
 def _overlaid(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[str, Any]:

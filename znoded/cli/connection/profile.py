@@ -78,6 +78,7 @@ def _value(key: str, value: object, option: click.Option, directory: Path) -> ob
     if key in _LISTS:
         return ",".join(filter(None, map(str.strip, text.split(","))))
     if option.metavar in _PATHS:
+        os.fsencode(text)  # the locale may lack a character
         return str(directory / os.path.expanduser(text))
     try:
         return option.type(text)

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from znoded.addresses import Address, is_ip_address
 from znoded.feature_level import BUILD_ID
+from znoded.server.cluster_probe import question_for
 from znoded.word_client import answer_parts
 
 #: Opens a connection to one client port. Raises OSError.
@@ -28,6 +29,8 @@ class Server:
     is_zookeeper: bool = False
     is_proxy: bool = False
     is_migrating: bool = False
+    #: A release that shows no id, but confirms its own.
+    answers_probe: bool = False
     member: int | None = None
     has_leader: bool = True
     history_limit_bytes: int | None = None
@@ -100,7 +103,19 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
         url = urlsplit(environment["znoded.admin"])
         listeners, path = {url.scheme: Address.parse(url.netloc)}, url.path
     is_znoded = has_leader or "znoded.version" in environment
-    return Server(is_znoded=is_znoded, has_leader=has_leader, names=(host,), listeners=listeners, admin_path=path)
+    return Server(
+        is_znoded=is_znoded,
+        answers_probe=environment.get("znoded.version", "").startswith(("0.4.", "0.5.")),
+        has_leader=has_leader,
+        names=(host,),
+        listeners=listeners,
+        admin_path=path,
+    )
+
+
+def denies(dial: Dial, cluster_id: str) -> bool:
+    """Whether a server answers the probe for this cluster as a stranger does. Raises OSError."""
+    return b"\nMode: " in _ask(dial, question_for(cluster_id))
 
 
 def _ask(dial: Dial, question: bytes) -> bytes:

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, TypeVar
 
 import click
@@ -24,12 +24,11 @@ from kazoo.hosts import collect_hosts
 from znoded.addresses import Address, is_loopback
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy, session_route
-from znoded.cli.connection.admin_listener import DEFAULT_URL, Listener
+from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listener
 from znoded.cli.connection.credentials import authorization_of, operator_token, token_owner
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes, failure_causes
 from znoded.cli.connection.discovery import Discovery, OtherCluster
 from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, Handler, Problems
-from znoded.cli.connection.servers import Server
 from znoded.cli.connection.tls_settings import Store, TlsSettings
 from znoded.cli.output import printable
 from znoded.cli.signals import interrupted_by_sigterm
@@ -42,7 +41,6 @@ T = TypeVar("T")
 Command = Callable[..., int | None]
 
 DEFAULT_HOSTS = "127.0.0.1:2181"
-TIMEOUT_S = 10.0
 CLOSE_TIMEOUT_S = 3.0
 WORD_TIMEOUT_S = 3.0
 #: Connecting is given up early after so many refusals per host.
@@ -131,13 +129,12 @@ class Connection:
     admin_key: str | None = None
     cluster_id: str = ""
     profile: str | None = None
-    #: The cluster of the profile, if flags name other addresses and its password would go there.
-    home: Server | None = None
     named_by: NamedBy = NamedBy.HOSTS
-    #: Whether the default hosts count although there are `admin_urls`: a forgotten variable must not redirect an `rm`.
-    has_default: bool = False
-    #: The option that gives `admin_urls`.
+    #: Whether only ZNODED_ADMIN gives `admin_urls`. Then a server at the default hosts must be of that cluster too.
+    is_admin_variable: bool = False
+    #: The option that gives `admin_urls`, and the fields that were given by options with that prefix.
     admin_option: str = "--admin"
+    prefixed: tuple[str, ...] = ()
 
     @property
     def addresses(self) -> list[Address]:
@@ -185,31 +182,22 @@ class Connection:
     def cluster(self) -> Discovery:
         """What the servers have said of the cluster."""
         cluster = Discovery(self.addresses, lambda: self.tls_context, self.timeout_s, self.cluster_id)
-        if self.home:
-            cluster.add(f"profile {self.profile}", self.home)
         if self.token_dir is not None:
             cluster.add(f"--data-dir {self.token_dir}", token_owner(self.token_dir))
         return cluster
 
-    def identity(self) -> Server:
-        """The cluster's id, as far as a server answers."""
+    def ask_cluster_id(self) -> str:
+        """The cluster's id; empty if no server shows one soon."""
         if self.named_by is not NamedBy.ADMIN:
             self.cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S)
         else:
             self.admin_if_found()
-        is_zookeeper = not self.cluster.cluster_id and any(each.is_zookeeper for each in self.cluster.servers.values())
-        return Server(self.cluster.cluster_id, is_zookeeper=is_zookeeper)
+        return self.cluster.cluster_id
 
     def by_hosts(self) -> Connection:
         """The connection of a command that needs no admin listener, and so passes over one of another cluster."""
-        return replace(self, named_by=NamedBy.HOSTS) if self.named_by is NamedBy.BOTH else self
-
-    def cluster_name(self) -> str:
-        """How a question names the cluster that a session is open at."""
-        place = self.hosts or ",".join(map(str, self.session_addresses()))
-        profile = f" (profile {self.profile})" if self.profile else ""
-        name = f"cluster {self.cluster.cluster_id}" if self.cluster.cluster_id else "the cluster"
-        return printable(f"{name} at {place}{profile}")
+        is_optional = self.named_by is NamedBy.BOTH and self.is_admin_variable
+        return replace(self, named_by=NamedBy.HOSTS) if is_optional else self
 
     # ---- the admin listeners
 
@@ -240,12 +228,14 @@ class Connection:
         urls = DEFAULT_URL if self.named_by is NamedBy.DEFAULTS else self.admin_urls
         given = [] if urls is None else [self._listener(each.strip(), self.admin_option) for each in urls.split(",")]
         member = token_owner(self.token_dir).member
-        return AdminDiscovery(self.cluster, given, self.named_by, member, self._listener, self.open)
+        return AdminDiscovery(
+            self.cluster, given, self.named_by, member, self._listener, partial(self.open, self.addresses)
+        )
 
     def _listener(self, url: str, option: str = "") -> Listener:
         """A listener that the user did not choose gets no credentials that the client port keeps off the wire."""
         tls = self._admin_tls if option or not self.tls_ca else [each for each in self._admin_tls if each.ca.path]
-        listener = Listener(url, authorization_of(self.auth, self.token_dir), tls, option)
+        listener = Listener(url, authorization_of(self.auth, self.token_dir), tls, option, self.timeout_s)
         is_secured = self.uses_tls or "https:" in (self.admin_urls or "")
         is_local = is_loopback(listener.host) and (self.token_dir or all(is_loopback(at) for at, _ in self.addresses))
         is_plain_secret = self.token_dir or (self.auth or "").startswith("digest:")
@@ -257,8 +247,11 @@ class Connection:
     @cached_property
     def _admin_tls(self) -> list[TlsSettings]:
         """The client port's files stand in for those that are not given, as far as a listener works with them."""
-        option, client = self.admin_option, self._tls
-        ca = Store(f"{option}-ca", self.admin_ca, "ZNODED_ADMIN_CA_PASSWORD")
+        ca_option, option = (
+            self.admin_option if each in self.prefixed else "--admin" for each in ("admin_ca", "admin_cert")
+        )
+        client = self._tls
+        ca = Store(f"{ca_option}-ca", self.admin_ca, "ZNODED_ADMIN_CA_PASSWORD")
         own = Store(f"{option}-cert", self.admin_cert, "ZNODED_ADMIN_KEY_PASSWORD", key=self.admin_key)
         if own.key and not own.path:
             raise click.UsageError(f"{option}-key needs {option}-cert")
@@ -282,7 +275,9 @@ class Connection:
         cluster = self.cluster
         if self.named_by is NamedBy.ADMIN:
             self.admin.find()
-        if self.named_by is not NamedBy.ADMIN or self.hosts or self.has_default:
+        elif self.named_by is NamedBy.BOTH and not self.is_admin_variable:
+            self.admin_if_found()  # which compares the two
+        if self.named_by is not NamedBy.ADMIN or self.hosts or (self.is_admin_variable and not self.token_dir):
             cluster.ask_hosts(FIRST_CONNECT_TIMEOUT_S)
         if self.named_by is not NamedBy.ADMIN or self.hosts or cluster.servers:
             return self.addresses

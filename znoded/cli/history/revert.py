@@ -17,7 +17,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 
 from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.options import connection_options, given_flags, path_argument
 from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, about
 from znoded.cli.history.access_rights import Rights
@@ -29,7 +29,7 @@ from znoded.cli.history.moment import FORMS, Moment, MomentType, Point, history_
 from znoded.cli.history.revert_plan import WAY_IN, Difference, Plan, Refusal, State, only_deleted, stat_of
 from znoded.cli.history.revert_text import difference_fields, print_difference, summary
 from znoded.cli.history.undo_command import UndoNotice, present_revision, print_command, revert_command
-from znoded.cli.output import is_terminal, json_option, print_json, print_line, warn
+from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.znodes.dump import write_dump
 from znoded.cli.znodes.tree_reader import (
@@ -117,7 +117,7 @@ def revert(
         with _before_the_first_write(history):
             when_available(connection, partial(connection.require_same_cluster, client))
             if backup is not None and len({stored.cluster_id, connection.cluster.cluster_id} - {""}) > 1:
-                which = f"{name} is of cluster {stored.cluster_id}, and this is {connection.cluster_name()}"
+                which = f"{name} is of cluster {stored.cluster_id}, and this is {_cluster_name(connection)}"
                 warn(f"warning: different clusters (a restore or a recovery makes a new one): {which}")
             if target is None:
                 assert to is not None
@@ -340,9 +340,17 @@ def _headline(difference: Difference, plan: Plan, path: str, name: str, is_dry_r
     return f"{start}{path} to {name}{absent}: {summary(difference)}"
 
 
+def _cluster_name(connection: Connection) -> str:
+    """The id and the hosts, and the profile unless flags name other addresses."""
+    cluster_id, hosts = connection.cluster.cluster_id, connection.hosts or connection.admin.url
+    has_profile = connection.profile and not given_flags().keys() & {"hosts", "admin_urls"}
+    profile = f" (profile {connection.profile})" if has_profile else ""
+    return printable(f"{f'cluster {cluster_id}' if cluster_id else 'the cluster'} at {hosts}{profile}")
+
+
 def _ask(connection: Connection) -> None:
     sys.stdout.flush()
-    print(f"This is {connection.cluster_name()}. Make these changes? [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"This is {_cluster_name(connection)}. Make these changes? [y/N] ", end="", file=sys.stderr, flush=True)
     answer = sys.stdin.buffer.readline(100) if sys.stdin else b""
     if not (answer and sys.stdin.isatty()):  # no newline was echoed
         print(file=sys.stderr)

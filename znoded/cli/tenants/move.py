@@ -13,8 +13,9 @@ from typing import Any
 import click
 
 from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection.admin_listener import TIMEOUT_S
 from znoded.cli.connection.options import connection_flags, connection_of, connection_options, given_flags
-from znoded.cli.connection.zk_client import TIMEOUT_S, Connection
+from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import failing_on, json_option, print_json, print_line, stacked, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds
@@ -34,7 +35,7 @@ POLL_S = 0.25
 ABORT_TARGET_TIMEOUT_S = 5.0
 _TRANSIENT = (0, HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 _TLS_FILES = ("ca", "cert", "key")
-_OF_ONE_CLUSTER = ("profile", "hosts", "admin_urls", "cluster_id", "token_dir")
+_OF_THE_SOURCE = ("profile", "hosts", "admin_urls", "cluster_id", "token_dir")
 _UNFINISHED = "A move that has begun stays as it is: run the same command to resume it, or add --abort"
 
 
@@ -141,14 +142,22 @@ def _cluster(side: str, options: dict[str, Any], timeout_s: float, is_default: b
     fields |= {each: f"admin_{each}" for each in _TLS_FILES}
     own = {name: value for key, name in fields.items() if (value := options[f"{side}_{key}"]) is not None}
     common = given_flags()
-    if own.keys() & {"admin_urls", "profile"}:
-        shared = {name: value for name, value in common.items() if name not in _OF_ONE_CLUSTER}
-        common = {"profile": None, **shared}
-    elif not is_default or not (common.keys() & {"profile", "hosts", "admin_urls"} or os.environ.get("ZNODED_PROFILE")):
+    is_named = common.keys() & {"profile", "hosts", "admin_urls"} or any(
+        map(os.getenv, ("ZNODED_PROFILE", "ZNODED_HOSTS"))
+    )
+    if not (own.keys() & {"admin_urls", "profile"} or (is_default and is_named)):
         return None
+    if side == "to":
+        common = {name: value for name, value in common.items() if name not in _OF_THE_SOURCE} | {"profile": None}
     if own.keys() & {"admin_cert", "admin_key"}:
         own = {"admin_cert": None, "admin_key": None, **own}
-    flags = {**common, **own, "admin_option": f"--{side}", "timeout_s": min(timeout_s, TIMEOUT_S)}
+    flags = {
+        **common,
+        **own,
+        "admin_option": f"--{side}",
+        "prefixed": tuple(own),
+        "timeout_s": min(timeout_s, TIMEOUT_S),
+    }
     return AdminCluster(connection_of(flags), timeout_s)
 
 

@@ -47,6 +47,7 @@ class Event(NamedTuple):
 @connection_options
 def watch(connection: Connection, path: str, recursive: bool, count: int | None, as_json: bool) -> None:
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
+    connection.cluster.follows_replacement = True
     with connection.open() as client, about(path):
         watcher = Watcher(connection, client, path, recursive)
         state = watcher.begin()
