@@ -11,8 +11,14 @@ from enum import IntEnum
 
 from znoded import __version__
 
+
+def build_id(version: str) -> str:
+    """What a release has in `srvr` in the place of ZooKeeper's commit."""
+    return hashlib.sha1(f"znoded {version}".encode(), usedforsecurity=False).hexdigest()
+
+
 #: Stands for this release in the version text of `srvr`, where ZooKeeper has its commit.
-BUILD_ID = hashlib.sha1(f"znoded {__version__}".encode(), usedforsecurity=False).hexdigest()
+BUILD_ID = build_id(__version__)
 
 
 class Level(IntEnum):

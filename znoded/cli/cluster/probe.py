@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import secrets
 import sys
 import time
@@ -31,8 +32,8 @@ def take_lock(connection: Connection, lock: str) -> float:
     It is a read lock with Kazoo's names, so probes never wait for each other. Kazoo's own recipe has no deadline
     while it is disconnected.
     """
-    result = connection.result
-    with connection.open(connection.probed_addresses()) as client, about(lock):
+    result, hosts = connection.result, connection.probed_addresses()
+    with connection.open(random.sample(hosts, len(hosts))) as client, about(lock):
         for tries_left in reversed(range(QUEUE_TRIES)):
             with suppress(NodeExistsError):
                 result(client.create_async(lock))

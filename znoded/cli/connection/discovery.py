@@ -105,7 +105,7 @@ class Discovery:
     def _confirm(self, address: Address, server: Server, dial: Dial) -> None:
         """Raise OtherCluster if a serving znoded 0.5, which shows no id, does not recognize the cluster's."""
         if server.answers_probe and self.cluster_id and denies(dial, self.cluster_id):
-            raise OtherCluster(f"the id {self.cluster_id}", str(address))
+            raise OtherCluster(f"the other options (cluster {self.cluster_id})", str(address))
 
     def _ask_all(self) -> dict[Address, Future[Server]]:
         return {each: in_background(partial(self._ask, each, self._tls())) for each in self._hosts}

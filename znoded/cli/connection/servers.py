@@ -11,12 +11,13 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from znoded.addresses import Address, is_ip_address
-from znoded.feature_level import BUILD_ID
-from znoded.server.cluster_probe import question_for
+from znoded.feature_level import build_id
 from znoded.word_client import answer_parts
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]
+#: The releases that have no directory.
+_OLDER = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0")
 _NO_HOSTS = ("", "0.0.0.0", "::")
 
 
@@ -92,7 +93,8 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
     if server := parse_server(answer, host):
         return server
     has_leader = b"\nMode: " in answer
-    if has_leader and BUILD_ID.encode() not in answer:
+    release = next((each for each in _OLDER if build_id(each).encode() in answer), "")
+    if has_leader and not release:
         return Server(is_zookeeper=True)
     lines = _ask(dial, b"envi").decode(errors="replace").splitlines()
     if not answer and not lines:
@@ -105,7 +107,7 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
     is_znoded = has_leader or "znoded.version" in environment
     return Server(
         is_znoded=is_znoded,
-        answers_probe=environment.get("znoded.version", "").startswith(("0.4.", "0.5.")),
+        answers_probe=release >= "0.4.0",
         has_leader=has_leader,
         names=(host,),
         listeners=listeners,
@@ -115,6 +117,8 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
 
 def denies(dial: Dial, cluster_id: str) -> bool:
     """Whether a server answers the probe for this cluster as a stranger does. Raises OSError."""
+    from znoded.server.cluster_probe import question_for
+
     return b"\nMode: " in _ask(dial, question_for(cluster_id))
 
 

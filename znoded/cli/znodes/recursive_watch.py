@@ -13,13 +13,14 @@ from typing import Any
 from kazoo.protocol.connection import WATCH_XID
 from kazoo.protocol.serialization import Watch
 
+from znoded.cli.connection.servers import ask_server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes.tree_reader import server_path
-from znoded.feature_level import BUILD_ID
 from znoded.jute.ops import AddWatchMode, EventType, Op
 from znoded.jute.records import AddWatchRequest, SetWatches2Request
 from znoded.recipes.connection import send_request
 from znoded.watches.catch_up import NO_ZXID
+from znoded.word_client import ASK_IDENTITY, connect
 
 #: Further notifications are dropped, as when nobody reads the output.
 MAX_PENDING = 500_000
@@ -91,8 +92,9 @@ class RecursiveWatch:
         """Whether the server is a znoded that has come as far as the last one. ZooKeeper silently replays nothing."""
         self._connection.result(self._client.sync_async("/"))
         with suppress(OSError):
-            ask = partial(self._connection.word, self._client.handler.dialled)
-            is_znoded = BUILD_ID in ask(b"srvr") or "znoded.version=" in ask(b"envi")
+            address, connection = self._client.handler.dialled, self._connection
+            dial = partial(connect, address, connection.timeout_s, connection.tls_context, address[0])
+            is_znoded = ask_server(dial, address[0], ASK_IDENTITY).is_znoded
             return is_znoded and self._client.last_zxid >= self._zxid
         return False
 
