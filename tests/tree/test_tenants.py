@@ -18,6 +18,7 @@ from znoded.jute.primitives import encode_int, encode_strings
 from znoded.jute.txns import Create, Delete, SetData, Txn
 from znoded.tree import reads
 from znoded.tree.acl import OPEN_ACL
+from znoded.tree.commands import encode_identities
 from znoded.tree.migration.commands import Asked
 from znoded.tree.migration.pieces import node_item
 from znoded.tree.migration.txns import apply_txn
@@ -188,3 +189,10 @@ def test_a_snapshot_of_zookeeper_is_counted_anew() -> None:
     cell.begin_link(b"".join(node_item(source.tree, path) for path in (ROOT, POLICY, b"/t")))
     cell.link_up(FIRST + 9)
     assert usage(cell.tree) == {b"t": (1, 3)}
+
+
+@pytest.mark.parametrize("name", [*ROLES, "stranger"])
+def test_a_connection_learns_only_its_own_roles(house: World, name: str) -> None:
+    onboard(house, roles=ROLES)
+    expected = [(name.encode(), b"/t")] if name in ROLES else []
+    assert reads.own_roles(house.tree, ((b"sasl", name.encode()),), 0)[1] == encode_identities(expected)
