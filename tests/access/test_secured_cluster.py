@@ -32,7 +32,9 @@ def test_the_ten_commands(tmp_path: Path) -> None:
         script = re.sub(rf"\b{port}\b", str(free_port()), script)
     environment = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     try:
-        script = script.replace("# 10.", "until znoded status > status.txt; do sleep 0.2; done\n# 10.")
+        script = script.replace(
+            "# 10.", "until znoded status --profile admin.toml > status.txt; do sleep 0.2; done\n# 10."
+        )
         done = subprocess.run(
             ["bash", "-ec", script], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=180
         )

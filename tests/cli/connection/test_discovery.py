@@ -145,6 +145,8 @@ def test_zookeeper_is_another_cluster_unless_it_is_being_migrated():
 def test_a_login_that_needs_tls_goes_only_to_a_listener_that_has_it_or_was_given():
     listener = Connection(auth=LOGIN[1], tls=True)._listener
     assert not listener("http://zk1.example").authorization
+    remote = connection_of({"auth": LOGIN[1], "admin_urls": "https://zk1.example"})._listener
+    assert [bool(each("http://127.0.0.1").authorization) for each in (listener, remote)] == [True, False]
     assert listener("https://zk1.example").authorization
     assert listener("http://zk1.example", "--admin").authorization
 

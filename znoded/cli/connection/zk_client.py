@@ -237,7 +237,8 @@ class Connection:
         tls = self._admin_tls if option or not self.tls_ca else [each for each in self._admin_tls if each.ca.path]
         listener = Listener(url, authorization_of(self.auth, self.token_dir), tls, option, self.timeout_s)
         is_secured = self.uses_tls or "https:" in (self.admin_urls or "")
-        is_local = is_loopback(listener.host) and (self.token_dir or all(is_loopback(at) for at, _ in self.addresses))
+        has_local_hosts = self.named_by is not NamedBy.ADMIN and all(is_loopback(at) for at, _ in self.addresses)
+        is_local = is_loopback(listener.host) and (self.token_dir or has_local_hosts)
         is_plain_secret = self.token_dir or (self.auth or "").startswith("digest:")
         is_safe = listener.has_tls or (is_plain_secret and (is_local or not is_secured))
         if listener.authorization and not (option or is_safe):
