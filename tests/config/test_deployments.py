@@ -43,7 +43,7 @@ def test_its_toml_is_the_same_configuration(tmp_path: Path, name: str, capsys: p
 
 
 def test_check_config_shows_ports_and_no_password(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["check-config", "--zoo-cfg", lay_out(tmp_path, *DEPLOYMENTS["bitnami"])]) == 0
+    assert main(["check-config", "--file-only", "--zoo-cfg", lay_out(tmp_path, *DEPLOYMENTS["bitnami"])]) == 0
     shown = " ".join(capsys.readouterr().out.split())
     assert "clients *:2181 (every interface) unencrypted; login optional (digest, 2 SASL DIGEST-MD5 user(s))" in shown
     assert "peers *:2888 (every interface) unencrypted; NO authentication" in shown
@@ -53,7 +53,12 @@ def test_check_config_shows_ports_and_no_password(tmp_path: Path, capsys: pytest
 
 def test_check_config_shows_where_the_log_really_is(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for files, shown in (({}, f"Log in {tmp_path}/datalog"), ({"data/log/segment": ""}, "datalog is not used")):
-        assert main(["check-config", "--zoo-cfg", lay_out(tmp_path, DEPLOYMENTS["official image"][0], files)]) == 0
+        assert (
+            main(
+                ["check-config", "--file-only", "--zoo-cfg", lay_out(tmp_path, DEPLOYMENTS["official image"][0], files)]
+            )
+            == 0
+        )
         assert shown in capsys.readouterr().out
 
 

@@ -221,10 +221,10 @@ def _accept_some(port: Port, accept: Callable[[], None]) -> None:
     accept()
 
 
-def certificate_files(endpoint: str) -> list[str]:
-    """The files with the certificates that an `ssl:` endpoint presents; none for any other endpoint."""
+def endpoint_tls(endpoint: str) -> TlsSettings | None:
+    """The settings of an `ssl:` endpoint; None for any other."""
     tcp = _parse(endpoint)
-    return [path for path in (tcp.tls.certificate, tcp.tls.chain) if path] if tcp and tcp.tls else []
+    return tcp.tls if tcp else None
 
 
 def _parse(endpoint: str) -> _Tcp | None:

@@ -12,7 +12,7 @@ from znoded.access.tls import settings_of
 from znoded.config import Config
 from znoded.input_files import read_pem_or_der
 from znoded.metrics.metric import PARENT, Metric, gauge
-from znoded.net.listen import certificate_files
+from znoded.net.listen import endpoint_tls
 from znoded.net.tls.key_stores import Password, is_binary_store, load_keys, load_trusted, pem_certificates
 
 
@@ -81,5 +81,5 @@ def _configured(config: Config) -> Iterator[tuple[str, str, Password]]:
         ("admin", config.admin.listen),
         ("metrics", config.metrics.listen),
     ):
-        if endpoint:
-            yield from ((use, path, Password()) for path in certificate_files(endpoint))
+        if endpoint and (tls := endpoint_tls(endpoint)):
+            yield from ((use, path, tls.password) for path in (tls.certificate, tls.chain) if path)

@@ -7,11 +7,13 @@ from collections.abc import Iterator
 import click
 
 from znoded.access import viewer
+from znoded.access.certificate_warnings import certificate_warnings
 from znoded.access.tls import settings_of
 from znoded.addresses import Address
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
 from znoded.cli.cluster.zones import Voter, zone_summary
+from znoded.cli.server.machine_checks import machine_findings
 from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, parse
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.checks import listeners
@@ -21,9 +23,10 @@ from znoded.config.proxy_file import parse_proxy
 from znoded.config.schema import DEFAULT_PRIORITY
 from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
-from znoded.config.values import place_of
+from znoded.config.values import Problem, place_of
 from znoded.config.znoded_data import holds_its_log
 from znoded.login_schemes import VERIFIED
+from znoded.net.listen import endpoint_tls
 from znoded.net.tls.contexts import TlsFilesError, make_contexts
 from znoded.units import counted
 
@@ -34,8 +37,14 @@ from znoded.units import counted
 @click.option("--data-dir", metavar="DIR", help="The data directory, as the server's option of this name gives it.")
 @click.option("--upstream", metavar="ADDRESSES", multiple=True, help="As the option of twistd znoded-proxy.")
 @click.option("--to-toml", "convert", is_flag=True, help="Print the configuration as TOML, passwords included.")
-def check_config(file: str, zoo_cfg: bool, data_dir: str | None, upstream: tuple[str, ...], convert: bool) -> None:
-    """Say whether a configuration is usable, where it would listen and what protects each port. Starts nothing."""
+@click.option("--file-only", is_flag=True, help="FILE is for another machine or user: skip its directories and ports.")
+def check_config(
+    file: str, zoo_cfg: bool, data_dir: str | None, upstream: tuple[str, ...], convert: bool, file_only: bool
+) -> None:
+    """Say whether a configuration is usable, where it would listen and what protects each port. Starts nothing.
+
+    It also checks the certificates, and that this user can write every path. So run it as the server's user.
+    """
     overrides: dict[str, object] = {} if data_dir is None else {"data_dir": data_dir}
     if upstream and zoo_cfg:
         raise click.ClickException("--upstream cannot be used with --zoo-cfg: a proxy reads only TOML")
@@ -45,8 +54,14 @@ def check_config(file: str, zoo_cfg: bool, data_dir: str | None, upstream: tuple
         config, notes = load_zoo_cfg(file, overrides) if zoo_cfg else _load_toml(file, overrides)
         for table in filter(None, (*config.tls_tables.values(), *(cell.tls for cell in config.proxy.cells.values()))):
             make_contexts(settings_of(table))
+        for settings in filter(None, (endpoint_tls(endpoint) for _, endpoint in listeners(config))):
+            make_contexts(settings)
         if config.backup and not config.is_proxy:
             check_backup_config(config.backup)
+        findings = [] if convert or file_only else machine_findings(config)
+        if errors := [Problem(each.key, each.message) for each in findings if each.is_error]:
+            advice = "For a file of another machine or user, give --file-only."
+            raise click.ClickException(_printable(f"{ConfigError(file, errors)}\n{advice}"))
     except (BackupError, ConfigError, TlsFilesError) as error:
         raise click.ClickException(_printable(str(error))) from error
     if convert and config.is_proxy:
@@ -55,6 +70,8 @@ def check_config(file: str, zoo_cfg: bool, data_dir: str | None, upstream: tuple
         click.echo(_printable(note), err=convert)
     for line in [to_toml(config).rstrip()] if convert else [*_summary(config), f"{file} is a usable configuration."]:
         click.echo(_printable(line))
+    for warning in (*certificate_warnings(config), *(f"{each.key}: {each.message}" for each in findings)):
+        click.echo(_printable(f"warning: {warning}"), err=True)
 
 
 def _load_toml(file: str, overrides: dict[str, object]) -> tuple[Config, list[str]]:

@@ -40,7 +40,7 @@ def choose_keys(keys: Sequence[KeyEntry], role: x509.ObjectIdentifier, now: date
 
     def faults(key: KeyEntry) -> tuple[bool, bool]:
         own = key.chain[0]
-        return not _is_for(own, role), not own.not_valid_before_utc <= now <= own.not_valid_after_utc
+        return not is_for(own, role), not own.not_valid_before_utc <= now <= own.not_valid_after_utc
 
     fewest = min(map(faults, keys))
     chosen: dict[type, KeyEntry] = {}
@@ -56,7 +56,8 @@ def next_change(keys: Sequence[KeyEntry], now: datetime) -> datetime | None:
     return min((time for time in times if time >= now), default=None) if len(keys) > 1 else None
 
 
-def _is_for(certificate: x509.Certificate, role: x509.ObjectIdentifier) -> bool:
+def is_for(certificate: x509.Certificate, role: x509.ObjectIdentifier) -> bool:
+    """Whether its key usage allows a role."""
     try:
         values = [extension.value for extension in certificate.extensions]
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):

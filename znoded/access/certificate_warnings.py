@@ -1,0 +1,137 @@
+"""Finds certificates with which a server starts, and which its clients or peers will refuse."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+
+from cryptography import x509
+from OpenSSL.crypto import X509
+
+from znoded.access.tls import settings_of
+from znoded.addresses import host_of, is_loopback
+from znoded.config import Config
+from znoded.config.checks import listeners
+from znoded.config.tls_tables import CellTlsConfig
+from znoded.config.values import ALL_INTERFACES, place_of
+from znoded.input_files import read_pem_or_der
+from znoded.net.listen import endpoint_tls
+from znoded.net.rate_limited_log import printable
+from znoded.net.tls.certificate_hosts import host_names, names_host
+from znoded.net.tls.contexts import TlsSettings, make_contexts
+from znoded.net.tls.key_stores import (
+    AS_CLIENT,
+    AS_SERVER,
+    choose_keys,
+    is_binary_store,
+    is_for,
+    load_keys,
+    load_trusted,
+    pem_certificates,
+)
+from znoded.net.tls.revocation import read_lists
+
+_ROLES = {AS_SERVER: "server authentication", AS_CLIENT: "client authentication"}
+
+
+def certificate_warnings(config: Config) -> list[str]:
+    """One line for each fault, with its key. Files that cannot be loaded at all are left to `make_contexts`."""
+    lines: list[str] = []
+    for key, faults in _checks(config):
+        with suppress(OSError, ValueError):
+            lines.extend(f"{key}: {fault}" for fault in faults)
+    return list(dict.fromkeys(lines))
+
+
+def _checks(config: Config) -> Iterator[tuple[str, Iterator[str]]]:
+    own = None if config.is_proxy else config.cell.members.get(config.member)
+    peer_hosts = [host_of(own.peer)] if own else []
+    published = {
+        "client": [host_of(own.client)] if own else [],
+        "admin": list(config.admin.hosts),
+        "api": list(config.api.hosts),
+    }
+    for key, endpoint in listeners(config):
+        name = key.partition(".")[0]
+        table = None if name == "cluster" else config.tls_tables.get(name)
+        settings = endpoint_tls(endpoint)
+        if table and not settings and (table.port_unification or not key.startswith("client.listen")):
+            key, settings = f"{name}.tls", settings_of(table)
+        if settings:
+            yield key, _faults(settings, [AS_SERVER])
+            yield key, _name_faults(settings, [*_hosts_at(endpoint), *peer_hosts, *published.get(name, [])])
+            for host in published.get(name, []):
+                yield key, _name_faults(settings, [host])
+    if config.cell.tls:
+        accepts = bool(own or config.proxy.listen)
+        yield "cluster.tls", _peer_faults(config.cell.tls, accepts, bool(own or config.is_proxy), peer_hosts)
+    for name, cell in config.proxy.cells.items():
+        if cell.tls:
+            yield f"proxy.cells.{name}.tls", _peer_faults(cell.tls, bool(cell.listen), True, [])
+
+
+def _hosts_at(endpoint: str) -> list[str]:
+    place = place_of(endpoint)
+    return [place.interface, *["localhost"] * is_loopback(place.interface)] if place else []
+
+
+def _peer_faults(table: CellTlsConfig, accepts: bool, dials: bool, hosts: list[str]) -> Iterator[str]:
+    """`hosts` has the peer host of a member. The other members have the same `ca` and `client_auth`."""
+    settings = settings_of(table)
+    yield from _faults(settings, [AS_SERVER] * accepts + [AS_CLIENT] * (dials and table.asks_for != "none"))
+    if table.verify_hosts is not False:
+        yield from _name_faults(settings, hosts)
+    if hosts and not table.crl_distribution_points:  # nothing is downloaded here
+        context = make_contexts(settings).server  # it owns the store of `trust`, and must outlive its use
+        trust = context.get_app_data()
+        for chain in _chains(settings, AS_SERVER):
+            own, *others = map(X509.from_cryptography, chain)
+            if not any(map(_why_not_valid, chain)) and not trust.accepts(own, others):
+                yield f"{table.certificate} does not lead to a CA in {table.ca}, or is revoked; members will refuse it"
+
+
+def _faults(settings: TlsSettings, roles: Sequence[x509.ObjectIdentifier]) -> Iterator[str]:
+    path = settings.certificate
+    for role in roles:
+        for own, *issuers in _chains(settings, role):
+            if not is_for(own, role):
+                yield f"the key usage of {path} does not allow {_ROLES[role]}, so the other end will refuse it"
+            if why := _why_not_valid(own):
+                yield f"{path} {why}, so the other end will refuse it"
+            yield from (f"a CA's certificate in {path} {why}" for why in map(_why_not_valid, issuers) if why)
+    if settings.ca and settings.client_auth != "none":
+        is_store = is_binary_store(settings.ca)
+        trusted = load_trusted(settings.ca, settings.ca_password.read()) if is_store else _pem(settings.ca)
+        if trusted and all(map(_why_not_valid, trusted)):
+            yield f"{settings.ca} {_why_not_valid(trusted[0])}, so every certificate will be refused"
+        if settings.crl and not all(each.is_current for each in read_lists(settings.crl)):
+            yield f"{settings.crl} has an outdated revocation list; without a current one, its CA is refused"
+
+
+def _name_faults(settings: TlsSettings, hosts: Sequence[str]) -> Iterator[str]:
+    """The certificate must be for one of `hosts`."""
+    hosts = [host for host in hosts if host not in ALL_INTERFACES]
+    for own, *_ in _chains(settings, AS_SERVER) if hosts else ():
+        if not any(names_host(own, host) for host in hosts):
+            names = printable(", ".join(host_names(own))) or "no host"
+            yield f"{settings.certificate} is for {names}, and fails a host name check for {hosts[0]}"
+
+
+def _chains(settings: TlsSettings, role: x509.ObjectIdentifier) -> list[Sequence[x509.Certificate]]:
+    """The chains that are shown in a role, each with the own certificate first."""
+    if not is_binary_store(settings.certificate):
+        return [chain] if (chain := _pem(settings.certificate)) else []
+    keys = load_keys(settings.certificate, settings.password.read())
+    return [key.chain for key in choose_keys(keys, role, datetime.now(UTC))]
+
+
+def _pem(path: str) -> list[x509.Certificate]:
+    return list(pem_certificates(read_pem_or_der(path)))
+
+
+def _why_not_valid(certificate: x509.Certificate) -> str:
+    since, until = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    if datetime.now(UTC) < since:
+        return f"is not valid before {since:%Y-%m-%d %H:%M} UTC"
+    return f"expired on {until:%Y-%m-%d}" if until < datetime.now(UTC) else ""
