@@ -59,6 +59,7 @@ def try_out(wheel: Path, directory: Path) -> None:
     assert run(programs / "znoded", "--version") == f"znoded {__version__}\n"
     assert "serve" in run(programs / "python", "-m", "znoded", "--help")
     assert "znoded-proxy" in run(programs / "twistd", "--help")
+    assert "member-1" in run(programs / "znoded", "init", "cluster", "--hosts=127.0.0.1")  # it needs the files of conf/
     serve = [programs / "znoded", "serve", "--client=127.0.0.1:0", "--admin=127.0.0.1:0"]
     with subprocess.Popen(serve, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True) as server:
         try:

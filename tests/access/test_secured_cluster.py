@@ -1,18 +1,13 @@
-"""Secured members as processes: the ten commands of docs/operate/security.md as they stand there, and mixed ports."""
+"""Secured members as processes: ports that take both plain and TLS connections."""
 
 from __future__ import annotations
 
 import json
-import os
 import re
-import signal
 import socket
 import ssl
-import subprocess
-import sys
 import urllib.error
 import urllib.request
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -21,35 +16,9 @@ from kazoo.exceptions import KazooException
 
 from tests.support.cluster_processes import CellProcesses
 from tests.support.pki import PASSWORD, Pki
-from tests.support.server_process import ROOT, ServerProcess, free_port
+from tests.support.server_process import ServerProcess, free_port
 
 pytestmark = pytest.mark.slow
-
-
-def test_the_ten_commands(tmp_path: Path) -> None:
-    script = re.search(r"```sh\n(.*?)```", (ROOT / "docs/operate/security.md").read_text(), re.DOTALL)[1]
-    for port in "2281", "2888", "8080":
-        script = re.sub(rf"\b{port}\b", str(free_port()), script)
-    environment = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    try:
-        script = script.replace(
-            "# 10.", "until znoded status --profile admin.toml > status.txt; do sleep 0.2; done\n# 10."
-        )
-        done = subprocess.run(
-            ["bash", "-ec", script], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=180
-        )
-    finally:
-        for pid_file in tmp_path.glob("*.pid"):
-            with suppress(OSError):
-                os.kill(int(pid_file.read_text()), signal.SIGKILL)
-    logs = "".join(path.read_text() for path in tmp_path.glob("member-*.log"))
-    assert done.returncode == 0, done.stdout + done.stderr + logs
-    assert re.search(r"user=127\.0\.0\.1,CN=client\t.*operation=create\tznode=/hello\t.*result=success", done.stdout)
-    assert "refused, as it should be" in done.stdout
-    rows = [line.split("\t") for line in (tmp_path / "status.txt").read_text().splitlines()[2:]]
-    assert [row[0] for row in rows if "-" not in row] == ["1", "2", "3"], rows
-    assert "peer did not return a certificate" in logs
-    assert "Traceback" not in logs
 
 
 def test_one_port_for_plain_and_tls_and_certificates_over_http(tmp_path: Path) -> None:

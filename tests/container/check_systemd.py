@@ -54,7 +54,7 @@ def test_the_unit_starts_restarts_and_stops(router, checkout, tmp_path):
     run("cp", "--archive", BASE, machine)
     run("cp", "--archive", checkout, machine / "source")
     (install,) = re.findall(
-        r"## systemd\n.*?```\w*\n(.*?)```", (ROOT / "docs/operate/systemd.md").read_text(), re.DOTALL
+        r"## Install the unit by hand\n.*?```\w*\n(.*?)```", (ROOT / "docs/operate/systemd.md").read_text(), re.DOTALL
     )
     (machine / "check.sh").write_text(SCRIPT.format(install=install.replace(" && ", "\n")))
     (machine / "etc/systemd/system/check.service").write_text(UNIT)

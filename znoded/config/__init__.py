@@ -1,7 +1,7 @@
 """One typed configuration: read from TOML or from a ZooKeeper's zoo.cfg, checked as a whole, complete with defaults.
 
 `load_toml`, `load_zoo_cfg` and `parse` give a `Config` or raise one `ConfigError` that lists everything wrong at once,
-each line with the key, the value and what would be right. Relative paths are taken from the working directory.
+each line with the key, the value and what would be right. Paths are made absolute.
 docs/reference/configuration.md and docs/reference/limits.md describe every key for operators.
 """
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import dataclasses
 import os
 import re
@@ -11,7 +12,7 @@ from znoded.config import zoo_cfg
 from znoded.config.checks import contradictions
 from znoded.config.fields import read_section
 from znoded.config.schema import Config
-from znoded.config.values import Problem
+from znoded.config.values import BASE_DIRECTORY, Problem, directory
 from znoded.input_files import read_tables
 
 
@@ -78,7 +79,12 @@ def parse(
         raise ConfigError(source, [*problems, Problem("cell", advice)])
     current = {current_name(name): value for name, value in table.items()}
     merged = _merged(current, {current_name(dotted): value for dotted, value in (overrides or {}).items()})
-    config = read_section(Config, merged, "", problems)
+    reading = contextvars.copy_context()
+    if table.get("paths_relative_to_file") is True:
+        reading.run(BASE_DIRECTORY.set, os.path.dirname(source))
+        if "data_dir" in (overrides or {}):  # the command line's
+            merged["data_dir"] = directory(merged["data_dir"], "data_dir", []) or merged["data_dir"]
+    config = reading.run(read_section, Config, merged, "", problems)
     if config:
         problems.extend(contradictions(config))
     if config is None or problems:

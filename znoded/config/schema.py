@@ -307,6 +307,8 @@ class Config:
 
     member: int = key(values.integer(0, 254, ""), 1, proxy=OnProxy.IGNORED)
     data_dir: str = key(values.directory, default_factory=lambda: os.path.abspath("znoded-data"), proxy=OnProxy.IGNORED)
+    #: Whether the relative paths in a file start at its directory, and not at the working directory.
+    paths_relative_to_file: bool = key(values.boolean, False)
     tick_ms: int = key(values.integer(1, HOUR_MS, "ms"), 2_000, proxy=OnProxy.INHERITED)
     #: The short waits that make larger batches under load, and SCHED_BATCH.
     batch_delays: bool = key(values.boolean, True)

@@ -10,6 +10,7 @@ import os
 import re
 import stat
 from collections.abc import Callable
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -38,6 +39,8 @@ SECRET_BYTES_LEAST = 16
 SECRET_BYTES_MOST = 4096
 _SECRET = f"a secret of {SECRET_BYTES_LEAST} to {SECRET_BYTES_MOST} bytes"
 _UNITS = {"ms": (duration_ms, DURATION_FORM), "bytes": (size_bytes, SIZE_FORM)}
+#: Where relative paths start while a configuration is read; empty for the working directory.
+BASE_DIRECTORY = ContextVar("BASE_DIRECTORY", default="")
 #: The magic number of JKS, or the long DER sequence of PKCS12.
 _STORE_HEAD = re.compile(rb"\xfe\xed\xfe\xed|\x30[\x80-\x84]")
 
@@ -270,7 +273,8 @@ def _path(value: object) -> str:
     if "\0" in text:
         raise ValueError
     # Earlier releases did not expand `~`: a directory of that name which they made keeps opening.
-    return os.path.abspath(text if os.path.lexists(text) else os.path.expanduser(text))
+    expanded = text if os.path.lexists(text) else os.path.expanduser(text)
+    return os.path.abspath(os.path.join(BASE_DIRECTORY.get(), expanded))
 
 
 def _boolean(value: object) -> bool:

@@ -78,6 +78,15 @@ def issue(
     return Pair(builder.sign(issuer_key, hashes.SHA256()), key)
 
 
+def renewed(old: x509.Certificate, issuer: Pair, until: datetime) -> x509.Certificate:
+    """The same certificate for the same key, with a new serial number and lifetime."""
+    builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), x509.random_serial_number())
+    builder = builder.not_valid_before(datetime.now(UTC) - BACKDATED).not_valid_after(until)
+    for extension in old.extensions:
+        builder = builder.add_extension(extension.value, extension.critical)
+    return builder.sign(issuer.key, hashes.SHA256())
+
+
 def certificate_pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 

@@ -21,8 +21,8 @@ from znoded.cli.connection.options import connection_of
 pytestmark = pytest.mark.slow
 
 #: They work on this machine's files and processes. `pre-stop` and `migrate run` talk only to its own member.
-LOCAL = {"alarms compare", "certs", "check-config", "import", "migrate run", "pre-stop", "proxy", "recover", "restore",
-         "serve"}  # fmt: skip
+LOCAL = {"alarms compare", "certs", "check-config", "import", "init", "migrate run", "pre-stop", "proxy", "recover",
+         "restore", "serve"}  # fmt: skip
 #: The output of `lock` is its command's.
 WITHOUT_JSON = {"lock"}
 NO_MIGRATION = "(?i)migrat|phase"

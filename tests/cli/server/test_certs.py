@@ -4,7 +4,9 @@ import ssl
 import stat
 
 import pytest
+from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
+from znoded.cli.server.pki import Pki
 from znoded.command import main
 
 
@@ -62,3 +64,31 @@ def test_a_second_run_adds_and_never_replaces(tmp_path, capsys):
 def test_a_bad_name_makes_nothing(tmp_path, arguments):
     assert main(["certs", str(tmp_path / "certs"), *arguments]) == 2
     assert not (tmp_path / "certs").exists()
+
+
+def test_a_client_or_proxy_is_added_by_name_alone_but_only_beside_a_ca(tmp_path):
+    assert main(["certs", str(tmp_path), "--clients", "billing"]) == 2
+    main(["certs", str(tmp_path), "--hosts", "a"])
+    assert main(["certs", str(tmp_path), "--clients", "a"]) == 1
+    assert main(["certs", str(tmp_path), "--clients", "billing", "--proxies", "p"]) == 0
+    assert shake_hands(tmp_path, "proxy-1", "billing", "p") == "billing"
+
+
+def test_an_expired_certificate_is_renewed_with_its_key_and_its_store(tmp_path, capsys):
+    main(["certs", str(tmp_path), "--hosts", "a", "--pkcs12"])
+    Pki(tmp_path).renew("admin", -0.01)
+    assert main(["certs", str(tmp_path), "--hosts", "a"]) == 1
+    assert "has expired; renew it" in capsys.readouterr().err
+    (tmp_path / "client.key").unlink()  # its application has it
+    for named, changed in (["--clients=admin"], set()), ([], {"member-1.crt", "client.crt"}):
+        before = {path: path.read_bytes() for path in tmp_path.iterdir()}
+        assert main(["certs", str(tmp_path), "--renew", *named]) == 0
+        assert {path.name for path in before if path.read_bytes() != before[path]} == {
+            "admin.crt",
+            "admin.p12",
+            *changed,
+        }
+    assert "client.p12 keeps the old certificate" in capsys.readouterr().err
+    assert shake_hands(tmp_path, "member-1", "admin", "a") == "admin"
+    store = pkcs12.load_pkcs12((tmp_path / "admin.p12").read_bytes(), (tmp_path / "admin.password").read_bytes())
+    assert store.cert.certificate.public_bytes(Encoding.PEM) == (tmp_path / "admin.crt").read_bytes()

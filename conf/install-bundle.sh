@@ -1,0 +1,77 @@
+#!/bin/sh
+# Installs a bundle of `znoded init` on this machine, and starts it under systemd. As root: sh install.sh [--replace]
+# A second run installs renewed certificates, and restarts nothing. Only --replace overwrites a configuration.
+set -eu
+
+NAME=@NAME@
+PROGRAM=/opt/znoded/bin/znoded
+ETC=/etc/znoded
+STATE=/var/lib/znoded
+BACKUPS=/var/backups/znoded
+UNIT=/etc/systemd/system/znoded.service
+
+fail() {
+    echo "$*" >&2
+    exit 1
+}
+
+# The bundle's configuration, with its data and backups where the unit may write.
+configuration() {
+    sed -e "s|^\( *data_dir *= *\)[\"']data[\"']|\1\"$STATE/data\"|" \
+        -e "s|^\( *destination *= *\)[\"']backups[\"']|\1\"$BACKUPS\"|" znoded.toml
+}
+
+# put FILE: standard input replaces that file in one step, since a running server may read it at any time.
+put() {
+    (umask 027 && cat >"$ETC/$1.new")
+    chgrp znoded "$ETC/$1.new"
+    sync "$ETC/$1.new"
+    mv "$ETC/$1.new" "$ETC/$1"
+}
+
+case "$*" in
+    "") replace=false ;;
+    --replace) replace=true ;;
+    *) fail "usage: sh install.sh [--replace]" ;;
+esac
+cd "$(dirname "$0")"
+PATH=$PATH:/usr/sbin
+[ "$(id -u)" = 0 ] || fail "run this as root: sudo sh $0"
+[ -x "$PROGRAM" ] || fail "$PROGRAM is missing: install znoded in that virtual environment first"
+systemctl show --property=Version >/dev/null || fail "this machine does not run systemd; nothing was installed"
+if [ ! -e "$ETC/znoded.toml" ]; then
+    replace=true
+elif ! $replace && ! { [ -e "$ETC/$NAME.crt" ] && cmp -s ca.crt "$ETC/ca.crt"; }; then
+    fail "$ETC has the files of another server or CA than $NAME's. Nothing was changed; --replace overwrites them."
+fi
+"$PROGRAM" check-config --file-only znoded.toml >/dev/null
+
+id znoded >/dev/null 2>&1 || useradd --system --user-group --home-dir "$STATE" --shell /usr/sbin/nologin znoded
+install -d -m 755 "$ETC"
+for file in *; do
+    case $file in
+        install.sh | znoded.service | znoded.toml) ;;
+        *) [ ! -f "$file" ] || put "$file" <"$file" ;;
+    esac
+done
+if $replace || [ ! -e "$UNIT" ]; then
+    install -m 644 znoded.service "$UNIT"
+fi
+if $replace; then
+    configuration | put znoded.toml
+elif ! configuration | cmp -s - "$ETC/znoded.toml"; then
+    echo "$ETC/znoded.toml differs from the bundle's, and stays; --replace overwrites it."
+fi
+
+systemctl daemon-reload
+systemctl enable --quiet znoded
+sync --file-system "$ETC"
+if systemctl is-active --quiet znoded; then
+    echo "$NAME is running, and uses these certificates for new connections."
+    ! $replace || echo "To apply the configuration, run this on one machine at a time: systemctl restart znoded"
+elif systemctl start znoded; then
+    echo "$NAME is running, and starts at boot. Its log: journalctl -u znoded"
+else
+    journalctl --no-pager --lines=20 --unit=znoded >&2
+    fail "$NAME does not start. systemd keeps trying; correct the cause above."
+fi

@@ -1,0 +1,111 @@
+"""`znoded check-config` fails for a path exactly when the start would, and warns of what would fail later."""
+
+import errno
+import socket
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from znoded.cli.server import machine_checks
+from znoded.cli.server.pki import Pki
+from znoded.command import main
+
+MEMBER = "cluster.members.1 = {peer = 'zk1:2888', client = 'zk1:2281'}\n"
+
+
+@pytest.fixture
+def check(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+
+    def check(text, *options):
+        (tmp_path / "z.toml").write_text(f"client.listen = ['127.0.0.1:0']\nadmin.listen = ''\n{text}")
+        capsys.readouterr()
+        return main(["check-config", "z.toml", *options]), capsys.readouterr().err
+
+    return check
+
+
+def starts():
+    with subprocess.Popen(
+        [sys.executable, "-m", "znoded", "serve", "--config=z.toml"], stdout=subprocess.PIPE
+    ) as server:
+        try:
+            return any(b"Clients connect to" in line for line in server.stdout)
+        finally:
+            server.kill()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("text", "status", "key"),
+    [
+        ("data_dir = 'a/b'\nlog.dir = 'c/d'\nbackup.destination = 'e/f'\nmetrics.listen = 'unix:s'", 0, ""),
+        ("audit = {enabled = true, file = '/dev/null'}", 0, ""),
+        ("data_dir = 'z.toml/data'", 1, "data_dir"),
+        ("log.dir = '/proc/log'", 1, "log.dir"),
+        ("audit = {enabled = true, file = 'missing/audit.log'}", 1, "audit.file"),
+        ("audit = {enabled = true, file = 'znoded-data/audit.log'}", 1, "audit.file"),
+        ("metrics.listen = 'unix:missing/s'", 1, "metrics.listen"),
+        ("api.listen = 'unix:znoded-data/s'", 0, ""),
+        ("backup.destination = 'z.toml'", 0, "warning: backup.destination"),
+    ],
+)
+def test_paths(check, tmp_path, text, status, key):
+    assert check(text, "--file-only") == (0, "")
+    got, said = check(text)
+    assert (got, key in said, bool(said)) == (status, True, bool(key)), said
+    assert [path.name for path in tmp_path.iterdir()] == ["z.toml"]
+    assert starts() == (status == 0)
+
+
+@pytest.mark.parametrize(("error", "advice"), [(errno.ENOSPC, ""), (errno.EROFS, "ReadWritePaths=-/")])
+def test_a_full_disk_passes_and_a_read_only_one_does_not(check, monkeypatch, error, advice):
+    def fail(**_):
+        raise OSError(error, "no")
+
+    monkeypatch.setattr(machine_checks.tempfile, "TemporaryFile", fail)
+    status, said = check("")
+    assert (status, advice in said) == (bool(advice), True)
+
+
+def test_a_backup_directory_that_hangs_does_not_hold_up_the_start(check, monkeypatch):
+    ended = threading.Event()
+    monkeypatch.setattr(machine_checks, "BACKUP_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(machine_checks, "_why_not_directory", lambda path: path == "/nfs" and ended.wait())
+    status, said = check("backup.destination = '/nfs'")
+    ended.set()
+    assert (status, "/nfs does not answer" in said) == (0, True)
+
+
+def test_a_port_in_use_is_a_warning(check):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        status, said = check(f"api.listen = '127.0.0.1:{taken.getsockname()[1]}'")
+    assert (status, said.startswith("warning: api.listen"), "in use" in said) == (0, True, True)
+
+
+@pytest.mark.parametrize(
+    ("text", "holder", "warning"),
+    [
+        (MEMBER + "client.tls = {listen = ['10.0.0.1:2281'], OWN}\ncluster.tls = {ca = 'ca.crt', OWN}", "member-1", ""),
+        ("proxy.upstream = ['zk1:2888']\ncluster.tls = {ca = 'ca.crt', OWN}", "client", ""),
+        ("client.tls = {listen = [':2281'], OWN}", "client", "does not allow server authentication"),
+        ("api.listen = 'ssl:0:privateKey=client.key:certKey=client.crt'", "", "does not allow server"),
+        ("api = {listen = ':1', tls = {certificate = 'client.p12', password_file = 'client.password'}}", "", "usage"),
+        ("client.tls = {listen = ['127.0.0.1:2281'], OWN}", "member-1", "host name check for 127.0.0.1"),
+        ("api = {listen = ':1', hosts = ['zk1', 'other'], tls = {OWN}}", "member-1", "host name check for other"),
+        (MEMBER + "client.tls = {listen = [':2281'], OWN}", "member-2", "is for zk2"),
+        (MEMBER + "cluster.tls = {ca = 'ca.crt', OWN}", "member-2", "is for zk2"),
+        (MEMBER + "cluster.tls = {ca = 'ca.crt', verify_hosts = false, OWN}", "member-2", ""),
+        (MEMBER + "cluster.tls = {ca = 'client.crt', OWN}", "member-1", "does not lead to a CA"),
+        ("metrics = {listen = ':1', tls = {OWN}}", "member-3", "member-3.crt expired on"),
+        ("api = {listen = ':1', tls = {client_ca = 'member-3.crt', OWN}}", "member-1", "every certificate"),
+    ],
+)
+def test_certificates(check, tmp_path, text, holder, warning):
+    main(["certs", ".", "--hosts=zk1,zk2,zk3", "--clients=client", "--pkcs12"])
+    Pki(tmp_path).renew("member-3", -0.01)
+    own = f"certificate = '{holder}.crt', private_key = '{holder}.key'"
+    status, said = check(text.replace("OWN", own), "--file-only")
+    assert (status, warning in said, said.count("\n")) == (0, True, bool(warning)), said

@@ -1,0 +1,224 @@
+"""The certificates and keys in a directory of `znoded certs` or `znoded init`."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+import secrets
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import click
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, load_pem_private_key, pkcs12
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from znoded.addresses import is_ip_address
+from znoded.atomic_file import atomic_file
+from znoded.input_files import read_pem_or_der, read_text
+from znoded.testing.certificates import CA_CONSTRAINTS, END_CONSTRAINTS, Pair, certificate_pem, issue, key_pem, renewed
+
+CA = "ca"
+#: Signs Prometheus' certificate. Only the metrics ports trust it, so a monitoring host cannot read or change znodes.
+METRICS_CA = "metrics-ca"
+CA_DAYS = 3650
+#: In the certificate of every proxy. Members list it in `proxy.hosts`, and so take a new proxy without a restart.
+ANY_PROXY = "proxy.znoded.invalid"
+#: Java's usual one: a trust store holds no secret.
+TRUST_STORE_PASSWORD = b"changeit"
+PUBLIC, PRIVATE = 0o644, 0o600
+CLIENT_USES = (ExtendedKeyUsageOID.CLIENT_AUTH,)
+#: A server dials the members with the certificate that it listens with.
+SERVER_USES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
+#: OpenSSL's strict mode, the default of Python 3.13, wants the key usage stated.
+CA_USAGE = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
+END_USAGE = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
+
+_LOOPBACK = ("localhost", "127.0.0.1")
+_HOST_NAME = re.compile(r"(?=.{1,253}$)(?![0-9.]+$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
+_CLIENT_NAME = re.compile(rf"(?!{CA}$|{METRICS_CA}$|member-[0-9]+$)\w[\w.-]{{0,63}}", re.ASCII)
+
+
+def server_names(_context: object, _option: object, text: str | None) -> list[list[str]]:
+    """Read an option HOST+HOST,HOST,... into the names of each server."""
+    return [] if text is None else [_hosts(server) for server in text.split(",")]
+
+
+def _hosts(server: str) -> list[str]:
+    hosts = []
+    for host in (each.strip().strip("[]").rstrip(".").lower() for each in server.split("+")):
+        if not is_ip_address(host) and not _HOST_NAME.fullmatch(host):
+            raise click.BadParameter(f"{host!r} is not a host name or IP address without a port")
+        hosts.append(str(ipaddress.ip_address(host)) if is_ip_address(host) else host)
+    if any(host in _LOOPBACK for host in hosts):  # on one machine, both spellings are used
+        hosts.extend(_LOOPBACK)
+    return list(dict.fromkeys(hosts))
+
+
+def client_names(_context: object, _option: object, text: str | None) -> list[str] | None:
+    """Read an option NAME,NAME,...; None if it is not given."""
+    names = [name.strip() for name in (text or "").split(",") if name.strip()]
+    for name in names:
+        if not _CLIENT_NAME.fullmatch(name):
+            rule = f"up to 64 letters, digits, dots and dashes, and not {CA}, {METRICS_CA} or member-N"
+            raise click.BadParameter(f"{name!r} must be {rule}")
+    return None if text is None else names
+
+
+def write_file(path: Path, content: bytes, mode: int = PUBLIC) -> None:
+    """Write a file whole or not at all, and make its directory."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with atomic_file(path, mode) as file:
+        file.write(content)
+
+
+class Pki:
+    """Each holder has NAME.crt and NAME.key. Methods raise ClickException or OSError."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def path(self, name: str, suffix: str = "crt") -> Path:
+        """A file of a holder. It is in the holder's bundle, if there is one."""
+        has_bundle = self._has_bundles and (self._directory / name).is_dir()
+        return self._directory / (name if has_bundle else "") / f"{name}.{suffix}"
+
+    @property
+    def _has_bundles(self) -> bool:
+        return (self._directory / f"{METRICS_CA}.crt").exists()
+
+    def has(self, name: str) -> bool:
+        """Whether there is a certificate of this name."""
+        return self.path(name).exists()
+
+    def holders(self) -> list[str]:
+        """The names of all certificates but those of the CAs."""
+        names = {each.name.removesuffix(".crt") for each in self._directory.glob("*")}
+        return sorted(filter(self.has, names - {CA, METRICS_CA}))
+
+    def hosts_of(self, name: str) -> list[str]:
+        """The hosts that a certificate is for. A client's has none."""
+        values = (extension.value for extension in self._certificate(name).extensions)
+        return [str(host.value) for each in values if isinstance(each, x509.SubjectAlternativeName) for host in each]
+
+    def expiry(self, name: str) -> datetime:
+        """When a certificate ends."""
+        return self._certificate(name).not_valid_after_utc
+
+    def check(self, wanted: Mapping[str, Sequence[str]], *, may_be_expired: bool = False) -> None:
+        """Refuse a certificate that is there and cannot be kept. `wanted` has the hosts of each name."""
+        for name in filter(self.has, wanted):
+            path = self.path(name)
+            self._issuer_of(name)
+            if set(wanted[name]) != set(self.hosts_of(name)):
+                raise click.ClickException(f"{path} is for other hosts; delete it and its key to get a new one")
+            if self.expiry(name) < datetime.now(UTC) and not may_be_expired:
+                raise click.ClickException(f"{path} has expired; renew it with `znoded certs --renew`")
+
+    def check_client_names(self, wanted: Mapping[str, Sequence[str]]) -> None:
+        """Refuse to add a certificate if a client would then have a server's host as its name, and pass for it."""
+        everyone = {**{name: self.hosts_of(name) for name in self.holders()}, **wanted}
+        servers = {host: name for name, hosts in everyone.items() for host in hosts} | {ANY_PROXY: "a proxy"}
+        for name, hosts in everyone.items():
+            server = servers.get(name.lower().rstrip("."))
+            if server and not hosts and not (self.has(name) and self.has(server)):
+                raise click.ClickException(f"a client with the name {name} could pass for {server}; use another name")
+
+    def add_ca(self, name: str) -> None:
+        """Make a CA. Its subject is unique, so that a browser can tell the certificates of two clusters apart."""
+        subject, until = f"znoded {name} {secrets.token_hex(4)}", datetime.now(UTC) + timedelta(days=CA_DAYS)
+        self._write(name, issue(subject, None, CA_CONSTRAINTS, CA_USAGE, until=until, with_key_ids=True))
+
+    def add(self, name: str, hosts: Sequence[str], days: int, ca: str = CA) -> None:
+        """Make a server's key and certificate, or without `hosts` a client's."""
+        uses = x509.ExtendedKeyUsage(SERVER_USES if hosts else CLIENT_USES)
+        extensions: list[x509.ExtensionType] = [END_CONSTRAINTS, END_USAGE, uses]
+        if hosts:
+            extensions.append(x509.SubjectAlternativeName(map(_general_name, hosts)))
+        self._write(name, issue(name, self._pair(ca), *extensions, until=self._until(ca, days), with_key_ids=True))
+        self._update_pkcs12(name)
+
+    def renew(self, name: str, days: int) -> None:
+        """Replace a certificate. Its key stays and need not be here, and a server never reloads half of a pair."""
+        ca = self._issuer_of(name)
+        certificate = renewed(self._certificate(name), self._pair(ca), self._until(ca, days))
+        write_file(self.path(name), certificate_pem(certificate))
+        self._update_pkcs12(name)
+
+    def add_pkcs12(self, name: str) -> None:
+        """Write NAME.p12 and the trust store ca.p12, unless they are there."""
+        if not self.path(name, "p12").exists():
+            self._write_pkcs12(name)
+        if not self.path(CA, "p12").exists():
+            trusted = [pkcs12.PKCS12Certificate(self._certificate(CA), b"znoded")]
+            store = pkcs12.serialize_java_truststore(trusted, BestAvailableEncryption(TRUST_STORE_PASSWORD))
+            write_file(self.path(CA, "p12"), store)
+
+    def _update_pkcs12(self, name: str) -> None:
+        if not self.path(name, "p12").exists():
+            return
+        if self.path(name, "key").exists() and self.path(name, "password").exists():
+            self._write_pkcs12(name)
+        else:
+            why = f"{name}.key or {name}.password is not here"
+            click.echo(f"warning: {self.path(name, 'p12')} keeps the old certificate: {why}", err=True)
+
+    def _write_pkcs12(self, name: str) -> None:
+        """Its password is in NAME.password, which is made if it is missing."""
+        password_file, (certificate, key) = self.path(name, "password"), self._pair(name)
+        if not password_file.exists():
+            write_file(password_file, secrets.token_hex(16).encode(), PRIVATE)
+        password = read_text(str(password_file)).strip()
+        if not (password and password.isascii() and password.isprintable()):
+            raise click.ClickException(f"{password_file} must be one line of ASCII; delete it to get a new password")
+        chain, encryption = [self._certificate(self._issuer_of(name))], BestAvailableEncryption(password.encode())
+        store = pkcs12.serialize_key_and_certificates(name.encode(), key, certificate, chain, encryption)
+        write_file(self.path(name, "p12"), store, PRIVATE)
+
+    def _until(self, ca: str, days: int) -> datetime:
+        if self.expiry(ca) < datetime.now(UTC):
+            raise click.ClickException(f"{self.path(ca)} has expired; make a new CA in another directory")
+        return min(datetime.now(UTC) + timedelta(days=days), self.expiry(ca))
+
+    def _write(self, name: str, pair: Pair) -> None:
+        if self.path(name, "key").exists():
+            raise click.ClickException(f"{self.path(name)} is missing: put it back, or delete its key to get a new one")
+        write_file(self.path(name, "key"), key_pem(pair.key), PRIVATE)
+        write_file(self.path(name), certificate_pem(pair.certificate))
+
+    def _issuer_of(self, name: str) -> str:
+        for ca in filter(self.has, (CA, METRICS_CA)):
+            with suppress(ValueError, TypeError, InvalidSignature):
+                self._certificate(name).verify_directly_issued_by(self._certificate(ca))
+                return ca
+        raise click.ClickException(f"{self.path(name)} was not signed by a {CA}.crt there; use another directory")
+
+    def _pair(self, name: str) -> Pair:
+        pair = Pair(self._certificate(name), self._key(name))
+        if pair.key.public_key() != pair.certificate.public_key():
+            raise click.ClickException(f"{self.path(name, 'key')} is not the key of {self.path(name)}")
+        return pair
+
+    def _certificate(self, name: str) -> x509.Certificate:
+        with suppress(ValueError):
+            return x509.load_pem_x509_certificate(read_pem_or_der(str(self.path(name))))
+        raise _foreign(self.path(name))
+
+    def _key(self, name: str) -> ec.EllipticCurvePrivateKey:
+        with suppress(ValueError, TypeError, UnsupportedAlgorithm):
+            key = load_pem_private_key(read_pem_or_der(str(self.path(name, "key"))), None)
+            if isinstance(key, ec.EllipticCurvePrivateKey):
+                return key
+        raise _foreign(self.path(name, "key"))
+
+
+def _general_name(host: str) -> x509.GeneralName:
+    return x509.IPAddress(ipaddress.ip_address(host)) if is_ip_address(host) else x509.DNSName(host)
+
+
+def _foreign(path: Path) -> click.ClickException:
+    return click.ClickException(f"{path} was not made by `znoded certs`; use another directory")
