@@ -34,7 +34,8 @@ class Options(FrontEndOptions):
         self.config, self.own_keys, self.notes = load_proxy(self["config"], overrides)
         self.notes += protection_warnings(self.config)
         if self["config"] and os.path.isfile(path := os.path.abspath(self["config"])):
-            self.config = with_reloaded_users(self.config, [path], lambda: load_proxy(path, overrides).config)
+            self.reread = lambda: load_proxy(path, overrides).config
+            self.config = with_reloaded_users(self.config, [path], self.reread)
 
 
 def makeService(options: Options) -> MultiService:

@@ -47,7 +47,8 @@ class Options(FrontEndOptions):
             self.config = load_toml(self["config"], overrides)
             path = os.path.abspath(self["config"])
             if os.path.isfile(path):  # a pipe cannot be read again
-                self.config = with_reloaded_users(self.config, [path], lambda: load_toml(path, overrides))
+                self.reread = lambda: load_toml(path, overrides)
+                self.config = with_reloaded_users(self.config, [path], self.reread)
         else:
             self.config = parse({}, overrides)
         if self.config.is_proxy:
