@@ -55,7 +55,8 @@ def with_reloaded_users(config: Config, paths: Sequence[str], load: Callable[[],
             raise ValueError(f"{paths[-1]} has no SASL users; switching SASL off takes a restart")
         return found
 
-    return replace(config, auth=replace(config.auth, sasl_users=_Users(Reloaded(paths, users))))
+    reloaded = Reloaded(paths, users, subject=f"the SASL users of {paths[-1]}")
+    return replace(config, auth=replace(config.auth, sasl_users=_Users(reloaded)))
 
 
 class _Users(Mapping[str, str]):

@@ -196,8 +196,9 @@ class LogConfig:
 
 @dataclass(frozen=True, slots=True)
 class LoggingConfig:
-    """The log for operators: its format, and from which duration on an operation is logged as slow."""
+    """The log for operators: its level and format, and from which duration on an operation is logged as slow."""
 
+    level: str = key(values.log_level, "info")
     format: str = key(values.choice("text", "json"), "text")
     slow_fsync_ms: int = key(values.integer(1, HOUR_MS, "ms", zero="never"), 250)
     slow_request_ms: int = key(values.integer(1, HOUR_MS, "ms", zero="never"), 1_000)

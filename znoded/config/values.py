@@ -154,6 +154,12 @@ def choice(*choices: str) -> Reader:
     return _reader(convert, " or ".join(f'"{each}"' for each in choices))
 
 
+def log_level(value: object, key: str, problems: list[Problem]) -> Any:
+    """The name of a log level, in any case; "warning" is read as "warn"."""
+    name = value.lower() if isinstance(value, str) else value
+    return choice("debug", "info", "warn", "error")("warn" if name == "warning" else name, key, problems)
+
+
 def list_of(read_item: Reader, example: str) -> Reader:
     """A list, read into a tuple; each wrong item is a problem of its own."""
 

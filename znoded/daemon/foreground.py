@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from twisted.application.app import startApplication
 from twisted.application.service import Application, MultiService
-from twisted.logger import ILogObserver, globalLogBeginner, textFileLogObserver
+from twisted.logger import ILogObserver, globalLogBeginner
 
 from znoded.daemon.options import FrontEndOptions
 from znoded.net.reactor.choice import set_up_reactor
@@ -22,7 +21,6 @@ def run(options: Options, arguments: Sequence[str], make_service: Callable[[Opti
     options.parseOptions(arguments)  # type: ignore[no-untyped-call]
     application = Application("znoded")
     make_service(options).setServiceParent(application)
-    observer = application.getComponent(ILogObserver, None) or textFileLogObserver(sys.stdout)
-    globalLogBeginner.beginLoggingTo([observer])
+    globalLogBeginner.beginLoggingTo([application.getComponent(ILogObserver)])
     startApplication(application, save=False)
     set_up_reactor().run()

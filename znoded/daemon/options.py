@@ -4,17 +4,24 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from twisted.python import usage
 
 from znoded.config import Config, ConfigError
 from znoded.config.options import ServerOption
+from znoded.process.journal import exit_message_as_error
 from znoded.process.twistd import prepare_process
 
 #: Option -> the key of the configuration that it overrides.
-OVERRIDDEN = {"client": "client.listen", "admin": "admin.listen", "api": "api.listen", "log-format": "logging.format"}
+OVERRIDDEN = {
+    "client": "client.listen",
+    "admin": "admin.listen",
+    "api": "api.listen",
+    "log-format": "logging.format",
+    "log-level": "logging.level",
+}
 
 
 def parameters(options: Sequence[ServerOption]) -> list[list[Any]]:
@@ -27,6 +34,8 @@ class FrontEndOptions(usage.Options):
 
     synopsis = "[options]"
     config: Config
+    #: Loads the TOML file again, if there is one. Raises ConfigError.
+    reread: Callable[[], Config] | None = None
 
     def __init__(self) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
@@ -42,6 +51,7 @@ class FrontEndOptions(usage.Options):
         earlier = self.get(name)
         super().__setitem__(name, [*earlier, value] if isinstance(earlier, list | tuple) else value)
 
+    @exit_message_as_error()
     def postOptions(self) -> None:
         """Read and check the configuration; a bad one ends the process with its message, before anything starts."""
         given = {key: self[name] for name, key in OVERRIDDEN.items()}
@@ -56,5 +66,5 @@ class FrontEndOptions(usage.Options):
             prepare_process(self.parent)
 
     def load(self, overrides: dict[str, object]) -> None:
-        """Set `config` and `notes`. `overrides` are the keys that the common options set. Raises ConfigError."""
+        """Set `config`, `notes` and `reread`. `overrides` are the keys that options set. Raises ConfigError."""
         raise NotImplementedError

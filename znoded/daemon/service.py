@@ -44,7 +44,8 @@ def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], 
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     for note in options.notes:
         log.warn("{note}", note=note)
-    service = ProcessService(options.parent, reactor, options.config.logging.format)
+    reread = None if options["log-level"] else options.reread
+    service = ProcessService(options.parent, reactor, options.config.logging, reread)
     make(reactor, Supervisor(options.parent)).setServiceParent(service)
     return service
 

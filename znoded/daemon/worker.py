@@ -8,7 +8,6 @@ import json
 import os
 import signal
 import socket
-import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -28,12 +27,13 @@ from znoded.daemon.cells import assemble_cells
 from znoded.daemon.front_end import FrontEnd, stop_all
 from znoded.daemon.proxy import Proxy, assemble_proxy
 from znoded.daemon.server import Hosting
+from znoded.net.log_level import threshold
 from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.choice import set_up_reactor
 from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.process.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
 from znoded.process.garbage_collection import GarbageCollection
-from znoded.process.json_log import json_file_observer
+from znoded.process.log_output import file_output
 from znoded.proxy.cells.router import Router
 from znoded.proxy.link import Route
 from znoded.proxy.upstream import Upstream
@@ -77,9 +77,9 @@ def run() -> None:
     """Serve until the parent says otherwise, or is gone."""
     with suppress(AttributeError, OSError):  # only Linux has it. It also ends a worker that hangs
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
-    levels = LogLevelFilterPredicate(LogLevel.info)
+    levels = LogLevelFilterPredicate(LogLevel.debug)
     levels.setLogLevelForNamespace("twisted", LogLevel.warn)
-    observer = json_file_observer(sys.stdout)
+    observer = file_output(None, "json")
     globalLogBeginner.beginLoggingTo([FilteringLogObserver(observer, [levels])], redirectStandardIO=False)
     reactor = set_up_reactor()
     exit_on_fatal_errors()
@@ -116,7 +116,8 @@ class _Process:
         match message:
             case Start():
                 maybeDeferred(self._start, message).addErrback(self._failed)
-            case Settings(sasl_users, inherited):
+            case Settings(sasl_users, inherited, log_level):
+                threshold.set(log_level)
                 self._sasl_users.clear()
                 self._sasl_users.update(sasl_users)
                 for proxy, settings in zip(self._workers, inherited, strict=True):
@@ -136,6 +137,7 @@ class _Process:
 
     def _start(self, start: Start) -> None:
         config = start.config
+        threshold.set(start.log_level)
         assert isinstance(config.auth.sasl_users, dict)
         self._sasl_users = config.auth.sasl_users
         self._garbage.start()

@@ -30,13 +30,16 @@ class Reloaded(Generic[Value]):
         load: Callable[[], Value],
         clock: Callable[[], float] = time.monotonic,
         is_outdated: Callable[[Value], bool] = lambda value: False,
+        subject: str = "",
     ) -> None:
         """`load` raises ValueError if the files are unusable; this first call passes that on.
 
-        A value that `is_outdated` is made again although its files are the same.
+        A value that `is_outdated` is made again although its files are the same. `subject` names it in the log,
+        if it is only a part of the files.
         """
         self._is_outdated = is_outdated
         self._paths = paths
+        self._subject = subject or ", ".join(dict.fromkeys(paths))
         self._load = load
         self._clock = clock
         self._loaded = self._stamps()
@@ -64,7 +67,7 @@ class Reloaded(Generic[Value]):
             self._reported = stamps
         else:
             self._loaded = stamps
-            log.info("reloaded {paths}", paths=", ".join(dict.fromkeys(self._paths)))
+            log.info("reloaded {subject}", subject=self._subject)
 
     def _stamps(self) -> list[Stamp]:
         return [_stamp(path) for path in self._paths]

@@ -19,6 +19,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.net.reactor.interface import Reactor
+from znoded.process.journal import with_priority
 
 EXIT_STATUS = 1
 #: How long the rest of the process may take to wind up; what failed may be what it waits for.
@@ -27,7 +28,9 @@ GRACE_S = 5.0
 ALARM_S = 10
 #: How long an orderly stop may take. With `GRACE_S` it stays below the 30 s after which Kubernetes kills by default.
 STOP_LIMIT_S = 15.0
-OUT_OF_MEMORY = b"znoded is exiting: out of memory; raise the memory limit or lower limits.memory_bytes\n"
+OUT_OF_MEMORY = with_priority(
+    "znoded is exiting: out of memory; raise the memory limit or lower limits.memory_bytes\n", "critical"
+).encode()
 _NO_THREAD = ("can't start new thread",)
 
 log = Logger()

@@ -9,8 +9,12 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from twisted.logger import Logger
+
 #: As twistd's own log file, it is rotated at this size.
 ROTATE_BYTES = 1_000_000
+
+log = Logger()
 
 
 class LogFile:
@@ -26,27 +30,49 @@ class LogFile:
         self._path = os.path.abspath(path)
         self._lock = threading.RLock()
         self._descriptor = self._open(mode)
+        self._is_failing = False
 
     def write(self, text: str) -> None:
-        """Append to the file that has the name now. A line that a full disk does not take is lost."""
-        with self._lock, suppress(OSError):
-            self._follow_name()
-            if os.fstat(self._descriptor).st_size >= self._rotate_bytes:
-                self.rotate()
-            os.write(self._descriptor, text.encode(errors="backslashreplace"))
+        """Append to the file that has the name now, or else to the old one. The first failure in a row is logged."""
+        fault = ""
+        with self._lock:
+            try:
+                self.reopen()
+                if os.fstat(self._descriptor).st_size >= self._rotate_bytes:
+                    self.rotate()
+            except OSError as error:
+                fault = self.why_no_new_file(error)
+            try:
+                os.write(self._descriptor, text.encode(errors="backslashreplace"))
+            except OSError as error:
+                fault = f"cannot write to {self._path}: {error.strerror}; its lines are lost"
+            was_failing, self._is_failing = self._is_failing, bool(fault)
+        if fault and not was_failing:
+            log.error("{fault}", fault=fault)
+
+    def why_no_new_file(self, error: OSError) -> str:
+        """Describe an error of `reopen` or `rotate`."""
+        advice = f"check that uid {os.geteuid()} can write the file and its directory"
+        return f"cannot start a new {self._path}: {error.strerror}; lines still go to the old file; {advice}"
 
     def flush(self) -> None:
         """Nothing is buffered."""
 
-    def rotate(self) -> None:
-        """Start a new file, unless something else just did. A device or a link, such as /dev/stdout, stays."""
-        with self._lock, suppress(OSError), self._alone():
-            if self._follow_name() or not stat.S_ISREG(os.lstat(self._path).st_mode):
-                return
+    def rotate(self) -> bool:
+        """Start a new file, unless something else just did: whether there is one. Raises OSError.
+
+        A device or a link, such as /dev/stdout, stays.
+        """
+        with self._lock, suppress(BlockingIOError), self._alone():
+            if self.reopen():
+                return True
+            if not stat.S_ISREG(os.lstat(self._path).st_mode):
+                return False
             for number in sorted(self._rotated_numbers(), reverse=True):
                 os.rename(f"{self._path}.{number}", f"{self._path}.{number + 1}")
             os.rename(self._path, f"{self._path}.1")
-            self._follow_name()
+            return self.reopen()
+        return False
 
     @contextmanager
     def _alone(self) -> Iterator[None]:
@@ -67,16 +93,16 @@ class LogFile:
         parts = (each.rpartition(".") for each in os.listdir(folder))
         return [int(end) for stem, _, end in parts if stem == name and end.isdecimal() and not end.startswith("0")]
 
-    def _follow_name(self) -> bool:
-        """Reopen if the name no longer leads to the open file: whether it did. If that fails, the old one stays."""
-        opened = os.fstat(self._descriptor)
-        with suppress(OSError):
-            if os.path.samestat(os.stat(self._path), opened):
-                return False
-        with suppress(OSError):
+    def reopen(self) -> bool:
+        """Reopen if the name no longer leads to the open file: whether it did. After an OSError the old one stays."""
+        with self._lock:
+            opened = os.fstat(self._descriptor)
+            with suppress(OSError):
+                if os.path.samestat(os.stat(self._path), opened):
+                    return False
             old, self._descriptor = self._descriptor, self._open(stat.S_IMODE(opened.st_mode))
             os.close(old)
-        return True
+            return True
 
     def _open(self, mode: int) -> int:
         return os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, mode)

@@ -5,17 +5,21 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from collections.abc import MutableMapping
+from collections.abc import Callable, MutableMapping
 from contextlib import suppress
 from typing import Any
 
 from twisted.application.service import MultiService
 from twisted.internet.process import reapProcessHandlers
-from twisted.logger import ILogObserver, Logger, textFileLogObserver
+from twisted.logger import ILogObserver, Logger
 
+from znoded.config import Config, ConfigError
+from znoded.config.schema import LoggingConfig
+from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor, looping_call
-from znoded.process.json_log import JsonSyslogObserver, json_file_observer
+from znoded.process.journal import exit_message_as_error
 from znoded.process.log_file import LogFile
+from znoded.process.log_output import LogOutput, file_output, syslog_output
 
 DEFAULT_PID_FILE = "twistd.pid"
 DEFAULT_LOG_FILE = "twistd.log"
@@ -46,19 +50,27 @@ class ProcessService(MultiService):
     """The top service. When twistd adopts it, it takes over the log file and the signals SIGHUP and SIGUSR1."""
 
     def __init__(
-        self, twistd_options: MutableMapping[str, Any] | None, reactor: Reactor, log_format: str = "text"
+        self,
+        twistd_options: MutableMapping[str, Any] | None,
+        reactor: Reactor,
+        logging: LoggingConfig,
+        reread: Callable[[], Config] | None,
     ) -> None:
+        """`reread` loads the configuration file again; None if no file decides the log level."""
         super().__init__()  # type: ignore[no-untyped-call]
         self._options = twistd_options
         self._reactor = reactor
-        self._is_json = log_format == "json"
+        self._logging = logging
+        self._reread = reread
         self._log_file: LogFile | None = None
         self._reaping = looping_call(reactor, reap_orphans)
 
+    @exit_message_as_error()
     def setServiceParent(self, parent: Any) -> None:
         super().setServiceParent(parent)  # type: ignore[no-untyped-call]
         if self._options is None:
             return
+        threshold.set(self._logging.level)
         if path := _log_path(self._options):
             try:
                 self._log_file = LogFile(path)
@@ -69,14 +81,11 @@ class ProcessService(MultiService):
         for number in (signal.SIGHUP, signal.SIGUSR1):
             signal.signal(number, lambda number, _frame: self._reactor.callFromThread(self._signalled, number))
 
-    def _observer(self, options: MutableMapping[str, Any]) -> object:
+    def _observer(self, options: MutableMapping[str, Any]) -> LogOutput | None:
         """What writes the log; None leaves it to twistd. Its option --logger wins over any observer."""
-        if not self._is_json:
-            return self._log_file and textFileLogObserver(self._log_file)  # type: ignore[arg-type]
         if options.get("syslog"):
-            return JsonSyslogObserver(options["prefix"])
-        file = self._log_file or (sys.stdout if options["nodaemon"] else None)
-        return file and json_file_observer(file)
+            return syslog_output(options["prefix"], self._logging.format)
+        return file_output(self._log_file, self._logging.format) if self._log_file or options["nodaemon"] else None
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -89,10 +98,42 @@ class ProcessService(MultiService):
         return super().stopService()  # type: ignore[no-untyped-call]
 
     def _signalled(self, number: int) -> None:
-        if number == signal.SIGUSR1 and self._log_file:
-            self._log_file.rotate()
-        effect = "the log file was reopened" if self._log_file else "there is no log file to reopen"
-        log.info("received {name}: {effect}", name=signal.Signals(number).name, effect=effect)  # each write reopens
+        if self._log_file:
+            _renew(self._log_file, signal.Signals(number))
+        elif number == signal.SIGUSR1:
+            log.info("received SIGUSR1: there is no log file to rotate")
+        if number == signal.SIGHUP:
+            self._reload_level()
+
+    def _reload_level(self) -> None:
+        old = threshold.name
+        stays = f"received SIGHUP: logging.level stays {old}"
+        if self._reread is None:
+            log.info(stays + ": it does not come from a TOML file that can be read again")
+            return
+        try:
+            threshold.set(self._reread().logging.level)
+        except ConfigError as error:
+            log.error(stays + ": cannot reload: {error}", error=" ".join(str(error).split()))
+            return
+        if threshold.name == old:
+            log.info(stays + "; the signal reloads no other setting")
+        else:
+            text = "received SIGHUP: logging.level changed from {old} to {new}; the signal reloads no other setting"
+            log.warn(text, event="log_level_changed", old=old, new=threshold.name)
+
+
+def _renew(file: LogFile, received: signal.Signals) -> None:
+    """Rotate or reopen the log file, and log what came of it."""
+    try:
+        if received == signal.SIGUSR1:
+            effect = "was rotated" if file.rotate() else "was not rotated: it is a link or a device, or is locked"
+        else:
+            effect = "was reopened" if file.reopen() else "is already open under its name"
+    except OSError as error:
+        log.error("received {name}: {fault}", name=received.name, fault=file.why_no_new_file(error))
+    else:
+        log.info("received {name}: the log file {effect}", name=received.name, effect=effect)
 
 
 def _log_path(options: MutableMapping[str, Any]) -> str | None:

@@ -32,13 +32,15 @@ class Start(NamedTuple):
     config: Config
     member_number: int
     mark: int
+    log_level: str
 
 
 class Settings(NamedTuple):
-    """What changes while the parent runs: the SASL users, and for each cell the keys that a proxy inherits."""
+    """What changes while the parent runs: the SASL users, each cell's keys that a proxy inherits, the log level."""
 
     sasl_users: dict[str, str]
     inherited: list[dict[str, Any]]
+    log_level: str
 
 
 class Stop(NamedTuple):

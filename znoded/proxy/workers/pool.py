@@ -18,6 +18,7 @@ from znoded.backoff import Backoff
 from znoded.config import Config
 from znoded.config.inherited import settings_of
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.listener import proxy_acceptor
@@ -193,7 +194,7 @@ class Pool:
         log.info("started worker {worker} as process {pid}", worker=slot.number, pid=child.pid)
         child.mailbox.start_reading(self._reactor, partial(self._dialled, child))
         config = replace(self._config, auth=replace(self._config.auth, sasl_users=self._settings.sasl_users))
-        child.send(Start(config, self._cells[0].state.number, mark))
+        child.send(Start(config, self._cells[0].state.number, mark, self._settings.log_level))
 
     def _restart_later(self, slot: _Slot, what: str) -> None:
         slot.is_new = False
@@ -218,7 +219,8 @@ class Pool:
                 child.send(settings)
 
     def _current_settings(self) -> Settings:
-        return Settings(dict(self._config.auth.sasl_users), [settings_of(each.state.config) for each in self._cells])
+        inherited = [settings_of(each.state.config) for each in self._cells]
+        return Settings(dict(self._config.auth.sasl_users), inherited, threshold.name)
 
     # ---- what the workers do
 

@@ -1,0 +1,39 @@
+"""Gives lines their priority in systemd's journal, by the prefix of sd-daemon(3)."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+STDOUT, STDERR = 1, 2
+#: The syslog priority of each log level.
+PRIORITIES = {"debug": 7, "info": 6, "warn": 4, "error": 3, "critical": 2}
+
+
+def with_priority(text: str, level: str, descriptor: int = STDERR) -> str:
+    """Put the level's prefix before each line, if the descriptor leads to the journal."""
+    if not text or not _is_journal(descriptor):
+        return text
+    prefix = f"<{PRIORITIES[level]}>"
+    return prefix + text[:-1].replace("\n", "\n" + prefix) + text[-1]
+
+
+def _is_journal(descriptor: int) -> bool:
+    """Compare device and inode: a process whose output is redirected inherits the variable too."""
+    try:
+        stream, status = os.environ["JOURNAL_STREAM"], os.fstat(descriptor)
+    except (KeyError, OSError):
+        return False
+    return stream == f"{status.st_dev}:{status.st_ino}"
+
+
+@contextmanager
+def exit_message_as_error() -> Iterator[None]:
+    """Give the message of a `sys.exit` in the block the priority of an error."""
+    try:
+        yield
+    except SystemExit as ending:
+        if isinstance(ending.code, str):
+            ending.code = with_priority(ending.code, "error")
+        raise
