@@ -33,6 +33,8 @@ STOP_PATIENCE_S = 3.0
 class ApiSite(LimitedSite):
     """The API of one member."""
 
+    name = "API"
+    balancers_key = "api.proxy_protocol_from"
     protocol = ApiChannel  # type: ignore[assignment]
     open_channels: set[ApiChannel]  # type: ignore[assignment]
 
@@ -69,7 +71,7 @@ class ApiSite(LimitedSite):
         """Open the API's port, with the TLS and the balancers of `[api]`. Raises CannotListenError or TlsFilesError."""
         balancers = Balancers(
             self.reactor,
-            "api.proxy_protocol_from",
+            self.balancers_key,
             self.backend.state.config.api.proxy_protocol_from,
             self.backend.state.limits.handshake_timeout_ms,
             lambda: self.backend.state.api_connections - self.connections_count,

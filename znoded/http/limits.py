@@ -21,7 +21,6 @@ from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import DONE, REQUEST_TIMEOUT_S, LimitedChannel, LimitedRequest, LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
-from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import Reactor
 
 ADMIN_CONNECTIONS = 48
@@ -116,12 +115,11 @@ class OperatorSite(LimitedSite):
         super().__init__(root, LimitedRequest, reactor, BODY_BYTES)
         self.unread_limit_bytes = unread_limit_bytes
         self.unread = Unread(reactor, unread_limit_bytes, lambda _count: None)
-        self._name = name
+        self.name = name
         self._is_operator = is_operator
         self._max_connections = max_connections
         self._channels: dict[OperatorChannel, None] = {}
         self._closed = dict.fromkeys(CLOSE_REASONS, 0)
-        self._complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
         self._listener = Listener(())
 
     async def open(self, endpoint: str, tls: TlsTable | None = None) -> Listener:
@@ -170,12 +168,11 @@ class OperatorSite(LimitedSite):
     def closed(self, channel: OperatorChannel, reason: str, why: str) -> None:
         """Count and log a connection that met a limit."""
         self._closed[reason] += 1
-        transport: Any = channel.transport
-        self._complaints.add(channel.host, getattr(transport.getPeer(), "port", 0), f"{self._name} listener: {why}")
+        channel.complain(why)
 
     def metrics(self) -> Iterator[Metric]:
         """Its connections, and those that met a limit."""
-        name, text = self._name, "Closed at a limit"
+        name, text = self.name, "Closed at a limit"
         yield gauge("admin_connections", len(self._channels), "connections", "Open connections", PARENT, listener=name)
         for reason, count in self._closed.items():
             yield counter("admin_connections_closed", count, "connections", text, PARENT, listener=name, reason=reason)

@@ -21,6 +21,7 @@ from znoded.net.polled_transport import filter_input, hand_over
 from znoded.net.proxy_header import InvalidHeader, may_be_header, parse_header
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import Reactor
+from znoded.net.wrong_protocol import Spoken, wrong_protocol
 
 #: So many connections may wait for their header even when the listener is full.
 WAITING_LEAST = 32
@@ -132,7 +133,8 @@ class HeaderReader(Protocol):
         if self._balancers.is_health_check(data[:WORD_BYTES]):
             self._hand_over(None)
             return data
-        self.refuse(f"sent no PROXY header, which is required because its address is in {self._balancers.key}")
+        why = f"sent no PROXY header, which is required because its address is in {self._balancers.key}"
+        self.refuse("; it ".join(filter(None, (why, wrong_protocol(data, Spoken.PROXY)))))
         return b""
 
     def _hand_over(self, client: tuple[str, int] | None) -> None:

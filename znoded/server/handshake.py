@@ -14,9 +14,9 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ConnectRequest
-from znoded.net.proxy_header import may_be_header
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.scheduler import scheduler_of
+from znoded.net.wrong_protocol import Spoken, wrong_protocol
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend, OpenSession
 from znoded.server.cluster_probe import answer_to
@@ -42,7 +42,6 @@ from znoded.tree.sessions import (
     password_if_not_over,
     shared,
 )
-from znoded.zab_raft.peers.handshake import is_handshake
 
 CONNECT_REQUEST_BYTES = 28  # without a password and the read-only byte
 #: Those of all clients are below 50, and ZooKeeper takes any frame; but who has no session yet may hold only so much.
@@ -63,10 +62,11 @@ def sibling_mark(mark: int, count: int) -> int:
     return mark ^ count % (1 << SIBLING_BITS)
 
 
-def _why_no_connect_request(word: bytes, length: int) -> str:
-    """`word` is the first four bytes of a connection, and `length` the same as a number."""
-    if may_be_header(word):
-        return "sent a PROXY header, but its address is not in client.proxy_protocol_from"
+def _why_no_connect_request(data: bytes, length: int) -> str:
+    """Say why a connection's first frame, of this `length`, cannot be a connect request; empty if it can."""
+    why = wrong_protocol(data, Spoken.CLIENT, "client.proxy_protocol_from")
+    if why or CONNECT_REQUEST_BYTES <= length <= MAX_CONNECT_REQUEST_BYTES:
+        return why
     sizes = f"{CONNECT_REQUEST_BYTES} to {MAX_CONNECT_REQUEST_BYTES}"
     return f"sent a first frame of {length} bytes, but a connect request has {sizes}"
 
@@ -131,16 +131,11 @@ class Handshake:
             connection.stop_reading()  # if the answer takes a while: `nc` closes its half of the connection meanwhile
             return b""
         (length,) = INT.unpack(word)
-        if not CONNECT_REQUEST_BYTES <= length <= MAX_CONNECT_REQUEST_BYTES:
-            self._limiter.cut_off(connection, _why_no_connect_request(word, length))
+        if why := _why_no_connect_request(data, length):
+            self._limiter.cut_off(connection, why)
             return b""
         if len(data) < 4 + length:
             connection.keep(data, 4 + length)
-            return b""
-        if is_handshake(data, 4):
-            self._limiter.cut_off(
-                connection, "is a proxy or a member that was given this client port as a peer address"
-            )
             return b""
         try:
             request = ConnectRequest.decode(Reader(data, 4, 4 + length))

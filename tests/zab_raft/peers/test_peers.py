@@ -272,12 +272,13 @@ def test_a_snapshot_without_its_state_is_refused(loop: Loop, member: Make) -> No
 @pytest.mark.parametrize(
     ("garbage", "reason"),
     [
-        (b"GET / HTTP/1.1\r\n\r\n", "a frame of 1195725856 bytes; 0 to 1024 are allowed"),
+        (b"GET / HTTP/1.1\r\n\r\n", "seems to speak HTTP instead of znoded's peer protocol"),
+        (b"\0\1\0\0", "a frame of 65536 bytes; 0 to 1024 are allowed"),
         (frame(b"hello?"), "bytes are needed"),
         (frame(b"x" * 100), "the peer is not a znoded member"),
         (frame(b"znoded peer\n\0\2\1" + bytes(80)), "one side uses format 2, the other 1"),
         (frame(b"znoded peer\n\0\1\3" + bytes(80)), "expected handshake part 1, got part 3"),
-        (b"", "closed during the handshake"),
+        (b"\0", "closed during the handshake"),
     ],
 )
 def test_a_stranger_is_refused_and_disturbs_nobody(loop: Loop, member: Make, garbage: bytes, reason: str) -> None:
@@ -286,7 +287,7 @@ def test_a_stranger_is_refused_and_disturbs_nobody(loop: Loop, member: Make, gar
     with capturedLogs() as events, socket.create_connection(("127.0.0.1", first.port)) as stranger:
         stranger.setblocking(False)
         stranger.sendall(garbage)
-        if not garbage:
+        if len(garbage) == 1:
             loop.settle()
             stranger.shutdown(socket.SHUT_WR)
         where = "{}:{}".format(*stranger.getsockname())
@@ -305,7 +306,7 @@ def test_strangers_from_one_host_are_limited(loop: Loop, member: Make) -> None:
         for stranger in strangers:
             stranger.close()
         loop.run_until(lambda: not first.peers.acceptor._strangers)
-    assert len(lines(events)) == 2
+    assert len(lines(events)) == 1
 
 
 def test_strangers_who_say_nothing_keep_no_member_out(loop: Loop, member: Make) -> None:

@@ -90,4 +90,4 @@ def test_plain_text_is_refused(loop: Loop, member: Make, tmp_path: Path) -> None
     first = member(1, tls=tls(tmp_path / "tls", Authority("cell")))
     with capturedLogs() as events, socket.create_connection(("127.0.0.1", first.port)) as stranger:
         stranger.sendall(b"GET / HTTP/1.1\r\n\r\n")
-        loop.run_until(lambda: any("closed during the handshake" in str(formatEvent(event)) for event in events))
+        loop.run_until(lambda: any("speak HTTP instead of TLS" in str(formatEvent(event)) for event in events))

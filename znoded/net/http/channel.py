@@ -24,8 +24,10 @@ from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
 from znoded.net.http.backpressure import Unread
+from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
+from znoded.net.wrong_protocol import FIRST_BYTES, Spoken, with_first_bytes, wrong_protocol
 
 _ABSOLUTE_FORM = re.compile(rb"https?://([\w.~:\[\]%-]+)(/.*)?", re.IGNORECASE)
 _MALFORMED = re.compile(rb"#|%(?![0-9a-f]{2})", re.IGNORECASE)
@@ -95,6 +97,7 @@ class LimitedChannel(HTTPChannel):
 
     site: LimitedSite
     _is_counted = False
+    _first_bytes = b""
     #: Received and not parsed yet.
     _input = b""
     #: Whether a call of `_serve_next` is pending or running.
@@ -114,6 +117,11 @@ class LimitedChannel(HTTPChannel):
             self.refuse(Refusal.BUSY)
 
     def dataReceived(self, data: bytes) -> None:
+        if len(self._first_bytes) < FIRST_BYTES and not self._is_closing:
+            self._first_bytes = with_first_bytes(self._first_bytes, data)
+            if why := wrong_protocol(self._first_bytes, Spoken.HTTP, self.site.balancers_key):
+                self.complain(why)
+                self._respondToBadRequestAndDisconnect()  # type: ignore[no-untyped-call]
         if not self._is_closing:
             self._input += data
             self._advance(at_once=True)
@@ -179,6 +187,16 @@ class LimitedChannel(HTTPChannel):
         """The address of the client, as ACLs name it."""
         transport: Any = self.transport
         return str(getattr(transport.getPeer(), "host", "127.0.0.1")).removeprefix("::ffff:")
+
+    @property
+    def port(self) -> int:
+        """The port of the client; 0 on a Unix socket."""
+        transport: Any = self.transport
+        return getattr(transport.getPeer(), "port", 0)
+
+    def complain(self, why: str) -> None:
+        """Log why it is closed."""
+        self.site.complaints.add(self.host, self.port, f"{self.site.name} listener: {why}")
 
     @property
     def is_blocked(self) -> bool:
@@ -379,6 +397,10 @@ class LimitedSite(Site):
 
     reactor: Reactor
     unread: Unread
+    #: Which listener it is, for the log.
+    name = "HTTP"
+    #: The setting that lists its load balancers, if it can have any.
+    balancers_key = ""
 
     noisy = False
     displayTracebacks = False
@@ -394,6 +416,7 @@ class LimitedSite(Site):
         self.bodies_bytes = 0
         self.bodies_limit_bytes = BODIES_BYTES
         self.open_channels: set[LimitedChannel] = set()
+        self.complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
 
     @property
     def is_full(self) -> bool:

@@ -17,12 +17,12 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from znoded.net.polled_transport import filter_input, hand_over
-from znoded.net.proxy_header import may_be_header
 from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.net.tls.contexts import TlsConnection, explained
 from znoded.net.tls.records import Records, UnwantedRequestError
+from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 
 #: A connection that sends more before it is answered does not wait in the handshake queue.
 HELLO_BYTES_MOST = 32 * 1024
@@ -35,6 +35,10 @@ SILENT_CONNECTIONS = 512
 CLOSE_WAIT_S = 10
 
 
+class NotTls(Exception):
+    """The other end speaks another protocol, which the text names."""
+
+
 @implementer(ISSLTransport)
 class TlsTransport(ProtocolWrapper):
     """The transport of the wrapped protocol. Producers and addresses are those of the transport under it."""
@@ -44,7 +48,7 @@ class TlsTransport(ProtocolWrapper):
     wrappedProtocol: Any
     _send: Callable[[bytes], object]
     _is_greeted = _has_shaken_hands = False
-    _sent_proxy_header = False
+    _first_bytes = b""
     #: What the client sent while its handshake waits for its turn.
     _hello = b""
     _error: Exception | None = None
@@ -106,12 +110,15 @@ class TlsTransport(ProtocolWrapper):
         hello, self._hello = self._hello, b""
         if hello:
             self._is_greeted = True
-            self._sent_proxy_header = may_be_header(hello)
             self._read_with(self._shake_hands)
             self.dataReceived(hello)
 
     def _shake_hands(self, data: bytes) -> bytes:
         records = self._records
+        self._first_bytes = with_first_bytes(self._first_bytes, data)
+        if why := wrong_protocol(self._first_bytes, Spoken.TLS, "proxy_protocol_from"):
+            self._fail(NotTls(f"it {why}"))
+            return b""
         try:
             if data:
                 self._connection.bio_write(data)
@@ -225,9 +232,7 @@ class TlsTransport(ProtocolWrapper):
         why = self._connection.refusal or (
             explained(self._error) if self._error else "the connection ended or timed out"
         )
-        if self._sent_proxy_header:
-            why = "it sent a PROXY header, but its address is not in proxy_protocol_from"
-        elif why in ("wrong version number", "http request", "packet length too long"):
+        if isinstance(self._error, NotTls) or why in ("wrong version number", "packet length too long"):
             why += " (the client does not speak TLS)"
         self.factory.complain(self.transport, f"TLS handshake failed: {why}")
 

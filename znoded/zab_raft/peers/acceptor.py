@@ -40,7 +40,7 @@ class Incoming(PeerConnection):
         super().__init__(acceptor.reactor)
         self._acceptor = acceptor
         self._accepting: Accepting | None = None
-        self._accepted = False
+        self._accepted = self._replied_blank = False
 
     def connectionMade(self) -> None:
         super().connectionMade()
@@ -52,6 +52,7 @@ class Incoming(PeerConnection):
             nonce, door = gate.levels.in_nonce(self._acceptor.random_bytes(NONCE_BYTES)), gate.proxy_door
             self._accepting = Accepting(gate.identity, gate.secret, nonce, door and bytes(door.secret))
             self.hello = self._accepting.greeted(payload)
+            self._replied_blank = gate.identity.blank
             self.say(self._accepting.reply)
             return
         try:
@@ -65,6 +66,9 @@ class Incoming(PeerConnection):
         else:
             why = gate.why_not_certificate(self.hello.identity, self.hello.purpose, self.transport, incoming=True)
             why = why or gate.why_not_dialler(self.hello)
+            if self._replied_blank and self.hello.purpose is not Purpose.ENTER:
+                # Even if it has joined since: the dialler knows only the identity in the reply.
+                why = why or f"member {gate.identity.number} {Cause.NOT_JOINED_YET}"
         if why:
             raise Mistrusted(why)
         self._accepted = True
@@ -85,7 +89,8 @@ class Incoming(PeerConnection):
             self._acceptor.guests.gone(self, by_other)
             return
         self._acceptor.known(self)
-        if by_other:
+        # A health check sends nothing, and a member that leaves after its hello has stopped or needs no answer now.
+        if by_other and (self.has_tls_error or (self.received_bytes and self._accepting is None)):
             self.refused(f"the connection closed during the handshake: {why}")
 
 

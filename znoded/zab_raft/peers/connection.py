@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol
 
+from OpenSSL import SSL
 from twisted.internet.address import UNIXAddress
 from twisted.internet.protocol import Protocol as TwistedProtocol
 from twisted.internet.protocol import connectionDone
@@ -20,6 +21,7 @@ from znoded.jute.primitives import JuteError
 from znoded.net.reactor.interface import Reactor
 from znoded.net.sender import sender_for
 from znoded.net.socket_options import allow_bulk, detect_dead_peer, fit_reads, push, retransmit_quickly, tcp_socket_of
+from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
 
 #: About so much is handed to the transport at once when it has room again.
@@ -120,6 +122,8 @@ class PeerConnection(TwistedProtocol):
         self._outlet: Outlet
         self._timeout: DelayedCall | None = None
         self._is_open = False
+        self._first_bytes = b""
+        self.has_tls_error = False
         self.closing = False
         self.received_bytes = 0
         self.heard_s = 0.0
@@ -142,6 +146,11 @@ class PeerConnection(TwistedProtocol):
         self.heard_s = self._reactor.seconds()
         if self.on_bytes:
             self.on_bytes(len(data))
+        if not self._is_open:
+            self._first_bytes = with_first_bytes(self._first_bytes, data)
+            if why := wrong_protocol(self._first_bytes, Spoken.PEER):
+                self.refuse(f"it {why}")
+                return
         start = 0
         try:
             while start < len(data):
@@ -159,6 +168,7 @@ class PeerConnection(TwistedProtocol):
         self._stop_timeout()
         self._outlet.close()
         by_other, self.closing = not self.closing, True
+        self.has_tls_error = isinstance(reason.value, SSL.Error)
         self.ended(by_other, reason.getErrorMessage())
 
     # What a subclass does

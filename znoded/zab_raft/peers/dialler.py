@@ -131,7 +131,10 @@ class Dialled(PeerConnection):
         else:
             self._take_verdict(payload)
             if self._purpose is not Purpose.ENTER:
-                self._accept_member(self._dialler.gate)
+                if why := self._why_not_member(self._dialler.gate):
+                    self.refuse(why)  # without a verdict: the acceptor reads frames by now
+                    return
+                self._dialler.gate.holders.add(self._raft_id, self.versions.process, self)
             self.opened.callback(self)
 
     def _take_verdict(self, payload: bytes) -> None:
@@ -143,14 +146,12 @@ class Dialled(PeerConnection):
                 self._dialler.gate.on_refused(refusal.cause)
             raise
 
-    def _accept_member(self, gate: Gate) -> None:
+    def _why_not_member(self, gate: Gate) -> str:
         if self.other.cell != gate.identity.cell:
-            raise Mistrusted(f"member {self._number} {Cause.NOT_JOINED_YET}")  # it has joined since its reply
+            return f"member {self._number} {Cause.NOT_JOINED_YET}"  # it has joined since its reply
         if self.other.raft_id != self._raft_id:
-            raise Mistrusted(why_not_expected(self.other, self._raft_id))
-        if why := gate.why_not_process(self.other, self.versions, self._address):
-            raise Mistrusted(why)
-        gate.holders.add(self._raft_id, self.versions.process, self)
+            return why_not_expected(self.other, self._raft_id)
+        return gate.why_not_process(self.other, self.versions, self._address)
 
     def refused(self, reason: str) -> None:
         self._refusal = Refused(reason)

@@ -159,11 +159,6 @@ def verdict(reason: str = "") -> bytes:
     return _head(_VERDICT_KIND) + reason.encode()[:REASON_BYTES_LIMIT]
 
 
-def is_handshake(data: bytes, start: int) -> bool:
-    """Whether the payload at `start` is of this handshake, and so was meant for a peer port."""
-    return data.startswith(_MAGIC, start)
-
-
 def _head(kind: int) -> bytes:
     return _HEAD.pack(_MAGIC, FORMAT, kind)
 

@@ -26,9 +26,10 @@ class RefusalLog:
         # Usual at a bootstrap: the first member dials the others before they have joined.
         is_expected = Cause.of(reason) is Cause.NOT_JOINED_YET
         if self._limit.admit((host, reason), is_counted=not is_expected):
-            level = LogLevel.info if is_expected else LogLevel.warn
+            level, outcome = (LogLevel.info, "postponed") if is_expected else (LogLevel.warn, "refused")
             reason = reason.replace(Cause.NOT_JOINED_YET, "has not joined a cluster yet")
-            log.emit(level, "peer connection with {where} refused: {reason}", where=where, reason=printable(reason))
+            text = "peer connection with {where} {outcome}: {reason}"
+            log.emit(level, text, where=where, outcome=outcome, reason=printable(reason))
 
 
 def _summarize(count: int) -> None:
