@@ -17,6 +17,7 @@ from znoded import __version__
 from znoded.cli.completion import register_shells
 from znoded.cli.suggestions import with_suggestion
 from znoded.platforms import IS_POSIX, UnsupportedPlatform, require_posix
+from znoded.process.journal import with_priority
 
 #: In the order of `--help`. Each is imported when it runs, so that none waits for the libraries of the others.
 COMMANDS_BY_TASK = {
@@ -150,7 +151,7 @@ def main(arguments: list[str] | None = None) -> int:
         with_suggestion(error).show()
         return error.exit_code
     except click.ClickException as error:
-        print(error.format_message(), file=sys.stderr)
+        print(with_priority(error.format_message(), "error"), file=sys.stderr)
         return error.exit_code
     except UnsupportedPlatform as error:
         print(error, file=sys.stderr)

@@ -26,7 +26,7 @@ _COMMON = (
     ServerOption("admin", "ADDRESS", "Where the web page, health, metrics and commands are served; '' for nowhere."),
     ServerOption("api", "ADDRESS", "Where the HTTP API is served."),
     ServerOption("log-format", "FORMAT", "Format of log lines: text or json. [default: text]"),
-    ServerOption("log-level", "LEVEL", "Log from this level up: debug, info (the default), warn or error."),
+    ServerOption("log-level", "LEVEL", "Lowest level to log: debug, info, warn or error. [default: info]"),
     ServerOption("workers", "N", "Number of further processes that share the client ports. [default: 0]"),
 )
 MEMBER_OPTIONS = (
