@@ -78,7 +78,7 @@ class OperatorAccess:
 
     def log_refusal(self, request: LimitedRequest, why: str) -> None:
         """Log that the credentials of a request were refused, at a limited rate."""
-        self._complaints.add(*request.peer, f"admin login: {why}")
+        self._complaints.add(*request.peer, f"admin login: {why}", "refused")
 
     def create_token(self) -> None:
         """Make the token file unless there is one. A failure, as on a full disk, is only logged."""

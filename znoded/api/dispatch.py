@@ -118,7 +118,7 @@ class Api(Resource):
             return identities_of(request.getHeader(b"authorization"), host, state.config, certified)
         except errors.ApiError as error:
             state.stats.auth_failures += 1
-            state.client_log.add(host, request.peer[1], f"API request refused: {error.body['message']}")
+            state.client_log.add(host, request.peer[1], f"API login: {error.body['message']}", "refused")
             raise
 
     def _count(self, operation: str, result: str) -> None:
@@ -248,6 +248,8 @@ def _is_browser_to_retry(request: Call, asked: Fields, error: errors.ApiError) -
 
 
 def _reply_error(request: Call, error: errors.ApiError) -> None:
+    if not request.is_gone:
+        request.channel.log_refusal(error.status, error.code, request.path)
     if isinstance(wait_ms := error.body.get("retry_after_ms"), int):
         request.setHeader(b"retry-after", b"%d" % -(-wait_ms // 1000))
     if error.status == 401:

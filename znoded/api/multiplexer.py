@@ -177,7 +177,7 @@ class Multiplexer:
             self.channel.written(len(data))
 
     def _refuse(self, call: int, error: errors.ApiError) -> None:
-        self.site.count_refusal(error)
+        self.site.count_refusal(self.channel, error)
         self.send(call, error.status, error.encoded)
 
     def deactivate(self, call: MultiplexedCall) -> None:

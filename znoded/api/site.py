@@ -121,12 +121,13 @@ class ApiSite(LimitedSite):
             error = errors.busy() if refusal is Refusal.BUSY else errors.value_too_large(self.value_limit_bytes)
         if refusal is Refusal.BODY_TOO_LARGE:
             self.backend.limiter.hit("frame_bytes", channel.host, "an API request is refused")
-        self.count_refusal(error)
+        self.count_refusal(channel, error)
         return error.status, error.code, error.encoded
 
-    def count_refusal(self, error: errors.ApiError) -> None:
+    def count_refusal(self, channel: ApiChannel, error: errors.ApiError) -> None:
         """A request reached no handler."""
         self.requests[NO_OPERATION, error.code] += 1
+        channel.log_refusal(error.status, error.code)
 
     def metrics(self) -> Iterator[Metric]:
         """For /metrics. docs/reference/metrics.md names each with its unit."""

@@ -180,8 +180,15 @@ class FrontEnd(Generic[BackendT]):
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Any:
         """Start the back end, and serve when that has fired. Fails with the error that says what is in the way."""
         self.delivery.follow_audit_settings()
-        if self.delivery.auditor is not None:
-            self.delivery.auditor.server("serverStart", "success")
+        result = "failure"
+        try:
+            yield from self._start(start_backend)
+            result = "success"
+        finally:
+            if self.delivery.auditor is not None:
+                self.delivery.auditor.server("serverStart", result)
+
+    def _start(self, start_backend: Callable[[], Deferred[None]]) -> Any:
         starting = start_backend()
         waits_for_peers = not self.backend.standalone and not starting.called
         if waits_for_peers:

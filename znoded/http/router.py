@@ -93,6 +93,8 @@ class Router(Resource):
             error = RouteError(HTTPStatus.INTERNAL_SERVER_ERROR, "internal", "internal error; see the member's log")
         if (worded := route or next(iter(self._match(path)[0].values()), None)) and worded.reword:
             error = worded.reword(error)
+        if not request.is_gone:
+            request.channel.log_refusal(error.status, error.code, request.path)
         if not request.startedWriting:
             _send(request, json_reply(error.body, error.status))
         elif not request.is_gone:
@@ -110,7 +112,12 @@ class Router(Resource):
             target = request.uri[:MAX_LOGGED_CHARACTERS].decode(errors="replace")
             caller = self.gate.name_of(request)
             log.info("admin request {method} {target!r} by {caller}", method=route.method, target=target, caller=caller)
-        answer = await route.handler(self._owners[route], call)
+        try:
+            answer = await route.handler(self._owners[route], call)
+        except RouteError as error:
+            if route.is_logged:
+                log.info("{target!r} by {caller} failed: {error}", target=target, caller=caller, error=error.code)
+            raise
         if isinstance(answer, Download):
             await answer.send(request)
         else:

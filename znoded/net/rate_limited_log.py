@@ -8,6 +8,7 @@ from typing import Any
 
 from twisted.logger import Logger, LogLevel
 
+from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor
 
 PERIOD_S = 60.0
@@ -113,11 +114,12 @@ class ClientLog:
         self._closed = RateLimitedLog(log, seconds, _summarize_closed, LINES_IN_ALL, LINES_PER_ADDRESS)
         self._subjects = RateLimitedLog(log, seconds, lambda _count: None, max_per_key=LINES_PER_SUBJECT)
 
-    def add(self, host: str, port: int, what: str) -> None:
-        """Something to say about the client at an address."""
+    def add(self, host: str, port: int, what: str, outcome: str = "closed") -> None:
+        """Log why the client at an address was closed or refused. Lines beyond the limit have the level debug."""
         number = self._closed.admit(host)
-        if number:
-            log.info("closed {host}:{port}: {what}", host=host, port=port, what=printable(what))
+        if number or threshold.is_debug:
+            level = LogLevel.info if number else LogLevel.debug
+            log.emit(level, outcome + " {host}:{port}: {what}", host=host, port=port, what=printable(what))
         if number == LINES_PER_ADDRESS:
             log.info("suppressing further log lines about {host} for the rest of this minute", host=host)
 

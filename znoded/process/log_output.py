@@ -50,7 +50,7 @@ def file_output(file: LogFile | None, log_format: str) -> LogOutput:
 
 def syslog_output(prefix: str, log_format: str) -> LogOutput:
     """Log to syslog, each event with the priority of its level."""
-    opened: Any = SyslogObserver(prefix)  # type: ignore[no-untyped-call]
+    opened: Any = SyslogObserver(prefix)
     send_text = LegacyLogObserverWrapper(opened.emit)
 
     def send(event: LogEvent) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from znoded.config import Config, Limits
+from znoded.server import debug_log
 from znoded.server.availability import Availability
 from znoded.server.connection import ClientConnection, Received
 from znoded.server.delivery.delivery import Delivery
@@ -73,6 +74,8 @@ class Connections:
 
     def connection_lost(self, connection: ClientConnection) -> None:
         """A client's connection is gone. Its session goes on until its timeout."""
+        if connection.session_id:
+            debug_log.client(connection, "disconnected")
         self._expiry_log.report([connection.live])
         if self._delivery.auditor is not None:
             self._delivery.auditor.connection_lost(connection)

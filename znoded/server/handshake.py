@@ -14,9 +14,11 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ConnectRequest
+from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.net.wrong_protocol import Spoken, wrong_protocol
+from znoded.server import debug_log
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend, OpenSession
 from znoded.server.cluster_probe import answer_to
@@ -69,6 +71,12 @@ def _why_no_connect_request(data: bytes, length: int) -> str:
         return why
     sizes = f"{CONNECT_REQUEST_BYTES} to {MAX_CONNECT_REQUEST_BYTES}"
     return f"sent a first frame of {length} bytes, but a connect request has {sizes}"
+
+
+def _refuse(connection: ClientConnection, session_id: int, why: str) -> None:
+    """Close without an answer, so that the client tries again, here or elsewhere."""
+    debug_log.client(connection, f"handshake refused: {why}", session_id)
+    connection.abort()
 
 
 class Handshake:
@@ -158,6 +166,8 @@ class Handshake:
 
     def _answer_word(self, connection: ClientConnection, answer: bytes) -> None:
         if not connection.has_ended:
+            if answer.startswith(b" is not executed", 4):
+                debug_log.client(connection, f"four-letter word {answer[:4].decode()} refused (words.allow)")
             if answer:
                 connection.put(answer)
             connection.close_when_answered()
@@ -175,21 +185,22 @@ class Handshake:
         availability = self._availability
         is_read_only = availability.is_read_only
         if availability.is_draining or (availability.turns_clients_away and not (is_read_only and request.read_only)):
-            connection.abort()
+            _refuse(connection, request.session_id, "this server is draining or not serving")
             return
         live = self._session_of(request) if request.session_id and not is_read_only else None
         if live is not None and live.session_id in state.tree.moves.ending:
-            connection.abort()  # not told that it has expired until it has, and its ephemerals are gone
+            # Not told that it has expired until it has, and its ephemerals are gone.
+            _refuse(connection, request.session_id, "its tenant has moved")
             return
         if live is not None and live.session_id in availability.sent_away:
             availability.sent_away.remove(live.session_id)
             if state.monotonic_ms() + RETRY_MS < live.heard_ms + live.timeout_ms:
-                connection.abort()
+                _refuse(connection, request.session_id, "the client was sent to another server")
                 return
         config = state.config
         timeout_ms = min(max(request.timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
         if live is not None and not self.resumes.admit(connection, live, timeout_ms, self._backend.writable):
-            connection.abort()
+            _refuse(connection, request.session_id, "the session cannot be resumed here now")
             return
         if (availability.has_storm or len(self.new_sessions)) and connection.client_has_closed:
             connection.abort()  # it gave up in the listen backlog: work for it would make the next ones give up too
@@ -204,7 +215,7 @@ class Handshake:
         connection.read_only_byte = request.read_only is not None
         is_current = (is_confirmed or confirm is None) and not is_read_only
         if is_behind and is_current and live is None and (self._router is not None or state.tree.moves.by_name):
-            self._turn_away(connection)  # its zxid is another cell's, which this one may never reach
+            self._turn_away(connection, request.session_id)  # this cell may never reach its zxid, another cell's
             return
         if is_behind:
             # The client must look for another member. ZooKeeper closes without an answer, too.
@@ -220,7 +231,7 @@ class Handshake:
         elif live is not None:
             self._resume(connection, live, timeout_ms)
         elif request.session_id:
-            self._turn_away(connection)
+            self._turn_away(connection, request.session_id)
         else:
             self.new_sessions.ask(connection, timeout_ms)
 
@@ -243,7 +254,7 @@ class Handshake:
         if is_confirmed:
             self._connect(connection, request, is_confirmed)
         else:
-            connection.abort()
+            _refuse(connection, request.session_id, "the leader did not confirm that this server is current")
 
     def _open(self, connection: ClientConnection, timeout_ms: int) -> None:
         state = self._state
@@ -254,7 +265,7 @@ class Handshake:
             return
         connection.state = OPENING
         if not self._open_session(self._first_attach, timeout_ms, partial(self._assigned, connection, [])):
-            connection.abort()
+            _refuse(connection, 0, "this server takes no writes now")
 
     def _assigned(self, connection: ClientConnection, earlier_ids: list[int], session_id: int) -> None:
         if earlier_ids:
@@ -263,7 +274,7 @@ class Handshake:
             earlier_ids.append(session_id)
             self._opening[session_id, self._first_attach] = connection
         else:
-            connection.abort()
+            _refuse(connection, 0, "no session id was assigned")
 
     def open_unconnected(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
         """Propose a session that no connection waits for; see `OpenSession`."""
@@ -286,18 +297,18 @@ class Handshake:
         state = self._state
         if error:
             if connection := self._opening.pop((session_id, attach), None):
-                connection.abort()
+                _refuse(connection, session_id, "the session id was used before")
             return
         session = state.tree.sessions[session_id]
         live = state.sessions.add(session_id, session.timeout_ms, shared(state.monotonic_ms()), session.attach)
-        self._let_in(live, session.password)
+        self._let_in(live, session.password, "opened")
 
     def _resume(self, connection: ClientConnection, live: LiveSession, timeout_ms: int) -> None:
         session = self._state.tree.sessions[live.session_id]
         # What the session sent on its old connection takes effect before anything it sends on this one, or never.
         live.attach_asked = attach = self._next_attach(max(session.attach, live.attach_asked))
         if not self._backend.propose_attach(attach_session(wall_ms(), session.id, attach, timeout_ms)):
-            connection.abort()
+            _refuse(connection, session.id, "this server takes no writes now")
             return
         connection.state = OPENING
         self._opening[session.id, attach] = connection
@@ -311,10 +322,11 @@ class Handshake:
         if error or live is None:
             connection = self._opening.pop((session_id, attach), None)
             if connection is not None and error == ErrorCode.SESSION_EXPIRED:
-                self._turn_away(connection)
+                self._turn_away(connection, session_id)
                 connection.server.flusher.flush_later(connection)
             elif connection is not None:
-                connection.abort()  # another one was later; its client comes back, if it still wants the session
+                # Another one was later; its client comes back, if it still wants the session.
+                _refuse(connection, session_id, "another connection has the session")
             return
         if live.former is not None:
             live.former.abort()
@@ -323,7 +335,7 @@ class Handshake:
         session = state.tree.sessions[session_id]
         live.attach = attach
         state.sessions.renew(live, session.timeout_ms, state.monotonic_ms())
-        self._let_in(live, session.password)
+        self._let_in(live, session.password, "resumed")
 
     def _detach(self, live: LiveSession, connection: ClientConnection, attach: int) -> None:
         """The session goes on without this connection. One that another member took may read on, as in ZooKeeper.
@@ -338,18 +350,19 @@ class Handshake:
         else:
             live.former = connection
 
-    def _turn_away(self, connection: ClientConnection) -> None:
+    def _turn_away(self, connection: ClientConnection, session_id: int) -> None:
         """The session is gone, or never was this client's."""
+        debug_log.client(connection, "handshake refused: the session has ended, or the password is wrong", session_id)
         self._respond(connection, 0, 0, bytes(PASSWORD_BYTES))
         connection.finish()
 
-    def _let_in(self, live: LiveSession, password: bytes) -> None:
+    def _let_in(self, live: LiveSession, password: bytes, how: str) -> None:
         """Open the connection that asked for this hold of the session, if it is here and still there."""
         connection = self._opening.pop((live.session_id, live.attach), None)
         if connection is None or connection.state is not OPENING:
             return
         if not self._leases.admit(connection, live):
-            connection.abort()
+            _refuse(connection, live.session_id, "this server has no lease for the session")
             return
         self.forget(connection)
         live.connection = connection
@@ -361,6 +374,9 @@ class Handshake:
         connection.last_xid = 0
         connection.last_zxid = self._state.zxid
         connection.state = OPEN
+        if threshold.is_debug:
+            debug_log.client(connection, f"{how} with a timeout of {live.timeout_ms} ms")
+            debug_log.logins(connection)
         self._respond(connection, live.timeout_ms, live.session_id, password)
         connection.server.flusher.flush_later(connection)
 
@@ -368,13 +384,14 @@ class Handshake:
         """Serve a client that asked for it with what is known here. It keeps its session if it has one."""
         state = self._state
         if request.session_id and not state.tree.cell_secret:
-            connection.abort()  # nothing is applied here yet, so that no password can be judged
+            # Nothing is applied here yet, so that no password can be judged.
+            _refuse(connection, request.session_id, "this server has no data yet")
             return
         password = password_if_not_over(state.tree, request.session_id) if request.session_id else None
         if password and hmac.compare_digest(password, request.password or b""):
             session_id = request.session_id
         elif request.session_id:
-            self._turn_away(connection)
+            self._turn_away(connection, request.session_id)
             return
         else:
             session_id, password = state.next_session_id(), secrets.token_bytes(PASSWORD_BYTES)
@@ -383,6 +400,7 @@ class Handshake:
         connection.forbid_writes()
         connection.is_serializable = True
         connection.state = OPEN
+        debug_log.client(connection, "resumed read-only" if request.session_id else "opened read-only")
         self._respond(connection, timeout_ms, session_id, password)
 
     def _respond(self, connection: ClientConnection, timeout_ms: int, session_id: int, password: bytes) -> None:

@@ -24,7 +24,8 @@ from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
 from znoded.net.http.backpressure import Unread
-from znoded.net.rate_limited_log import ClientLog
+from znoded.net.log_level import threshold
+from znoded.net.rate_limited_log import ClientLog, printable
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.net.wrong_protocol import FIRST_BYTES, Spoken, with_first_bytes, wrong_protocol
@@ -193,6 +194,13 @@ class LimitedChannel(HTTPChannel):
         """The port of the client; 0 on a Unix socket."""
         transport: Any = self.transport
         return getattr(transport.getPeer(), "port", 0)
+
+    def log_refusal(self, status: int, code: str, path: bytes = b"") -> None:
+        """Log an error answer at the level debug. Its message and the query are left out: they may have secrets."""
+        if threshold.is_debug:
+            request = f"{self.site.name} request {printable(path.decode(errors='replace'))}".rstrip()
+            text, address = "{request} of {address} refused: {code} ({status:d})", f"{self.host}:{self.port}"
+            log.debug(text, event="http_refused", request=request, address=address, code=code, status=status)
 
     def complain(self, why: str) -> None:
         """Log why it is closed."""

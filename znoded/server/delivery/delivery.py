@@ -14,7 +14,9 @@ from operator import attrgetter
 
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
+from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import wall_ms
+from znoded.server import debug_log
 from znoded.server.availability import Availability
 from znoded.server.connection import OPEN, ClientConnection
 from znoded.server.delivery.auditor import Auditor
@@ -101,7 +103,7 @@ class Delivery:
         to_flush = self._flusher.to_flush
         pack = REPLY.pack
         lagging = self._flusher.lagging
-        auditor = self.auditor
+        auditor, is_debug = self.auditor, threshold.is_debug
         sampler = state.load.commands
         gap = sampler.gap
         for command in commands:
@@ -137,6 +139,8 @@ class Delivery:
                 continue
             # The oldest write of this connection was applied: answer it, and what waited for it.
             xid, _, connection.last_received = pending.popleft()
+            if is_debug:
+                debug_log.write_answered(connection, xid, command, error, body)
             length = REPLY_HEADER_BYTES + len(body)
             connection.out.append(pack(length, xid, tree.zxid, error) + body)
             connection.out_bytes += 4 + length
@@ -260,6 +264,8 @@ class Delivery:
         # Not while the log is replayed.
         if live is not None and sequence == EXPIRY_SEQUENCE and self._availability.serving:
             self._expiry_log.expired(live, state.number)
+        if live is not None and live.address:
+            debug_log.session(session_id, live.address, "expired" if sequence == EXPIRY_SEQUENCE else "closed")
         if live is not None and live.former is not None:
             live.former.abort()
         if live is None or live.connection is None:

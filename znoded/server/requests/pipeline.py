@@ -24,7 +24,9 @@ from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
 from znoded.login_schemes import SASL
+from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.server import debug_log
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, ClientConnection
@@ -318,6 +320,8 @@ class Pipeline:
                             error, body, stat = self._read_and_watch(connection, op, path, verdict)
                         else:
                             error, body, stat = read(tree, op, path, connection.identities, verdict)
+                        if error and threshold.is_debug:
+                            debug_log.refused(connection, xid, error, op, encode_buffer(path))
                         length = REPLY_HEADER_BYTES + len(body) + len(stat)
                         out.append(pack(length, xid, zxid, error))
                         out.append(body)
@@ -534,7 +538,8 @@ class Pipeline:
         elif op in NOT_READ_ONLY and connection.is_read_only:
             self.refuse(connection, xid, ErrorCode.NOT_READ_ONLY)
         elif op in CHANGES and not connection.owns_session:
-            connection.abort()  # its session has moved on to another member
+            debug_log.client(connection, "write refused: the session has moved to another server")
+            connection.abort()
         elif op == Op.RECONFIG and self._backend.writable:
             self._reconfig(connection, xid, record)
         elif op in CHANGES or op in connection.writes:  # of the member's own sessions, a TXN is one
@@ -575,6 +580,8 @@ class Pipeline:
                 reply = answer(connection, record)
             except JuteError:
                 reply = ErrorCode.MARSHALLING_ERROR, b""
+            if reply[0] and threshold.is_debug:
+                debug_log.refused(connection, xid, reply[0], op, record)
             body, stat = reply[1], reply[2] if len(reply) == 3 else b""
             body_bytes = len(body) + len(stat)
             connection.put(REPLY.pack(REPLY_HEADER_BYTES + body_bytes, xid, self._tree.zxid, reply[0]))
@@ -635,6 +642,8 @@ class Pipeline:
         if not self._limiter.admit_login(connection, gained):
             return
         connection.add_identities(gained)
+        if gained:
+            debug_log.logins(connection)
         is_serializable = auth.reads_serializable(request)
         if is_serializable is not None:
             connection.is_serializable = is_serializable
@@ -672,6 +681,8 @@ class Pipeline:
             code = ErrorCode.SESSION_CLOSED_REQUIRE_AUTH if is_required else ErrorCode.AUTH_FAILED
             self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, code, no_token))
             return
+        if connection.sasl is None:
+            debug_log.logins(connection)
         self._in_turn(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK, encode_buffer(answer)))
 
     def _reconfig(self, connection: ClientConnection, xid: int, record: bytes) -> None:
@@ -712,6 +723,8 @@ def _send(connection: ClientConnection, xid: int, frame: bytes) -> None:
 
 def _send_last(connection: ClientConnection, xid: int, frame: bytes) -> None:
     """The same, and close the connection behind it."""
+    if error := REPLY.unpack_from(frame)[3]:
+        debug_log.refused(connection, xid, error)
     connection.put(frame)
     connection.finish()
 

@@ -6,6 +6,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 
 from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.server import debug_log
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.connection import OPENING, ClientConnection
@@ -105,6 +106,7 @@ class NewSessions:
             if connection.has_ended:
                 continue
             if self._availability.is_draining or self._availability.turns_clients_away or connection.client_has_closed:
+                debug_log.client(connection, "handshake refused: this server stopped serving, or the client gave up")
                 connection.abort()
             else:
                 self._open(connection, timeout_ms)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from znoded.server import debug_log
 from znoded.server.handshake import Handshake
 from znoded.server.sessions.expiry_log import ExpiryLog
 from znoded.server.sessions.leases import Leases
@@ -29,6 +30,7 @@ class UnconnectedSessions:
         """Its client has this address, which the log of an expiry shows."""
         if (live := self._state.sessions.get(session_id)) is not None:
             self._expiry_log.connected(live, address)
+            debug_log.session(live.session_id, address, "opened by the HTTP API")
             self._expiry_log.report([live])
 
     def heard(self, *sessions: LiveSession) -> None:
