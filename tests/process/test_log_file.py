@@ -6,6 +6,8 @@ import fcntl
 import os
 from pathlib import Path
 
+from twisted.logger import capturedLogs, formatEvent
+
 from znoded.process.log_file import ROTATE_BYTES, LogFile
 
 
@@ -56,3 +58,18 @@ def test_the_old_file_stays_in_use_while_no_new_one_can_be_made(tmp_path: Path) 
     (tmp_path / "logs").rename(tmp_path / "moved")
     log.write("kept\n")
     assert contents(tmp_path / "moved") == {"z.log": "kept\n"}
+
+
+def test_a_file_that_cannot_be_reopened_is_reported_once_and_loses_no_line(tmp_path: Path) -> None:
+    path = tmp_path / "z.log"
+    log = LogFile(str(path))
+    path.rename(tmp_path / "old.log")
+    path.mkdir()
+    with capturedLogs() as events:
+        log.write("one\n")
+        log.write("two\n")
+        path.rmdir()
+        log.write("three\n")
+    (event,) = events
+    assert formatEvent(event).startswith(f"cannot start a new {path}: Is a directory")
+    assert contents(tmp_path) == {"old.log": "one\ntwo\n", "z.log": "three\n"}

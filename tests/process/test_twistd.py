@@ -122,6 +122,12 @@ def test_signals_reopen_and_rotate_the_log_file(tmp_path: Path) -> None:
         process.send_signal(signal.SIGUSR1)
         wait_until(lambda: "received SIGUSR1" in log.read_text(), ignoring=OSError)
         assert "received SIGHUP" in (tmp_path / "z.log.1").read_text()
+        (kept := tmp_path / "kept.log").hardlink_to(log)
+        (tmp_path / "link").symlink_to("no/such/file")
+        (tmp_path / "link").replace(log)
+        process.send_signal(signal.SIGHUP)
+        wait_until(lambda: "#error] received SIGHUP: cannot start a new" in kept.read_text())
+        assert "was reopened" not in kept.read_text()
 
 
 @pytest.mark.parametrize("prelude", [MISSING, REFUSED], ids=["missing", "refused"])
@@ -211,3 +217,14 @@ def test_an_ipv4_client_of_a_dual_stack_port_is_known_by_its_ipv4_address(tmp_pa
         with pytest.raises(NoAuthError):
             ipv6.get("/ipv4")
         assert " /127.0.0.1:" in word(port, "cons", "::1")
+
+
+@pytest.mark.parametrize(("option", "priority"), [("--log-level=loud", "<3>"), ("--data-dir=/dev/null/data", "<2>")])
+def test_a_failed_start_has_its_priority_in_the_journal(tmp_path: Path, option: str, priority: str) -> None:
+    (journal := tmp_path / "journal").touch()
+    environment = {**ENVIRONMENT, "JOURNAL_STREAM": f"{journal.stat().st_dev}:{journal.stat().st_ino}"}
+    with running(command(*FOREGROUND, *member(free_port(), option)), tmp_path, journal, env=environment) as process:
+        assert process.wait(TIMEOUT_S) == 1
+    prefixes = {line[:3] for line in journal.read_text().splitlines()}
+    assert priority in prefixes
+    assert prefixes <= {priority, "<4>", "<6>"}

@@ -30,7 +30,7 @@ Make = Callable[..., Member]
 
 
 def lines(events: Sequence[LogEvent]) -> list[str]:
-    return [text for text in map(formatEvent, events) if "refused" in text]
+    return [text for text in map(formatEvent, events) if "refused" in text or "postponed" in text]
 
 
 def beat(sender: int, to: int, term: int = 1) -> Heartbeat:

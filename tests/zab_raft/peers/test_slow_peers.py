@@ -11,15 +11,16 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
+from znoded.jute.frames import frame
 from znoded.net.rate_limited_log import PERIOD_S
 from znoded.net.sender import DirectSender
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.acceptor import Acceptor, Incoming
 from znoded.zab_raft.peers.connection import HANDSHAKE_TIMEOUT_S, Outlet
 from znoded.zab_raft.peers.gate import Gate
-from znoded.zab_raft.peers.handshake import Hello
+from znoded.zab_raft.peers.handshake import Dialling, Hello, Purpose, Refused
 from znoded.zab_raft.peers.holders import Holders
-from znoded.zab_raft.peers.identity import Identity
+from znoded.zab_raft.peers.identity import NO_CLUSTER, NO_RAFT_ID, Identity
 from znoded.zab_raft.peers.incarnations import Incarnations
 from znoded.zab_raft.peers.refusal_log import LINES_LIMIT, RefusalLog
 
@@ -52,6 +53,24 @@ def test_a_slow_handshake_is_cut_off(tmp_path: Path) -> None:
     assert [formatEvent(event) for event in events] == [
         "peer connection with 10.0.0.9:4711 refused: no handshake within 5 s"
     ]
+
+
+def test_a_member_that_joins_during_a_handshake_postpones_it(tmp_path: Path) -> None:
+    clock, blank = Clock(), Identity(NO_CLUSTER, 1, NO_RAFT_ID, OWN.incarnation)
+    gate = Gate(blank, "", b"", holders=Holders(float), incarnations=Incarnations(str(tmp_path)))
+    connection = Acceptor(clock, gate, RefusalLog(clock.seconds), NoGuests(), bytes).buildProtocol(None)
+    connection.makeConnection(transport := StringTransport())
+    other = Identity(OWN.cell, 2, 2, b"2" * 16)
+    dialling = Dialling(Hello(Purpose.FRAMES, other, 1, "", gate.levels.in_nonce(bytes(32))), b"")
+    connection.dataReceived(frame(dialling.hello))
+    dialling.replied(transport.value()[4:])
+    transport.clear()
+    gate.identity = OWN
+    with capturedLogs() as events:
+        connection.dataReceived(frame(dialling.proof))
+    with pytest.raises(Refused, match=Cause.NOT_JOINED_YET):
+        dialling.judged(transport.value()[4:])
+    assert [(event["log_level"], event["outcome"]) for event in events] == [(LogLevel.info, "postponed")]
 
 
 def test_refusals_are_logged_once_a_minute_and_never_as_a_flood() -> None:
