@@ -49,8 +49,9 @@ def wrong_protocol(first_bytes: bytes, expected: Spoken, balancers_key: str = ""
     spoken = next((each for each, beginning in _BEGINNINGS.items() if beginning.match(first_bytes)), expected)
     if spoken is expected:
         return ""
+    if spoken is Spoken.PROXY and balancers_key:
+        return f"sent a PROXY header, but its address is not in {balancers_key}"
     if spoken is Spoken.PROXY:
-        why = f"its address is not in {balancers_key}" if balancers_key else "this port takes none"
-        return f"sent a PROXY header, but {why}"
+        return "sent a PROXY header, but this port takes none"
     advice = _ADVICE.get((spoken, expected))
     return f"seems to speak {spoken} instead of {expected}" + (f": {advice}" if advice else "")
