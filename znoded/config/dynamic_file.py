@@ -33,9 +33,21 @@ class DynamicFile:
         self.path = dynamic or zoo_cfg or ""
 
     def server_lines(self) -> dict[int, str]:
-        """Member number -> the value of its line, as written. Raises OSError or ValueError."""
+        """Member number -> the value of its line, as written but without a TLS port. Raises OSError or ValueError."""
+        return {number: ";".join(parts[:2]).rstrip("; ") for number, parts in self._parts().items()}
+
+    def _parts(self) -> dict[int, list[str]]:
         keys = javaproperties.loads(_read(self.path)[0])
-        return {int(match[1]): value for key, value in keys.items() if (match := _SERVER_KEY.fullmatch(key))}
+        return {int(match[1]): text.split(";") for key, text in keys.items() if (match := _SERVER_KEY.fullmatch(key))}
+
+    def _with_tls_ports(self, lines: str) -> str:
+        """Add the TLS ports that the file has. The membership does not know them."""
+        ports = {f"server.{number}": "".join(parts[2:3]).strip() for number, parts in self._parts().items()}
+        text = ""
+        for line in lines.splitlines():
+            port = ports.get(line.partition("=")[0])
+            text += f"{line}{';' if ';' in line else ';;'}{port}\n" if port else f"{line}\n"
+        return text
 
     def write(self, lines: str, version: int, drop_client_port: bool) -> None:
         """Store these server lines. `drop_client_port`: the member's own line overrides `clientPort` from now on.
@@ -43,6 +55,7 @@ class DynamicFile:
         A dynamic file without a version in its name is rewritten too: start scripts of containers name it again in each
         new zoo.cfg. So is any dynamic file if zoo.cfg is read-only. Raises OSError or ValueError if `path` is stale.
         """
+        lines = self._with_tls_ports(lines)
         if self._zoo_cfg is not None:
             try:
                 self.path = self._switch(self._zoo_cfg, lines, version, drop_client_port)

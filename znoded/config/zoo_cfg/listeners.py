@@ -22,18 +22,31 @@ def _interface(text: str) -> str:
     raise ValueError("a host name or an IP address")
 
 
-def put_client(result: Translation) -> None:
-    """`clientPort` and the end of the own server line both count; the address that is not a wildcard is bound."""
-    origin, number, host = "clientPort", result.get("clientPort", port), result.get("clientPortAddress", _interface)
-    backlog = result.get("clientPortListenBacklog", integer) or 0
+def _client_port(result: Translation, is_secure: bool) -> tuple[str, int | None, str | None]:
+    """The setting that gives a client port, the port and its host.
+
+    The key and the end of the own server line both count; the address that is not a wildcard is bound.
+    """
+    origin = "secureClientPort" if is_secure else "clientPort"
+    number, line_host, line_port = result.get(origin, port), "", None
     key, line = own_line(result) or ("", None)
-    if line and line.client_port is not None:
-        if number is None:
-            origin, number = key, line.client_port
-        elif number != line.client_port:
-            result.note(origin, f"{number} is used, but {key} says {line.client_port}; ZooKeeper would refuse this")
-        if (host or "") in WILDCARDS:
-            host = line.client_host or host
+    if line:
+        line_host = line.secure_host if is_secure else line.client_host
+        line_port = line.secure_port if is_secure else line.client_port
+    if is_secure and number is None and line_port is None:
+        return origin, None, None
+    host = result.get(f"{origin}Address", _interface)
+    if line_port is not None and number is None:
+        origin, number = key, line_port
+    elif line_port not in (None, number):
+        result.note(origin, f"{number} is used, but {key} says {line_port}; ZooKeeper would refuse this")
+    return origin, number, line_host or host if (host or "") in WILDCARDS else host
+
+
+def put_client(result: Translation) -> None:
+    """The client port without TLS."""
+    origin, number, host = _client_port(result, is_secure=False)
+    backlog = result.get("clientPortListenBacklog", integer) or 0
     if not number and result.result("client.tls.listen"):  # whoever writes 0 wants no plain port, not a random one
         result.put("client.listen", [], origin)
         return
@@ -45,14 +58,13 @@ def put_client(result: Translation) -> None:
 
 
 def put_tls(result: Translation) -> None:
-    """`secureClientPort`, and `client.portUnification` for TLS on the plain port."""
-    has_port, is_unified = "secureClientPort" in result.settings, result.get("client.portUnification", is_on)
-    if not (has_port or is_unified):
-        return
-    number, host = result.get("secureClientPort", port), result.get("secureClientPortAddress", _interface)
-    asked_by = "secureClientPort" if has_port else "client.portUnification"
-    if has_port and number is None:
-        return
+    """The client port with TLS, and `client.portUnification` for TLS on the plain port."""
+    asked_by, number, host = _client_port(result, is_secure=True)
+    is_unified = result.get("client.portUnification", is_on)
+    if number is None:
+        if asked_by in result.settings or not is_unified:
+            return
+        asked_by = "client.portUnification"
     if tls.put_table(result, "client.tls", tls.CLIENTS, asked_by, tls.client_auth(tls.CLIENTS, result)):
         result.put("client.tls.listen", [] if number is None else [bound_at(number, host or "")], asked_by)
         if is_unified:

@@ -15,7 +15,7 @@ from znoded.config.zoo_cfg.translation import Translation, boolean, integer
 from znoded.config.zoo_cfg.weights import check_quorum_is_a_majority
 from znoded.input_files import read_text
 
-LINE_FORM = "HOST:PEER_PORT:ELECTION_PORT[:participant|:observer][;[HOST:]CLIENT_PORT]"
+LINE_FORM = "HOST:PEER_PORT:ELECTION_PORT[:participant|:observer][;[[HOST:]CLIENT_PORT][;[HOST:]TLS_PORT]]"
 #: On each of these Java listens on every interface, for IPv4 and IPv6.
 WILDCARDS = ("", "::", *EVERY_INTERFACE)
 _HOST = r"\[[^\]]+\]|[^:\[\]]*"
@@ -37,18 +37,28 @@ class ServerLine:
     #: Empty: every interface.
     client_host: str
     client_port: int | None
+    secure_host: str
+    secure_port: int | None
 
 
 def server_line(text: str) -> ServerLine:
     """Parse a line; of several addresses the first counts. Raises ValueError with the right form."""
     addresses, _, client_part = text.rstrip(";").partition(";")
     peers = [match for address in addresses.split("|") if (match := _PEER.fullmatch(address.strip()))]
-    client = _CLIENT.fullmatch(client_part.strip())
-    if len(peers) != addresses.count("|") + 1 or (client_part and not client):
+    if len(peers) != addresses.count("|") + 1:
         raise ValueError(LINE_FORM)
     observer = any((peer[3] or "").lower() == "observer" for peer in peers)
-    client_host, client_port = (client[1] or "", int(client[2])) if client else ("", None)
-    return ServerLine(_host(peers[0][1]), int(peers[0][2]), observer, client_host and _host(client_host), client_port)
+    plain, _, secure = client_part.partition(";")
+    return ServerLine(_host(peers[0][1]), int(peers[0][2]), observer, *_listener(plain), *_listener(secure))
+
+
+def _listener(text: str) -> tuple[str, int | None]:
+    """The host and the port of `[HOST:]PORT`, which may be left out. Raises ValueError."""
+    if not text.strip():
+        return "", None
+    if not (match := _CLIENT.fullmatch(text.strip())):
+        raise ValueError(LINE_FORM)
+    return _host(match[1]) if match[1] else "", int(match[2])
 
 
 def _host(text: str) -> str:

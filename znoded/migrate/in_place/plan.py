@@ -330,6 +330,8 @@ def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
         line, host = server_line(offer.lines[str(server)]), host_of(server, offers)
         election_port = re.findall(r":([0-9]+)", re.sub(r"\[.*?\]", "", offer.lines[str(server)]))[1]
         client = f";{address_of(offer.plain, host)}" if offer.plain else ""
+        if offer.secure and plan.offer.secure and "secureClientPort" not in keys:
+            client = f"{client or ';'};{address_of(offer.secure, host)}"
         role = "observer" if line.observer else "participant"
         keys[f"server.{server}"] = f"{host}:{line.port}:{election_port}:{role}{client}"
     return {
