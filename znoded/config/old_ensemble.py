@@ -36,9 +36,9 @@ class OldServer:
     @classmethod
     def of_line(cls, number: int, line: ServerLine, more: Iterable[str] = ()) -> OldServer:
         """`more` are the client addresses that the file gives outside the line."""
-        own = line.host if line.client_host in WILDCARDS else line.client_host
-        clients = [f"{own}:{line.client_port}"] if line.client_port else []
-        return cls(number, f"{line.host}:{line.port}", line.observer, tuple(dict.fromkeys([*clients, *more])))
+        ends = (line.client_host, line.client_port), (line.secure_host, line.secure_port)
+        plain, secure = ([f"{line.host if host in WILDCARDS else host}:{at}"] if at else [] for host, at in ends)
+        return cls(number, f"{line.host}:{line.port}", line.observer, tuple(dict.fromkeys([*plain, *more, *secure])))
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,8 @@ def _servers(file: Translation) -> tuple[tuple[OldServer, ...], tuple[SharedPort
     more: dict[int, list[str]] = {number: [] for number in lines}
     shared = []
     without_port = [number for number, line in lines.items() if not line.client_port]
-    for key, numbers in (("clientPort", without_port), ("secureClientPort", list(lines))):
+    without_tls = [number for number, line in lines.items() if not line.secure_port]
+    for key, numbers in (("clientPort", without_port), ("secureClientPort", without_tls)):
         client_port, interface = file.get(key, port), file.get(f"{key}Address", _interface) or ""
         if client_port and numbers:
             shared.append(SharedPort(client_port, tuple(lines[number].host for number in numbers), interface))
@@ -177,7 +178,7 @@ def _interface(text: str) -> str:
 def _lines(file: Translation) -> Iterator[tuple[int, ServerLine]]:
     for key in file.matching(r"server\.\+?[0-9]{1,18}"):
         line = file.get(key, server_line)
-        if line and max(line.port, line.client_port or 0) > PORT_MOST:
+        if line and max(line.port, line.client_port or 0, line.secure_port or 0) > PORT_MOST:
             file.refuse(key, f"has a port above {PORT_MOST}")
         elif line and line.host in WILDCARDS:  # a member would dial itself, and find the server's client port closed
             file.refuse(key, f"has the host {line.host}: in this copy, write the host at which the members reach it")
