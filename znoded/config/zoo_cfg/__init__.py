@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 
 from znoded.config.zoo_cfg import clients, directories, kerberos, keys, listeners, quorum, sasl, servers, sources
-from znoded.config.zoo_cfg.translation import Translation
+from znoded.config.zoo_cfg.translation import NO_JVM, Jvm, Translation
 
-__all__ = ["Translation", "read", "read_service"]
+__all__ = ["NO_JVM", "Jvm", "Translation", "read", "read_service"]
 
 #: Which server this is, and where it keeps its data.
 PLACE_STEPS = (directories.put_directories, servers.put_members)
@@ -37,14 +37,19 @@ STEPS = (
 
 
 def read(
-    path: str, overrides: Mapping[str, object], environment: Mapping[str, str], *, as_zookeeper: bool = False
+    path: str,
+    overrides: Mapping[str, object],
+    environment: Mapping[str, str],
+    *,
+    as_zookeeper: bool = False,
+    jvm: Jvm = NO_JVM,
 ) -> Translation:
     """Translate the zoo.cfg at `path`. `overrides` are the command line's keys, `environment` is the process's.
 
-    `as_zookeeper` leaves out what ZooKeeper ignores, for a member that must behave as a running server does.
+    `as_zookeeper` leaves out what ZooKeeper ignores, for a member that must behave as the running `jvm` does.
     Raises OSError when the zoo.cfg cannot be read, and ValueError when it is not a properties file.
     """
-    return _translated(Translation(path, overrides, as_zookeeper), environment, STEPS)
+    return _translated(Translation(path, overrides, as_zookeeper, jvm), environment, STEPS)
 
 
 def read_service(path: str, number: int) -> Translation:

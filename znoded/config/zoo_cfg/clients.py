@@ -41,6 +41,8 @@ def put_audit(result: Translation) -> None:
         return
     result.put("audit.enabled", True, "audit.enable")
     if name := result.text("auditlog.file"):
-        result.put("audit.file", os.path.join(result.text("log.dir") or "", name), "auditlog.file")
+        result.put(
+            "audit.file", os.path.join(result.jvm.directory, result.text("log.dir") or "", name), "auditlog.file"
+        )
     else:
         result.note("audit.enable", "audit lines go to the member's log; set auditlog.file for a file of their own")

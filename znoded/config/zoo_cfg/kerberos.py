@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-
 from znoded.config.zoo_cfg.jaas import LoginModule
 from znoded.config.zoo_cfg.sources import JAAS_FILE, KRB5_CONF, KRB5_REALM
 from znoded.config.zoo_cfg.translation import Ignored, Translation, is_on
@@ -23,22 +21,17 @@ def put_table(result: Translation, module: LoginModule, where: str) -> None:
     if "${" in keytab + principal:
         result.refuse(JAAS_FILE, f"keyTab or principal in {where} refers to a system property; write the value itself")
         return
-    result.put(f"{TABLE}.keytab", _path(result, keytab), JAAS_FILE)
+    result.put(f"{TABLE}.keytab", result.locate(keytab), JAAS_FILE)
     if principal != "*":
         result.put(f"{TABLE}.principal", principal, JAAS_FILE)
     if path := result.text(KRB5_CONF):
-        result.put(f"{TABLE}.krb5_conf", _path(result, path), KRB5_CONF)
+        result.put(f"{TABLE}.krb5_conf", result.locate(path), KRB5_CONF)
     for setting, name in ((KRB5_REALM, "default_realm"), (RULES, "auth_to_local")):
         if text := result.text(setting):
             result.put(f"{TABLE}.{name}", text, setting)
     for setting, name in SWITCHES.items():
         if result.get(setting, _exactly_true):
             result.put(f"{TABLE}.{name}", True, setting)
-
-
-def _path(result: Translation, path: str) -> str:
-    """ZooKeeper's working directory may not be ours."""
-    return path if os.path.exists(path) else os.path.join(os.path.dirname(result.path), path)
 
 
 def _exactly_true(text: str) -> bool:

@@ -39,14 +39,14 @@ def jaas_file(zoo_cfg: str, environment: Mapping[str, str]) -> str | None:
     result = Translation(zoo_cfg, {})
     collect(result, environment)
     named = result.text(JAAS_FILE)
-    return named and os.path.abspath(_path_of(named, os.path.dirname(zoo_cfg)))
+    return named and os.path.abspath(jaas_path(named, result))
 
 
 def read_sections(result: Translation) -> tuple[str, dict[str, list[jaas.LoginModule]]] | None:
     """The path of the JAAS file and its sections; None if none is named, or if it is refused."""
     if (named := result.text(JAAS_FILE)) is None:
         return None
-    path = _path_of(named, os.path.dirname(result.path))
+    path = jaas_path(named, result)
     try:
         return path, jaas.parse(read_text(path, fallback="latin-1"))
     except (OSError, ValueError) as error:
@@ -54,12 +54,12 @@ def read_sections(result: Translation) -> tuple[str, dict[str, list[jaas.LoginMo
         return None
 
 
-def _path_of(named: str, beside: str) -> str:
-    """Java takes a path or a file URL, after an optional `=`. ZooKeeper's working directory may not be ours."""
+def jaas_path(named: str, result: Translation) -> str:
+    """The file that the flag names: Java takes a path or a file URL, after an optional `=`."""
     path = named.removeprefix("=")
     if path.startswith("file:/") and not path.startswith("file://["):
         path = unquote(urlsplit(path).path)
-    return path if os.path.exists(path) else os.path.join(beside, path)
+    return result.locate(path)
 
 
 def refers_to_property(value: str) -> bool:

@@ -1,10 +1,11 @@
-"""Collects ZooKeeper's settings: the keys of zoo.cfg and its dynamic file, and the JVM flags of its start scripts."""
+"""Collects ZooKeeper's settings: the keys of zoo.cfg and its dynamic file, and the flags of its JVM or scripts."""
 
 from __future__ import annotations
 
 import os
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 import javaproperties
 
@@ -40,6 +41,8 @@ LOOSENING = re.compile(
     r"skipACL|superUser(\..*)?|X509AuthenticationProvider\.superUser|portUnification|ssl\.(quorum\.)?clientAuth|"
     r"ssl\.quorum\.(clientH|h)ostnameVerification"
 )
+#: Settings with a path, which Java takes from its working directory.
+PATHS = rf"data(Log)?Dir|dynamicConfigFile|.*Store\.(location|passwordPath)|{re.escape(KRB5_CONF)}"
 #: What Java's `String.trim` removes.
 _TRIMMED = "".join(map(chr, range(33)))
 
@@ -47,9 +50,15 @@ _TRIMMED = "".join(map(chr, range(33)))
 def collect(result: Translation, environment: Mapping[str, str]) -> None:
     """Fill in `result.settings`. As in ZooKeeper, a key of zoo.cfg wins over a JVM flag."""
     in_file = _file_settings(result.path, result)
-    _add_flags(result, environment)
+    if result.jvm.gap:
+        _add_script_flags(result, environment)
+    for flag in result.jvm.flags:
+        _add_flag(flag, result.jvm.name, result)
     result.conditional = [setting for setting in result.conditional if setting.key not in in_file]
     result.settings |= in_file
+    for key in result.matching(PATHS):
+        if (setting := result.settings[key]).value:
+            result.settings[key] = replace(setting, value=os.path.join(result.jvm.directory, setting.value))
     if (dynamic := result.text("dynamicConfigFile")) is None:
         return
     try:
@@ -84,12 +93,13 @@ def _file_settings(path: str, result: Translation) -> dict[str, Setting]:
         else:
             result.notes.append(f"{prefixed.name}: is read as {key}; ZooKeeper ignores it because of its prefix")
             found[key] = Setting(key, prefixed.value, raw=prefixed.raw)
-    for key in [key for key in found if result.as_zookeeper and FLAG_ONLY.fullmatch(key)]:
+    ignored = FLAG_ONLY if result.jvm.gap else UNPREFIXED
+    for key in [key for key in found if result.as_zookeeper and ignored.fullmatch(key)]:
         result.notes.append(f"{found.pop(key).name}: has no effect, as in ZooKeeper: write -D{key} into java.env")
     return found
 
 
-def _add_flags(result: Translation, environment: Mapping[str, str]) -> None:
+def _add_script_flags(result: Translation, environment: Mapping[str, str]) -> None:
     script = _read_scripts(result, environment)
     for variable, text, path in script.conditional:
         if variable != "CLIENT_JVMFLAGS":
@@ -101,15 +111,17 @@ def _add_flags(result: Translation, environment: Mapping[str, str]) -> None:
             if re.match(f"{UNKNOWN}|-D(zookeeper[^=]*)?{UNKNOWN}|@", flag):
                 why = "takes flags from a command or a file, so a protection could be missed; write the flags out"
                 result.refuse(f"{variable} (in {source})", why)
-            elif result.as_zookeeper and FLAG_ONLY.fullmatch(flag.partition("=")[0].partition(f"-D{PREFIX}")[2]):
-                result.notes.append(f"{flag} (in {source}): has no effect, as in ZooKeeper: this flag has no prefix")
-            elif setting := _setting(flag, source):
-                _add_flag(setting, result)
+            else:
+                _add_flag(flag, source, result)
 
 
-def _add_flag(setting: Setting, result: Translation) -> None:
+def _add_flag(flag: str, source: str, result: Translation) -> None:
+    if (setting := _setting(flag, source)) is None:
+        return
     is_conditional = any((each.key, each.value) == (setting.key, setting.value) for each in result.conditional)
-    if FILE_ONLY.fullmatch(setting.key):
+    if result.as_zookeeper and flag.startswith(f"-D{PREFIX}") and FLAG_ONLY.fullmatch(setting.key):
+        result.notes.append(f"{flag} (in {source}): has no effect, as in ZooKeeper: this flag has no prefix")
+    elif FILE_ONLY.fullmatch(setting.key):
         result.notes.append(f"{setting.name}: has no effect, as in ZooKeeper: it counts in zoo.cfg only")
     elif is_conditional and LOOSENING.fullmatch(setting.key):
         result.notes.append(f"{setting.name}: has no effect, because it is set under a condition; put it into zoo.cfg")

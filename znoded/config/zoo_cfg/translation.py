@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -32,6 +33,23 @@ class Setting:
         return f"{key} (in {self.source})" if self.source else key
 
 
+@dataclass(frozen=True, slots=True)
+class Jvm:
+    """What is known of a running ZooKeeper's process. The default is for none."""
+
+    #: How messages call it.
+    name: str = ""
+    #: Of two for one property the later counts.
+    flags: tuple[str, ...] = field(default=(), repr=False)
+    #: Its working directory; empty for ours.
+    directory: str = ""
+    #: Why it may have more flags; empty if these are all.
+    gap: str = "no Java process that this user can see runs ZooKeeper with this zoo.cfg"
+
+
+NO_JVM = Jvm()
+
+
 class Ignored(ValueError):
     """Raised by a converter for a value that ZooKeeper passes over too. Its text says why."""
 
@@ -44,6 +62,7 @@ class Translation:
     overrides: Mapping[str, object]
     #: Whether a setting that ZooKeeper ignores is left out. Otherwise it counts as its author meant it.
     as_zookeeper: bool = False
+    jvm: Jvm = NO_JVM
     settings: dict[str, Setting] = field(default_factory=dict)
     #: JVM flags that hold or not, depending on conditions in a shell script.
     conditional: list[Setting] = field(default_factory=list)
@@ -76,6 +95,11 @@ class Translation:
             hint = "; a comment needs a line of its own" if "#" in str(text) else ""
             self.refuse(key, f"{shown(text)} is invalid: it must be {expected}{hint}")
         return None
+
+    def locate(self, path: str) -> str:
+        """Find a file in ZooKeeper's working directory. That may not be known, so else it is beside zoo.cfg."""
+        found = os.path.join(self.jvm.directory, path)
+        return found if os.path.exists(found) else os.path.join(os.path.dirname(self.path), path)
 
     def matching(self, pattern: str) -> list[str]:
         """The keys that match a regular expression."""
