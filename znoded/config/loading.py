@@ -45,14 +45,18 @@ def read_toml(path: str) -> dict[str, object]:
 
 
 def load_zoo_cfg(
-    path: str, overrides: Mapping[str, object] | None = None, *, as_zookeeper: bool = False
+    path: str,
+    overrides: Mapping[str, object] | None = None,
+    *,
+    as_zookeeper: bool = False,
+    jvm: zoo_cfg.Jvm = zoo_cfg.NO_JVM,
 ) -> tuple[Config, list[str]]:
     """Read a ZooKeeper's zoo.cfg, with its JVM flags and JAAS file; the second value is notes for the operator.
 
-    `as_zookeeper` leaves out the settings that ZooKeeper ignores. Raises ConfigError.
+    `as_zookeeper` leaves out the settings that ZooKeeper ignores, and `jvm` is its process. Raises ConfigError.
     """
     try:
-        imported = zoo_cfg.read(path, overrides or {}, os.environ, as_zookeeper=as_zookeeper)
+        imported = zoo_cfg.read(path, overrides or {}, os.environ, as_zookeeper=as_zookeeper, jvm=jvm)
     except OSError as error:
         raise ConfigError(path, [Problem("the file", f"cannot be read: {error.strerror}")]) from error
     except ValueError as error:
