@@ -18,11 +18,12 @@ from znoded.addresses import PORT_MOST, Address, endpoint_at
 from znoded.config import Config, load_zoo_cfg, parse, zoo_cfg
 from znoded.config.values import place_of
 from znoded.config.zoo_cfg import sources
-from znoded.config.zoo_cfg.sasl import jaas_file
+from znoded.config.zoo_cfg.sasl import jaas_path
 from znoded.config.zoo_cfg.servers import OWN_KEYS, WILDCARDS, server_line
-from znoded.config.zoo_cfg.translation import Translation
+from znoded.config.zoo_cfg.translation import NO_JVM, Jvm, Translation
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes, read_text
 from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place.old_process import find_jvm
 from znoded.migrate.in_place.ports import LOOPBACK, Ports, candidates, first_free, port_count
 from znoded.migrate.in_place.rendezvous import Offer
 from znoded.status.process import release_text
@@ -31,6 +32,7 @@ from znoded.volume import contents_of
 #: In ZooKeeper's data directory, which is sure to be on a disk that lasts.
 WORK_DIR = "znoded"
 FIRST_MEMBER, MEMBER_COUNT = 101, 255
+_LOG_FLAG = re.compile(r"-Dzookeeper\.(log|root|console)\.")
 _STANDALONE = (
     "a standalone ZooKeeper has no quorum port to follow. Stop it and run znoded serve --zoo-cfg, which keeps its data "
     "and sessions. For a migration with a way back (3.5 or later), first restart it as an ensemble of one: add "
@@ -139,8 +141,8 @@ class Plan:
         return Path(f"{self.config_path}.ensemble")
 
 
-def _collected(path: str) -> Translation:
-    settings = Translation(path, {})
+def _collected(path: str, jvm: Jvm) -> Translation:
+    settings = Translation(path, {}, as_zookeeper=True, jvm=jvm)
     try:
         sources.collect(settings, {})
     except (OSError, ValueError) as error:
@@ -150,20 +152,32 @@ def _collected(path: str) -> Translation:
 
 def work_dir_of(path: str) -> Path:
     """Where a run with this zoo.cfg keeps its state. Raises MigrationError."""
-    if not (data_dir := _collected(path).text("dataDir")):
+    if not (data_dir := _collected(path, find_jvm(path)).text("dataDir")):
         raise MigrationError(f"{path} has no dataDir; give the zoo.cfg that this machine's ZooKeeper runs with")
     return Path(os.path.abspath(data_dir), WORK_DIR)
 
 
 def check_unedited(path: str) -> None:
     """For a zoo.cfg without a plan. Raises MigrationError if a run has edited it or its dynamic file, or OSError."""
-    for each in filter(None, (path, _collected(path).text("dynamicConfigFile"))):
+    for each in filter(None, (path, _collected(path, find_jvm(path)).text("dynamicConfigFile"))):
         if os.path.isfile(each) and DISABLED.encode() in read_bytes(each, MAX_TEXT_BYTES):
             raise MigrationError(
                 f"{each} was edited by znoded migrate run, and {work_dir_of(path)} has no plan. If dataDir is "
                 "relative, run this from the same directory as before; if the plan was moved, put it back. If it is "
                 f"lost, go back by hand, and restore the lines that begin with {DISABLED.strip()!r}"
             )
+
+
+def check_same_flags(plan: Plan) -> None:
+    """Raise MigrationError if ZooKeeper runs with other flags than those that the plan was made from."""
+    if (jvm := find_jvm(plan.zoo_cfg)).gap:
+        return
+    flags = _settings(zoo_cfg.read(plan.zoo_cfg, {}, {}, as_zookeeper=True, jvm=jvm))[1]
+    if names := {flag.partition("=")[0] for flag in {*flags} ^ {*plan.flags} if not _LOG_FLAG.match(flag)}:
+        raise MigrationError(
+            f"{jvm.name} has other flags than the plan: {', '.join(sorted(names))}. Run the command with --undo on "
+            "every machine, and begin again"
+        )
 
 
 def make_plan(
@@ -176,13 +190,13 @@ def make_plan(
     reads: str | None = None,
 ) -> Plan:
     """The plan for the zoo.cfg at `path`. Changes nothing. Raises MigrationError, ConfigError or OSError."""
-    path, work_dir = os.path.abspath(path), work_dir_of(path)
-    config, notes = load_zoo_cfg(path, as_zookeeper=True)
+    path, work_dir, jvm = os.path.abspath(path), work_dir_of(path), find_jvm(path)
+    config, notes = load_zoo_cfg(path, as_zookeeper=True, jvm=jvm)
     if not config.cell.members:
         raise MigrationError(_STANDALONE)
     if first_port + port_count(len(config.cell.members)) - 1 > PORT_MOST:
         raise MigrationError(f"--first-port leaves no room for {port_count(len(config.cell.members))} ports")
-    translation = zoo_cfg.read(path, {}, os.environ, as_zookeeper=True)
+    translation = zoo_cfg.read(path, {}, os.environ, as_zookeeper=True, jvm=jvm)
     lines = {str(int(key[7:])): translation.settings[key].value for key in translation.matching(r"server\..*")}
     plain, secure = _client_places(translation, config, lines[str(config.member)])
     interface = _place(config.peer_listen)[0]
@@ -214,7 +228,7 @@ def make_plan(
         owner or (status.st_uid, status.st_gid),
         table,
         *_settings(translation),
-        [*notes, *_notes(config, ports, has_plain=plain is not None)],
+        [*notes, *_unused_flags(path, jvm), *_notes(config, ports, has_plain=plain is not None)],
     )
     _check_paths(plan)
     return plan
@@ -248,11 +262,16 @@ def _client_places(translation: Translation, config: Config, own_line: str) -> l
 
 def _edits(path: str, config: Config, private_port: int) -> list[Edit]:
     keys = [*CLIENT_PORT_KEYS, *(["metricsProvider.className"] if config.metrics.listen else [])]
+    # Once ZooKeeper has stopped, nothing else would say where a relative dataDir is, and the plan in it.
+    is_relative = not os.path.isabs(_collected(path, NO_JVM).text("dataDir") or "")
+    keys += ["dataDir"] if is_relative else []
     edits = []
     for each in filter(None, (path, config.cell.dynamic_file)):
         before, status = read_bytes(each, MAX_TEXT_BYTES), os.stat(each)
         after = without_client_ports(before, config.member, keys)
         after = with_private_port(after, private_port) if each == path else after
+        if is_relative and each == path:
+            after += f"{javaproperties.join_key_value('dataDir', config.data_dir)}\n".encode()
         if after != before:
             texts = before.decode("latin-1"), after.decode("latin-1")
             edits.append(Edit(each, *texts, (status.st_uid, status.st_gid), status.st_mode & 0o7777))
@@ -264,8 +283,8 @@ def _settings(translation: Translation) -> tuple[dict[str, str], list[str]]:
     keys, flags = {}, []
     for key, setting in translation.settings.items():
         value = setting.value
-        if key == sources.JAAS_FILE:
-            value = jaas_file(translation.path, os.environ) or value
+        if value and key == sources.JAAS_FILE:
+            value = os.path.abspath(jaas_path(value, translation))
         elif value and key.endswith(("Store.location", "Store.passwordPath")):
             value = os.path.abspath(value)
         if setting.source:
@@ -273,6 +292,13 @@ def _settings(translation: Translation) -> tuple[dict[str, str], list[str]]:
         elif key != "dynamicConfigFile" and not key.startswith("server."):
             keys[key] = value
     return keys, flags
+
+
+def _unused_flags(path: str, jvm: Jvm) -> list[str]:
+    """Notes on the flags of the start scripts that the process does not have."""
+    written, used = _collected(path, NO_JVM).settings, _collected(path, jvm).settings
+    unused = (each for key, each in written.items() if each.source and key not in used)
+    return [f"{each.name}: has no effect, because {jvm.name} runs without it" for each in unused]
 
 
 def _notes(config: Config, ports: Ports, has_plain: bool) -> list[str]:
@@ -325,7 +351,13 @@ def address_of(place: tuple[str, int], host: str) -> str:
 
 def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
     """ZooKeeper's settings as they were before any edit, with the host and the client address of every server."""
-    keys = dict(plan.keys)
+    keys, flags = dict(plan.keys), []
+    for flag in plan.flags:
+        if re.search(r"\s", flag):  # java.env would split it
+            name, _, value = flag.removeprefix("-D").partition("=")
+            keys[name.removeprefix(sources.PREFIX)] = value
+        else:
+            flags.append(flag)
     for server, offer in sorted(offers.items()):
         line, host = server_line(offer.lines[str(server)]), host_of(server, offers)
         election_port = re.findall(r":([0-9]+)", re.sub(r"\[.*?\]", "", offer.lines[str(server)]))[1]
@@ -336,7 +368,7 @@ def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
         keys[f"server.{server}"] = f"{host}:{line.port}:{election_port}:{role}{client}"
     return {
         "zoo.cfg": javaproperties.dumps(keys, timestamp=False),
-        "java.env": f"SERVER_JVMFLAGS={shlex.quote(' '.join(plan.flags))}\n",
+        "java.env": f"SERVER_JVMFLAGS={shlex.quote(' '.join(flags))}\n",
     }
 
 

@@ -14,7 +14,9 @@ from znoded.config import ConfigError
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.failure import failure_text
 from znoded.migrate.in_place.interface import POLL_S, Admin, Console, Options, Progress
-from znoded.migrate.in_place.plan import Plan, check_unedited, make_plan, nearest_existing
+from znoded.migrate.in_place.old_process import find_jvm
+from znoded.migrate.in_place.paths_at_risk import path_warnings
+from znoded.migrate.in_place.plan import Plan, check_same_flags, check_unedited, make_plan, nearest_existing
 from znoded.migrate.in_place.ports import FIRST_PORT
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import check_syntax, may_enter
@@ -46,6 +48,8 @@ def find_plan(zoo_cfg: str, work_dir: WorkDir, choices: Choices, is_undo: bool) 
         check_unedited(zoo_cfg)
         if is_undo:
             return None, False
+    elif not (is_undo or work_dir.has(Mark.AGREED)):
+        check_same_flags(stored)
     plan = stored or _new_plan(zoo_cfg, choices)
     _check_choices(plan, zoo_cfg, choices)
     return plan, stored is None
@@ -155,6 +159,16 @@ def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
 def problems_of(plan: Plan) -> Iterator[str]:
     """What keeps a new plan from being carried out."""
     return filter(None, (_zookeeper_problem(plan), _log_dir_problem(plan)))
+
+
+def warnings_of(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
+    """What may go wrong later, and does not stop the run."""
+    if not work_dir.has(Mark.AGREED) and (gap := find_jvm(plan.zoo_cfg).gap):
+        yield (
+            f"{gap}, so JVM flags may be missed. They are taken from the scripts beside zoo.cfg and from this "
+            "command's environment: run it as ZooKeeper's user or as root, or write all flags into java.env"
+        )
+    yield from path_warnings(plan, work_dir.path)
 
 
 def _log_dir_problem(plan: Plan) -> str:

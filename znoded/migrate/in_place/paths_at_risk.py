@@ -1,0 +1,58 @@
+"""Warns of the files of a migration that the system, or the removal of ZooKeeper's package, would delete."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from znoded.config.zoo_cfg.sources import JAAS_FILE
+from znoded.migrate.in_place.plan import Plan
+
+_CLEANUP, _PURGE = "a reboot or a cleanup of temporary files", "apt purge zookeeper"
+#: Directories, and what deletes them. Debian's /etc/zookeeper/conf is a link, which goes with the package.
+_DELETED_BY = {
+    **dict.fromkeys(map(os.path.realpath, ("/tmp", "/var/tmp", "/run", "/dev/shm")), _CLEANUP),
+    **dict.fromkeys(("/var/lib/zookeeper", "/var/log/zookeeper", "/etc/zookeeper/conf"), _PURGE),
+}
+#: The keys of a member's tables that name a file.
+_FILE_KEYS = ("certificate", "ca", "client_ca", "password_file", "ca_password_file", "keytab", "krb5_conf", "file")
+
+
+def path_warnings(plan: Plan, work_dir: Path) -> Iterator[str]:
+    """A sentence for each path at risk, with the loss and the remedy."""
+    loses, fails = "The member would lose its znodes", "The member would not start"
+    paths = [
+        ("the member's data", plan.data_dir, f"{loses}: choose another --data-dir"),
+        ("the member's log", plan.log_dir, f"{loses}: choose another --log-dir"),
+        ("the member's configuration", plan.config_path, f"{fails}: choose another --config"),
+    ]
+    move = "move the file, and restart ZooKeeper with the new path before the migration"
+    paths += [(key, path, f"{fails}: {move}") for key, path in _files(plan.table)]
+    if "secret" in plan.table["cluster"]:  # the link to ZooKeeper logs in with it
+        named = (flag.partition("=")[2] for flag in plan.flags if flag.startswith(f"-D{JAAS_FILE}="))
+        paths.append(("the JAAS file", next(named, plan.keys.get(JAAS_FILE)), f"{fails} with [migrate]: {move}"))
+    advice = "The member does not need the plan, but --undo does: keep it, or a copy, until znoded migrate finish"
+    for what, path, effect in (*paths, ("the plan", str(work_dir), advice)):
+        if path and (risk := _risk(Path(path))):
+            yield f"{what} ({path}) {risk}. {effect}"
+
+
+def _files(table: Mapping[str, object], prefix: str = "") -> Iterator[tuple[str, str]]:
+    for key, value in table.items():
+        if isinstance(value, dict) and key != "sasl_users":
+            yield from _files(value, f"{prefix}{key}.")
+        elif key in _FILE_KEYS:
+            yield prefix + key, str(value)
+
+
+def _risk(path: Path) -> str:
+    """What would delete the file, or a link on the way to it; empty if nothing would."""
+    ways = (Path(os.path.realpath(each.parent), each.name) for each in (path, *path.parents) if os.path.islink(each))
+    for place in (real := Path(os.path.realpath(path)), *ways):
+        for directory, cause in _DELETED_BY.items():
+            if place.is_relative_to(directory):
+                if place is real:
+                    return f"is in {directory}, where {cause} deletes it"
+                return f"is reached through the link {place}, which {cause} deletes"
+    return ""
