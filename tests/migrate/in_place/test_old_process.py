@@ -1,0 +1,141 @@
+"""The plan has the settings of the running process. A shell with the name java stands in for the JVM."""
+
+from __future__ import annotations
+
+import subprocess
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.support.ports import free_ports
+from znoded.command import main
+from znoded.config.old_ensemble import read_ensemble
+from znoded.migrate.in_place.old_files import OldFiles
+from znoded.migrate.in_place.old_process import find_jvm
+from znoded.migrate.in_place.paths_at_risk import path_warnings
+from znoded.migrate.in_place.plan import make_plan, work_dir_of
+from znoded.migrate.in_place.ports import port_count
+from znoded.migrate.in_place.work_dir import WorkDir
+
+MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+SKIP = "-Dzookeeper.skipACL=yes"
+
+
+class Machine(ExitStack):
+    def __init__(self, home):
+        super().__init__()
+        self.home, self.zoo_cfg, self.ports = home, str(home / "zoo.cfg"), free_ports(port_count(1) + 1)
+        (home / "data").mkdir()
+        self.configure(home / "data")
+
+    def configure(self, data_dir):
+        line = f"server.1=127.0.0.1:1:2;127.0.0.1:{self.ports[-1]}"
+        Path(self.zoo_cfg).write_text(f"dataDir={data_dir}\nstandaloneEnabled=false\n{line}\n")
+
+    def start(self, *flags, file="zoo.cfg", **variables):
+        arguments = ["java", "-s", "--", "-cp", "zookeeper.jar", *flags, MAIN, file]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+        shell = self.enter_context(
+            subprocess.Popen(arguments, executable="/bin/sh", cwd=self.home, env=variables, **pipes)
+        )
+        shell.stdin.write(b"echo\n")
+        shell.stdout.readline()
+
+    def plan(self):
+        return make_plan(self.zoo_cfg, self.ports[0], None, None, None)
+
+    def begin(self):
+        plan, work_dir = self.plan(), WorkDir(work_dir_of(self.zoo_cfg))
+        work_dir.path.mkdir()
+        work_dir.write_plan(plan)
+        work_dir.write_member(plan, {1: plan.offer})
+        return plan, work_dir
+
+    def dry_run(self, *options):
+        return main(
+            ["migrate", "run", "--dry-run", f"--zoo-cfg={self.zoo_cfg}", f"--first-port={self.ports[0]}", *options]
+        )
+
+
+@pytest.fixture
+def machine(tmp_path):
+    with Machine(tmp_path) as machine:
+        yield machine
+
+
+def test_flags_come_in_the_order_of_java(machine):
+    (machine.home / "args").write_text('# it\'s -Dno\n-Da="4 #\\\\\\\n   x" # -Dno\r\n-Da=5\\n')
+    (machine.home / "options").write_text("-Da=6")
+    variables = {"JAVA_TOOL_OPTIONS": "-Da='1 x'", "JDK_JAVA_OPTIONS": "-Da=2", "_JAVA_OPTIONS": "-Da=7"}
+    machine.start("-Da=3", "@args", "-XX:VMOptionsFile=options", JVMFLAGS="-Dno", **variables)
+    flags = [each.removeprefix("-Da=") for each in find_jvm(machine.zoo_cfg).flags if each.startswith("-D")]
+    assert flags == ["1 x", "2", "3", "4 #\\x", "5\\n", "6", "7"]
+
+
+def test_only_the_process_of_this_file_counts(machine, capsys):
+    (machine.home / "conf").symlink_to(".")
+    (machine.home / "other.cfg").touch()
+    (machine.home / "java.env").write_text(f"JVMFLAGS={SKIP}")
+    machine.start(SKIP, file="other.cfg")
+    debian = "-Dcom.sun.management.jmxremote", "-Dzookeeper.log.dir=/var/log/zookeeper", "-Dzookeeper.root.logger=INFO"
+    secret = "-Dzookeeper.ssl.keyStore.password=sesame"
+    machine.start("-Djute.maxbuffer=5000", secret, *debian, file=f"{machine.home}/conf/zoo.cfg")
+    table = machine.plan().table
+    assert (table["limits"], "auth" in table, machine.dry_run()) == ({"frame_bytes": 5000}, False, 0)
+    output = capsys.readouterr().out
+    assert [text in output for text in ("runs without it", "sesame", "may be missed")] == [True, False, False]
+
+
+@pytest.mark.parametrize(("starts", "why"), [([], "no Java process"), (["@gone"], "'gone'"), (["-ea"] * 2, "the same")])
+def test_without_a_readable_process_the_scripts_count_with_a_warning(machine, capsys, starts, why):
+    (machine.home / "java.env").write_text(f"JVMFLAGS={SKIP}")
+    for flag in starts:
+        machine.start(flag)
+    assert (machine.plan().table["auth"], machine.dry_run()) == ({"skip_acl": True}, 0)
+    assert any(why in line and "may be missed" in line for line in capsys.readouterr().out.splitlines())
+
+
+def test_relative_paths_are_the_processes_also_after_it_has_stopped(machine):
+    machine.configure("data")
+    (machine.home / "my jaas").write_text('Server { a.DigestLoginModule required user_ann="x"; };')
+    machine.start("-Djava.security.auth.login.config=my jaas", "-Dzookeeper.superUser=ann lee")
+    plan, work_dir = machine.begin()
+    auth = read_ensemble(f"{plan.ensemble_dir}/zoo.cfg").service.table["auth"]
+    assert auth == plan.table["auth"] == {"sasl_users": {"ann": "x"}, "superusers": ["sasl:ann lee"]}
+    OldFiles(plan, work_dir).edit()
+    machine.close()
+    assert work_dir_of(machine.zoo_cfg) == machine.home / "data/znoded"
+    assert (machine.dry_run(), machine.dry_run("--undo")) == (0, 0)
+
+
+def test_a_plan_with_outdated_flags_can_only_be_undone(machine, capsys):
+    machine.start(SKIP)
+    machine.begin()
+    assert machine.dry_run() == 0
+    machine.close()
+    machine.start()
+    assert (machine.dry_run(), machine.dry_run("--undo")) == (1, 0)
+    assert "other flags than the plan: -Dzookeeper.skipACL." in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("directory", "cause"),
+    [
+        *((each, "a reboot") for each in ("/tmp", "/var/tmp", "/run", "/dev/shm")),
+        *((each, "apt purge") for each in ("/var/lib/zookeeper", "/var/log/zookeeper", "/etc/zookeeper/conf")),
+        *((each, "") for each in ("/var/lib/znoded", "/var/lib/zookeeper-log", "/srv/tmp", "/etc/zookeeper")),
+    ],
+)
+def test_each_path_that_would_be_deleted_gets_a_warning(machine, directory, cause):
+    path = f"{directory}/x"
+    table = {"data_dir": path, "log": {"dir": path}, "cluster": {"tls": {"certificate": path, "password": path}}}
+    warnings = path_warnings(replace(machine.plan(), table=table, config_path=path), Path(path))
+    assert [cause in each for each in warnings] == [True] * (5 if cause else 0)
+
+
+def test_the_command_warns_of_a_path_behind_a_link(machine, capsys):
+    (machine.home / "link").symlink_to("/dev/shm")
+    assert machine.dry_run(f"--data-dir={machine.home}/link/member") == 0
+    assert f"warning: the member's data ({machine.home}/link/member) is in /dev/shm" in capsys.readouterr().out
