@@ -14,6 +14,7 @@ from tests.migrate import zookeeper_files as files
 from tests.migrate.checks.states import QUEUE, SECRET_ACL, item, shift, with_queue
 from tests.migrate.scripted import CLIENT_PORT, LEADER
 from znoded.access.viewer import Viewer
+from znoded.config import parse
 from znoded.jute.errors import ErrorCode
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
@@ -21,6 +22,7 @@ from znoded.jute.primitives import Reader
 from znoded.jute.records import ACL_VECTOR, Acl
 from znoded.jute.txns import decode_txn
 from znoded.migrate.checks import tree_walk
+from znoded.migrate.checks.behaviour import Behaviour, mismatches
 from znoded.migrate.checks.comparison import Comparison
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.tree_walk import WINDOW_REQUESTS
@@ -128,7 +130,8 @@ def test_without_a_digest_the_snapshot_is_compared_before_the_cutover(cell):
 class OldServer:
     """The client port of a server with a copy of this state, for a client without a login."""
 
-    def __init__(self, state, number=11, error=0):
+    def __init__(self, state, number=11, error=0, skips_acls=False):
+        self.skips_acls = skips_acls
         self.state, self.number, self.error = deepcopy(state), number, error
         self.sessions, self._splitter = 0, FrameSplitter(1 << 20)
 
@@ -148,7 +151,7 @@ class OldServer:
         node, acl = self.tree.nodes.get(path), self.tree.acls.get(path, OPEN_ACL)
         if self.error or node is None:
             return self.error or ErrorCode.NO_NODE, b""
-        if acl == SECRET_ACL and op != Op.EXISTS:
+        if acl == SECRET_ACL and op != Op.EXISTS and not self.skips_acls:
             return ErrorCode.NO_AUTH, b""
         names = [child.rpartition(b"/")[2] for child in self.tree.children.get(path, ())]
         return 0, {
@@ -307,3 +310,25 @@ def test_a_path_is_hidden_however_it_is_quoted(cell, name):
     hidden = f"ZooKeeper's leader lacks {HIDDEN}, and it's \"/etc/file\""
     assert seen(b"/secret/")[0] == seen(b"/deleted/")[0] == seen(b"/shared/", None)[0] == hidden
     assert len(set(seen(b"/shared/"))) == 1
+
+
+def test_a_login_that_only_zookeeper_requires_blocks_the_cutover_until_it_is_gone(cell):
+    verified(cell, OldServer(cell.state, error=ErrorCode.SESSION_CLOSED_REQUIRE_AUTH))
+    cell.open.remove(CLIENT_PORT)
+    assert "was seen to require a login" in str(cell.step(cell.control.verify()).problems)
+    assert list(cell.step(cell.control.status()).failed_checks) == ["logins"]
+    verified(cell, OldServer(cell.state))
+    assert cell.step(cell.control.verify()).problems == []
+
+
+def test_an_old_server_that_shows_a_protected_znode_fails_the_verification(cell):
+    verified(cell, OldServer(cell.state, skips_acls=True))
+    assert "was seen to skip ACLs" in str(cell.step(cell.control.verify()).problems)
+
+
+@pytest.mark.parametrize(
+    ("auth", "count"), [({}, 0), ({"require": ["ip"]}, 0), ({"require": ["digest"]}, 1), ({"skip_acl": True}, 1)]
+)
+def test_a_member_is_compared_with_an_ordinary_zookeeper(auth, count):
+    seen = {"old server 11": Behaviour(requires_login=False, skips_acls=False)}
+    assert [each.check for each in mismatches(seen, parse({"auth": auth}))] == [Check.LOGINS] * count

@@ -20,6 +20,7 @@ from znoded.backoff import Backoff
 from znoded.config import Config
 from znoded.config.old_ensemble import OldServer
 from znoded.jute.primitives import JuteError
+from znoded.migrate.checks.behaviour import Behaviour
 from znoded.migrate.checks.differences import Difference, Kind, differences
 from znoded.migrate.checks.named import Check, Problem
 from znoded.migrate.checks.tree_walk import TreeWalk
@@ -135,6 +136,8 @@ class Comparison:
         self._follower, self._connect, self._offload, self._servers = follower, connect, offload, servers
         self._explained = _Explained(0, 0, {}, Outcome())
         self._failed: _Failed | None = None
+        #: What the last walks showed, by the name of the server.
+        self.behaviours: dict[str, Behaviour] = {}
         #: Costs ZooKeeper nothing while the digests agree, or differ as they did at the last snapshot.
         self.with_leader = Rounds(self._with_leader).next
         #: Reads the whole tree from each of them.
@@ -237,7 +240,10 @@ class Comparison:
         for address in server.clients:
             walk = TreeWalk(server.number, moment.tree, moment.zxid)
             try:
-                if problem := await Conversation(self._reactor, self._connect, address, walk).ended:
+                problem = await Conversation(self._reactor, self._connect, address, walk).ended
+                if (behaviour := await self._offload(walk.behaviour)) != Behaviour():
+                    self.behaviours[name] = behaviour
+                if problem:
                     raise NotCompared(problem)
                 found = await self._differences(await self._offload(walk.their_tree), moment, walk.zxid)
             except NotCompared as error:

@@ -174,6 +174,13 @@ class Prober:
         found = _CONNECTION.findall(exchange.answer)
         return {as_long(int(session, 16)): client.decode(errors="replace") for client, session in found}
 
+    async def answer_to(self, request: bytes, address: str, is_tls: bool) -> bytes | None:
+        """What a server sends before it closes the connection. None if it is not reached, or is silent."""
+        deadline_s = self._reactor.seconds() + PROBE_S
+        exchange = await self._run(_Exchange(request), address, deadline_s, is_tls)
+        is_unknown = exchange.failure or is_tls != exchange.saw_certificate or self._reactor.seconds() >= deadline_s
+        return bytes(exchange.answer) or (None if is_unknown else b"")
+
     async def accepts(self, address: str) -> bool:
         """Whether a connection can be made."""
         return (await self._run(_Knock(b""), address, self._reactor.seconds() + PROBE_S)).failure is None

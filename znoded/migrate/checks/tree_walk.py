@@ -21,9 +21,10 @@ from znoded.jute.records import (
     GetChildrenReply,
     ReplyHeader,
 )
+from znoded.migrate.checks.behaviour import Behaviour
 from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
 from znoded.migrate.live.resync import copy_of
-from znoded.tree.acl import OPEN_ACL, Acls, redacted
+from znoded.tree.acl import OPEN_ACL, READ, Acls, redacted
 from znoded.tree.paths import parent_of
 from znoded.tree.reconfig import CONFIG
 from znoded.tree.tree import Tree
@@ -43,6 +44,11 @@ _SERVER_ID_SHIFT = 56
 _WITH_WATCH_FLAG = (Op.GET_DATA, Op.EXISTS, Op.GET_CHILDREN)
 
 
+def _needs_login(acl: Acls) -> bool:
+    """Whether no client may read without a login, wherever it is."""
+    return bool(acl) and not any(each.perms & READ and each.scheme in (b"world", b"ip") for each in acl)
+
+
 class TreeWalk:
     """A `conversation.Dialogue` with the server of this number. `ours` is a copy of the tree as of `our_zxid`."""
 
@@ -50,6 +56,9 @@ class TreeWalk:
         self.has_ended, self.problem = False, ""
         #: The right server gave it a session, and wants no login.
         self.is_let_in = False
+        self._requires_login: bool | None = None
+        #: The znodes with an ACL of their own whose data it showed.
+        self._shown: list[bytes] = []
         #: The server's at the end of the walk.
         self.zxid = 0
         #: How many znodes' data the server did not show, and how many it was not asked for.
@@ -80,6 +89,12 @@ class TreeWalk:
                 del theirs.nodes[path]  # a znode that its parent does not list is in no snapshot
         theirs.acls |= self._acls
         return theirs
+
+    def behaviour(self) -> Behaviour:
+        """Whom the server was seen to refuse. It may walk all ACLs."""
+        acls = (self._ours.acls[path] for path in self._shown if path not in self._acls)
+        skips_acls = False if self.unreadable else any(map(_needs_login, acls)) or None
+        return Behaviour(requires_login=self._requires_login, skips_acls=skips_acls)
 
     def opened(self) -> None:
         self._output.append(frame(ConnectRequest(0, 0, SESSION_TIMEOUT_MS, 0, bytes(16), False).encode()))
@@ -157,6 +172,9 @@ class TreeWalk:
         op, path, usual = self._asked.popleft()
         self._asked_bytes -= len(usual)
         if usual and payload[_ERROR_AT:] == usual:
+            self._requires_login = False
+            if op is Op.GET_DATA and path in self._ours.acls:
+                self._shown.append(path)
             return
         header = ReplyHeader.decode(reader := Reader(payload))
         self.zxid = max(self.zxid, header.zxid)
@@ -167,7 +185,7 @@ class TreeWalk:
         elif header.err in (ErrorCode.NO_NODE, ErrorCode.NO_AUTH):
             self._refused(op, path, header.err)
         elif header.err == ErrorCode.SESSION_CLOSED_REQUIRE_AUTH:
-            self.is_let_in = False
+            self.is_let_in, self._requires_login = False, True
             self._close("it requires a login")
         elif header.err:
             self._close(f"it answers a read with the error {header.err}")

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
@@ -15,6 +15,7 @@ from znoded.addresses import host_of
 from znoded.feature_level import Level
 from znoded.jute.primitives import encode_buffer
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
+from znoded.migrate.checks.behaviour import Behaviour, mismatches, try_port
 from znoded.migrate.checks.comparison import Comparison, Verdict, verify
 from znoded.migrate.checks.named import Check, Judgement, Problem, judge
 from znoded.migrate.checks.old_ports import WATCH_S, OldPorts
@@ -65,7 +66,7 @@ class OutcomeUnknown(MigrationError):
 class Control:
     """The steps at one member. `follower` is None without `[migrate]`.
 
-    The default `prober` knows neither DNS nor this cluster.
+    Without a `prober`, probes know neither DNS nor this cluster, and `verify` only walks the old servers.
     """
 
     def __init__(
@@ -100,6 +101,9 @@ class Control:
             offload=offload,
             servers=lambda: self._ports.servers,
         )
+        self._prober = prober
+        #: By old client address. It is kept for the cutover, when those ports are closed.
+        self._behaviours: dict[str, Behaviour] = {}
         self._verifications = Rounds(self._verify)
         self._timer = looping_call(reactor, lambda: Deferred.fromCoroutine(self._check_digest()))
         self._next_check_s = 0.0
@@ -163,11 +167,17 @@ class Control:
         verdict, surveyed = await self._verifications.next(), await self._survey.look()
         clients = await self._ports.clients_at(surveyed.serving)
         hosts = surveyed.client_hosts | {session: host_of(address) for session, (address, _) in clients.items()}
+        servers = await self._comparison.with_every_server()  # after the survey, which would count its sessions
+        await self._try_ports(surveyed.serving)
         problems, notes, figures = self._rehearsed(surveyed.reports, hosts)
         problems += (each for each in problems_of(self._tree, surveyed) if each.check is Check.MEMBERS)
-        servers = await self._comparison.with_every_server()  # last: the others would count its sessions
         problems, notes = verdict.problems + servers.problems + problems, verdict.notes + servers.notes + notes
         return replace(verdict, problems=problems, notes=notes, rehearsal=figures)
+
+    async def _try_ports(self, serving: Mapping[str, bool]) -> None:
+        if self._prober is not None:
+            tries = (try_port(self._prober, *each, self._state.config) for each in serving.items())
+            self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, tries)), strict=True))
 
     def shown_to(self, viewer: Viewer | None, answer: dict[str, object]) -> dict[str, object]:
         """A status or a verdict, with only the paths that this caller could find by listing."""
@@ -181,6 +191,11 @@ class Control:
         for number in sorted(n for n, each in reports.items() if not each.rehearsal):
             why = "runs an older version" if reports[number].is_configured else "has no [migrate]"
             result.problems.append(Problem(Check.SETTINGS, f"member {number} {why}, so its settings are not compared"))
+        for found in mismatches(self._comparison.behaviours | self._behaviours, self._state.config):
+            if isinstance(found, Problem):
+                result.problems.append(found)
+            else:
+                result.notes.append(found)
         return result
 
     async def _verify(self) -> Verdict:

@@ -1,0 +1,102 @@
+"""Compares what ZooKeeper is seen to refuse with what the member refuses. Its files may not have all of its flags.
+
+No try changes a znode. What only a write or a secret would show is left to `settings` and to the rehearsal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+
+from znoded.config import Config
+from znoded.config.old_ensemble import MAX_BUFFER_BYTES
+from znoded.config.schema import CELL_COMMAND_BYTES_MOST
+from znoded.config.values import EVERY_WORD
+from znoded.jute.errors import ErrorCode
+from znoded.jute.frames import frame
+from znoded.jute.ops import Op
+from znoded.jute.primitives import INT
+from znoded.jute.records import ConnectRequest
+from znoded.login_schemes import IP
+from znoded.migrate.checks.named import Check, Problem
+from znoded.migrate.checks.probe import Prober
+
+#: Those that change nothing, and cost a server little.
+_WORDS = ("conf", "cons", "envi", "mntr", "ruok", "stat", "wchs")
+#: Opens a session and closes it, which takes a login if anything does.
+_HANDSHAKE = frame(ConnectRequest(0, 0, 1, 0, bytes(16), False).encode())
+_VISIT = _HANDSHAKE + frame(INT.pack(1) + INT.pack(Op.CLOSE_SESSION))
+#: The length of the frame that answers a handshake, and what the error in the next one says of a required login.
+_WELCOME_BYTES, _REQUIRES_LOGIN = 41, {INT.pack(0): False, INT.pack(ErrorCode.SESSION_CLOSED_REQUIRE_AUTH): True}
+#: Asks for a session that never was. A server answers it, with any padding, unless the frame is too large.
+_NO_SESSION = ConnectRequest(0, 0, 1, 1, bytes(16), False).encode()
+
+
+@dataclass(slots=True)
+class Behaviour:
+    """What a server did with a client without credentials. None: it did not show."""
+
+    requires_login: bool | None = None
+    requires_certificate: bool | None = None
+    skips_acls: bool | None = None
+    #: Whether it answered, by the size of a request in bytes, and by four-letter word.
+    sizes: dict[int, bool] = field(default_factory=dict)
+    words: dict[str, bool] = field(default_factory=dict)
+
+
+async def try_port(prober: Prober, address: str, is_tls: bool, config: Config) -> Behaviour:
+    """Try at a client port what the walk of the tree does not show. That walk has no TLS."""
+    ask, seen = partial(prober.answer_to, address=address, is_tls=is_tls), Behaviour()
+    if is_tls and (answer := await ask(b"srvr")) is not None:
+        seen.requires_certificate = not answer
+        if not answer:
+            return seen
+        seen.requires_login = _REQUIRES_LOGIN.get((await ask(_VISIT) or b"")[_WELCOME_BYTES:][-INT.size :])
+    for word in _WORDS:
+        if answer := await ask(word.encode()):
+            seen.words[word] = b"not in the whitelist" not in answer
+    for size in (config.limits.frame_bytes, config.limits.frame_bytes + 1):
+        answer = await ask(frame(_NO_SESSION.ljust(size, b"\0")))
+        if answer or (answer is not None and await ask(frame(_NO_SESSION))):  # in an election it answers none
+            seen.sizes[size] = bool(answer)
+    return seen
+
+
+def mismatches(behaviours: Mapping[str, Behaviour], config: Config) -> Iterator[Problem | str]:
+    """Problems and notes, each once for all the servers or addresses that it is about."""
+    places: dict[tuple[Check | None, str], list[str]] = {}
+    for place, seen in sorted(behaviours.items()):
+        for found in (*_of_access(seen, config), *_of_requests(seen, config)):
+            places.setdefault(found, []).append(place)
+    for (check, text), names in places.items():
+        text = f"ZooKeeper ({', '.join(names)}) {text}"
+        advice = "on every member, and write ZooKeeper's flags into the java.env beside migrate.zoo_cfg"
+        yield Problem(check, f"{text} {advice}") if check else text
+
+
+def _of_access(seen: Behaviour, config: Config) -> Iterator[tuple[Check, str]]:
+    auth, tls = config.auth, config.client.tls
+    requires_login = bool(auth.require) and IP.text not in auth.require
+    requires_certificate = tls is None or tls.asks_for == "need"
+    for check, what, theirs, ours, key in (
+        (Check.LOGINS, "require a login", seen.requires_login, requires_login, "auth.require"),
+        (Check.LOGINS, "skip ACLs", seen.skips_acls, auth.skip_acl, "auth.skip_acl"),
+        (Check.TLS, "require a certificate", seen.requires_certificate, requires_certificate, "client.tls.client_auth"),
+    ):
+        if theirs is not None and theirs != ours:
+            yield check, f"was seen {'to' if theirs else 'not to'} {what}, unlike this member: change {key}"
+
+
+def _of_requests(seen: Behaviour, config: Config) -> Iterator[tuple[Check | None, str]]:
+    """As in `settings`, a member may take more by choice, and a ZooKeeper that answers every word relies on none."""
+    size, allowed = config.limits.frame_bytes, config.words.allow
+    if seen.sizes.get(size + 1) and size < CELL_COMMAND_BYTES_MOST - config.limits.identity_bytes_per_connection:
+        yield Check.MAX_BUFFER, f"takes requests above {size} bytes (jute.maxbuffer): raise limits.frame_bytes"
+    if size == MAX_BUFFER_BYTES and seen.sizes.get(size) is False:
+        yield Check.MAX_BUFFER, f"refuses requests of {size} bytes (jute.maxbuffer): lower limits.frame_bytes"
+    differing = [word for word, answers in seen.words.items() if answers != (word in allowed or EVERY_WORD in allowed)]
+    if (lost := [word for word in differing if seen.words[word]]) and not all(seen.words.values()):
+        yield Check.SETTINGS, f"answers {', '.join(lost)}, unlike this member: change words.allow"
+    if gained := [word for word in differing if word not in lost]:
+        yield None, f"refuses {', '.join(gained)}, which this member answers (words.allow)"
