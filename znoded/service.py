@@ -41,8 +41,9 @@ class Options(FrontEndOptions):
         if self["zoo-cfg"]:
             self.config, self.notes = load_zoo_cfg(self["zoo-cfg"], overrides)
             path = os.path.abspath(self["zoo-cfg"])
-            if os.path.isfile(path) and (jaas := jaas_file(path, os.environ)):
-                self.config = with_reloaded_users(self.config, [jaas], lambda: load_zoo_cfg(path, overrides)[0])
+            self.reread = (lambda: load_zoo_cfg(path, overrides)[0]) if os.path.isfile(path) else None
+            if self.reread and (jaas := jaas_file(path, os.environ)):
+                self.config = with_reloaded_users(self.config, [jaas], self.reread)
         elif self["config"]:
             self.config = load_toml(self["config"], overrides)
             path = os.path.abspath(self["config"])

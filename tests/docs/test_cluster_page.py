@@ -20,8 +20,8 @@ def test_a_trial_runs_in_place_and_takes_another_member_and_a_proxy(tmp_path):
         audit = """sed -i '1a audit = {enabled = true, file = "audit.log"}' trial/*/znoded.toml\n"""
         assert "healthy" in operator.run(operator.block("init trial").replace("for n", audit + "for n"))
         printed = operator.run("znoded init trial --hosts 127.0.0.4 --proxies 127.0.0.5")
-        serve, add, proxy = re.findall(r": (znoded .*)", printed)
-        operator.run(f"{serve} > trial/4.log 2>&1 &\n{proxy} > trial/5.log 2>&1 &\n{add}")
+        add, serve, proxy = re.findall(r": (znoded .*)", printed)
+        operator.run(f"{add}\n{serve} > trial/4.log 2>&1 &\n{proxy} > trial/5.log 2>&1 &")
         operator.run("until znoded members --profile trial/admin.toml | grep '^4.*voter  *voter'; do sleep 0.2; done")
         app = "--timeout 60 --tls-ca trial/ca.crt --tls-cert trial/app.crt --tls-key trial/app.key"
         operator.run(f"znoded create /hello world --hosts 127.0.0.1:2281 {app}")
@@ -32,4 +32,4 @@ def test_a_trial_runs_in_place_and_takes_another_member_and_a_proxy(tmp_path):
     assert re.search(r"user=127\.0\.0\.1,CN=app\t.*operation=create\tznode=/hello\t.*result=success", audited)
     logs = "".join(path.read_text() for path in tmp_path.glob("trial/*.log"))
     assert "Traceback" not in logs
-    assert "laxer" not in logs
+    assert not re.findall(".*(?:laxer|peer connection .* refused:|seems to speak).*", logs)

@@ -39,7 +39,7 @@ def certificate_warnings(config: Config) -> list[str]:
     """One line for each fault, with its key. Files that cannot be loaded at all are left to `make_contexts`."""
     lines: list[str] = []
     for key, faults in _checks(config):
-        with suppress(OSError, ValueError):
+        with suppress(Exception):  # OpenSSL takes certificates that `cryptography` refuses, with errors of many classes
             lines.extend(f"{key}: {fault}" for fault in faults)
     return list(dict.fromkeys(lines))
 

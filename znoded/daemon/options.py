@@ -9,6 +9,7 @@ from typing import Any
 
 from twisted.python import usage
 
+from znoded.access.certificate_warnings import certificate_warnings
 from znoded.config import Config, ConfigError
 from znoded.config.options import ServerOption
 from znoded.process.journal import exit_message_as_error
@@ -34,7 +35,7 @@ class FrontEndOptions(usage.Options):
 
     synopsis = "[options]"
     config: Config
-    #: Loads the TOML file again, if there is one. Raises ConfigError.
+    #: Loads the configuration file again, if there is one. Raises ConfigError.
     reread: Callable[[], Config] | None = None
 
     def __init__(self) -> None:
@@ -62,6 +63,7 @@ class FrontEndOptions(usage.Options):
             self.load(overrides)
         except ConfigError as error:
             sys.exit(str(error))
+        self.notes += certificate_warnings(self.config)
         if self.parent is not None:
             prepare_process(self.parent)
 

@@ -109,7 +109,7 @@ class ProcessService(MultiService):
         old = threshold.name
         stays = f"received SIGHUP: logging.level stays {old}"
         if self._reread is None:
-            log.info(stays + ": it does not come from a TOML file that can be read again")
+            log.info(stays + ": it does not come from a file that can be read again")
             return
         try:
             threshold.set(self._reread().logging.level)

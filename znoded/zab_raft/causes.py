@@ -12,6 +12,7 @@ class Cause(StrEnum):
     """Each value is a part of the message."""
 
     NOT_JOINED_YET = "is not in a cell yet"
+    NOT_RECORDED_YET = "the leader has not recorded the data directory of member"
     ADDED_AGAIN = "was removed from the cluster and added again under a new raft id"
     REMOVED = "was removed from the cluster; add it again"
     HELD = "is already connected from another process"

@@ -11,6 +11,7 @@ import pytest
 from znoded.cli.server import machine_checks
 from znoded.cli.server.pki import Pki
 from znoded.command import main
+from znoded.service import Options
 
 MEMBER = "cluster.members.1 = {peer = 'zk1:2888', client = 'zk1:2281'}\n"
 
@@ -109,3 +110,11 @@ def test_certificates(check, tmp_path, text, holder, warning):
     own = f"certificate = '{holder}.crt', private_key = '{holder}.key'"
     status, said = check(text.replace("OWN", own), "--file-only")
     assert (status, warning in said, said.count("\n")) == (0, True, bool(warning)), said
+
+
+def test_a_start_has_the_same_warnings_of_certificates(check):
+    main(["certs", ".", "--hosts=zk1"])
+    _, said = check("client.tls = {listen = [':2281'], certificate = 'client.crt', private_key = 'client.key'}")
+    options = Options()
+    options.parseOptions(["--config=z.toml"])
+    assert [f"warning: {note}\n" for note in options.notes] == [said]

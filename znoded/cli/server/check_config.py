@@ -28,6 +28,7 @@ from znoded.config.znoded_data import holds_its_log
 from znoded.login_schemes import VERIFIED
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.contexts import TlsFilesError, make_contexts
+from znoded.process.journal import with_priority
 from znoded.units import counted
 
 
@@ -71,7 +72,7 @@ def check_config(
     for line in [to_toml(config).rstrip()] if convert else [*_summary(config), f"{file} is a usable configuration."]:
         click.echo(_printable(line))
     for warning in (*certificate_warnings(config), *(f"{each.key}: {each.message}" for each in findings)):
-        click.echo(_printable(f"warning: {warning}"), err=True)
+        click.echo(with_priority(_printable(f"warning: {warning}"), "warn"), err=True)
 
 
 def _load_toml(file: str, overrides: dict[str, object]) -> tuple[Config, list[str]]:

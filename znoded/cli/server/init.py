@@ -235,14 +235,16 @@ def _steps_to_add(directory: Path, added: Sequence[Server], old: Members, member
     quoted = shlex.quote(str(directory))
     profile = f"--profile {quoted}/{PROFILE}"
     for each in added:
-        yield "\n" + _how_to_start(quoted, each.bundle, members)
-        if each.kind == "member" and each.number in old:
-            continue
-        if each.kind == "member":
+        is_proxy, joins = each.kind == "proxy", each.kind == "member" and each.number not in old
+        yield ""
+        if joins:
             line = f"server.{each.number}={members[each.number]['peer']}"
-            yield f"Add it to the running cluster: znoded members add '{line}' {profile}"
+            yield f"Add {each.bundle} to the running cluster: znoded members add '{line}' {profile}"
+        yield _how_to_start(quoted, each.bundle, members)
+        if joins:
             yield f"Then add this to [cluster.members] of the others: {bundles.member_line(each.number, members)}"
-        yield f"Add {Address(each.names[0], METRICS_PORT)} to Prometheus' targets, and its host to the clients' lists."
+        if joins or is_proxy:
+            yield f"Add {Address(each.names[0], METRICS_PORT)} to Prometheus' targets, and its host to your clients."
     for number, host in _hosts_in(old).items():
         if number not in members:
             yield f"\n{host} is not in --hosts, but is a member until you run: znoded members remove {number} {profile}"

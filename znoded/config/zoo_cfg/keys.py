@@ -69,6 +69,7 @@ PLAIN = {
     "nio.sessionlessCnxnTimeout": Plain("limits.handshake_timeout_ms", _positive),
     "znode.container.checkIntervalMs": Plain("tree.sweep_interval_ms", _positive),
     "fsync.warningthresholdms": Plain("logging.slow_fsync_ms", _fsync_threshold),
+    "znoded.logging.level": Plain("logging.level", str),
     "extendedTypesEnabled": Plain("tree.ttl_nodes", property_boolean),
     "enforceQuota": Plain("tree.enforce_quota", property_boolean, False),
     "reconfigEnabled": Plain("tree.reconfig", boolean),

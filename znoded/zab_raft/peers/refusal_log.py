@@ -23,8 +23,8 @@ class RefusalLog:
 
     def add(self, host: str, where: str, reason: str) -> None:
         """A connection with `where`, an address on `host`, was refused by either side."""
-        # Usual at a bootstrap: the first member dials the others before they have joined.
-        is_expected = Cause.of(reason) is Cause.NOT_JOINED_YET
+        # Steps of every bootstrap and join.
+        is_expected = Cause.of(reason) in (Cause.NOT_JOINED_YET, Cause.NOT_RECORDED_YET)
         if self._limit.admit((host, reason), is_counted=not is_expected):
             level, outcome = (LogLevel.info, "postponed") if is_expected else (LogLevel.warn, "refused")
             reason = reason.replace(Cause.NOT_JOINED_YET, "has not joined a cluster yet")

@@ -12,6 +12,7 @@ from __future__ import annotations
 from struct import Struct
 
 from znoded.feature_level import Level
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
@@ -54,7 +55,7 @@ class Binder:
             self._peers.send(node.leader, FrameKind.APPLICANT, applicant)
         if self._is_taken(node, cluster, raft_id, other.incarnation):
             return why_replaced(other.number, raft_id)
-        return f"the leader has not recorded the data directory of member {other.number} yet"
+        return f"{Cause.NOT_RECORDED_YET} {other.number} yet"
 
     def take_applicant(self, node: Node, cluster: ClusterState, applicant: bytes) -> None:
         """A blank member asks for an id."""
