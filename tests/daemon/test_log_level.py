@@ -16,6 +16,7 @@ from tests.process.twistd import client
 from tests.support.codec import Session
 from tests.support.socket_client import RawClient
 from tests.support.waiting import wait_until
+from znoded.service import Options
 from znoded.testing import Server
 from znoded.tree.acl import digest_id
 
@@ -91,3 +92,11 @@ def test_the_audit_log_shows_a_failed_start() -> None:
         wait_until(lambda: "cannot start" in server.log())
         assert "operation=serverStart\tresult=failure" in server.log()
         assert "result=success" not in server.log()
+
+
+def test_a_zoo_cfg_has_a_level_that_is_read_again(tmp_path) -> None:
+    path, options = tmp_path / "zoo.cfg", Options()
+    path.write_text(f"dataDir={tmp_path}\nznoded.logging.level=WARN\n")
+    options.parseOptions([f"--zoo-cfg={path}"])
+    path.write_text(f"dataDir={tmp_path}\n")
+    assert (options.config.logging.level, options.reread().logging.level) == ("warn", "info")
