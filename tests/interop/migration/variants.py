@@ -10,7 +10,7 @@ import ssl
 from tests.interop.migration.ensemble import SETTINGS
 from tests.interop.migration.machines import RUN_TIMEOUT_S, Setup, running_site, there_and_back
 from tests.support.waiting import wait_until
-from znoded.migrate.in_place.processes import arguments_of, member_pid
+from znoded.migrate.in_place.processes import arguments_of, member_pid, zookeeper_pids
 from znoded.testing.certificates import make_certificates
 
 LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule required"
@@ -104,6 +104,29 @@ def test_an_undo_after_a_restart_command_that_hangs_and_then_a_new_migration(par
         site.run_everywhere("--undo")
         site.check_zookeeper_is_back()
         site.run_everywhere()
+        site.check_clients()
+
+
+def test_commands_that_do_not_work_show_before_the_cutover_and_can_be_corrected(parts, tmp_path):
+    with running_site(parts, tmp_path, Setup()) as site:
+        *others, machine = site.machines
+        assert zookeeper_pids(str(machine.server.zoo_cfg)) == {machine.server.process.pid}
+        for other in others:
+            other.run()
+        for option, command in (
+            ("--stop-command", "true"),
+            ("--stop-command", f"{machine.command('stop')}; (sleep 1; {machine.command('restart')}) &"),
+            ("--restart-command", "false"),
+        ):
+            run = machine.run(option, command, "--command-timeout", "20")
+            status = wait_until(run.process.poll, site.outputs, timeout_s=RUN_TIMEOUT_S)
+            assert (status, option in run.output.partition("trying the commands")[2]) == (1, True), site.outputs()
+            assert "cutting over" not in site.outputs()
+            site.all_go_on("a command has failed")
+        machine.run()
+        for each in site.machines:
+            wait_until(each.runs[-1].has_succeeded, site.outputs, timeout_s=RUN_TIMEOUT_S)
+        site.check_zookeeper_is_fenced()
         site.check_clients()
 
 

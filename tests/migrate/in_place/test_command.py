@@ -6,8 +6,9 @@ import errno
 import io
 import socket
 import socketserver
+import subprocess
 import threading
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import MagicMock, patch
@@ -20,16 +21,18 @@ from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import AdminError, admin_client
 from znoded.cli.migrate.client import MigrationClient
 from znoded.command import main
-from znoded.migrate.errors import RequestFailed
+from znoded.migrate.errors import MigrationError, RequestFailed
+from znoded.migrate.in_place.commands import Commands
 from znoded.migrate.in_place.failure import frozen_text
 from znoded.migrate.in_place.handover import PORTS_TAKEN
+from znoded.migrate.in_place.interface import Options
 from znoded.migrate.in_place.member import Member
 from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.plan import make_plan, with_private_port, without_client_ports
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import Process
-from znoded.migrate.in_place.steps import Action, Cluster, Step, next_step
+from znoded.migrate.in_place.steps import Action, Cluster, Listens, Step, next_step
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 from znoded.tree.migration.state import Board
 
@@ -120,6 +123,51 @@ def test_an_undo_cleans_up_after_a_start_command_that_fails(run, tmp_path, optio
     assert run(*COMMANDS, "--undo")[0] == 0
     assert {name: each for name, each in contents(tmp_path).items() if ".undone-" not in name} == before
     assert "nothing to undo" in run(*COMMANDS, "--undo")[1]
+
+
+def test_another_program_at_the_admin_port_is_not_taken_for_the_member(run, tmp_path):
+    assert run(*COMMANDS, "--yes", "--start-command", "false")[0] == 1
+    with socket.create_server(("127.0.0.1", WorkDir(tmp_path / "znoded").read_plan().ports.admin)):
+        status, output = run(*COMMANDS, "--yes", "--start-command", "true", "--command-timeout", "10ms")
+    assert (status, "of --start-command" in output) == (1, True), output
+
+
+@pytest.mark.parametrize(
+    ("stop", "restart", "problem"),
+    [
+        ("rm runs", "touch runs", None),
+        ("true", "touch runs", "still runs .* of --stop-command"),
+        ("rm runs; false", "touch runs", "--stop-command failed"),
+        ("mv runs respawns", "touch runs", "started again after --stop-command"),
+        ("rm runs", "true", "does not listen .* of --restart-command"),
+    ],
+)
+@pytest.mark.usefixtures("run")
+def test_the_commands_are_proven_by_their_effect(tmp_path, monkeypatch, stop, restart, problem):
+    def listens():
+        if Path("respawns").exists():
+            Path("respawns").rename("runs")
+            return Listens.NOWHERE
+        return Listens.PRIVATE if Path("runs").exists() else Listens.NOWHERE
+
+    class Untimed(Options):
+        def until(self, condition):
+            wait_until(lambda: all(each.poll() is not None for each in started))
+            return bool(condition())
+
+    def commands(stop):
+        options = Untimed(restart, stop, None, 1, (), True, False)
+        return Commands(plan, WorkDir(tmp_path), options, MagicMock(), listens)
+
+    plan = make_plan(str(tmp_path / "zoo.cfg"), free_ports(port_count(1))[0], None, None, None)
+    started, popen = [], subprocess.Popen
+    monkeypatch.setattr("subprocess.Popen", lambda *words, **how: started.append(popen(*words, **how)) or started[-1])
+    monkeypatch.setattr("znoded.migrate.in_place.commands.RECONNECT_S", 0)
+    monkeypatch.chdir(tmp_path)
+    Path("runs").touch()
+    with pytest.raises(MigrationError, match=problem) if problem else nullcontext():
+        commands(stop).prove()
+    assert (commands(stop).is_proven, commands("another").is_proven) == (not problem, False)
 
 
 @pytest.mark.parametrize("option", ["--yes", "--undo"])

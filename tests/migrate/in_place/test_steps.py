@@ -7,9 +7,11 @@ from dataclasses import replace
 import pytest
 
 from znoded.migrate.in_place.steps import (
+    FENCE_KEY,
     FREEZE_KEY,
     Action,
     Cluster,
+    Fence,
     Freeze,
     Listens,
     Machine,
@@ -77,9 +79,41 @@ def test_the_freeze_waits_for_every_machine_and_zookeeper_for_every_export():
     assert undo([Stage.EXPORTED] * 3, "frozen", STARTED | {"zookeeper": Listens.NOWHERE}) is Action.RESTART_ZOOKEEPER
 
 
-def test_the_cutover_waits_for_a_command_on_every_machine_to_fence_its_zookeeper():
-    assert action(1, [Stage.MOVED] * 3, **MOVED) is Action.CUT_OVER
-    assert action(1, [Stage.MOVED] * 3, unattended=[2], **MOVED) is Action.WAIT
+def fenced_board(*fences):
+    promises = {FENCE_KEY - server: fence for server, fence in enumerate(fences, 1)}
+    return Board(stages=dict.fromkeys(MODES, Stage.MOVED) | promises)
+
+
+def before_cutover(board, is_undo=False, **seen):
+    ready = {"member_runs": True, "has_agreed": True, "is_proven": True, "is_fenced": True, "is_enabled": False}
+    return next_step(Machine(1, MODES, **MOVED | ready | seen), Cluster("following", 9, True, board), is_undo)
+
+
+def test_the_cutover_waits_for_a_fence_and_a_command_on_every_machine():
+    board = fenced_board(Fence.UP, Fence.UP, Fence.UP)
+    assert before_cutover(board).action is Action.CUT_OVER
+    assert before_cutover(board, unattended=[2]).action is Action.WAIT
+    assert before_cutover(board, is_fenced=False).action is Action.FENCE
+    assert before_cutover(fenced_board(Fence.UP, Fence.UP, Fence.PLANNED)).action is Action.WAIT
+
+
+@pytest.mark.parametrize("fence", [Fence.PLANNED, Fence.UP])
+def test_a_fence_is_removed_only_while_the_cutover_is_barred(fence):
+    board = before_cutover(fenced_board(fence, Fence.UP, Fence.UP), zookeeper=Listens.NOWHERE).board
+    assert before_cutover(board, zookeeper=Listens.NOWHERE).action is Action.ENABLE_ZOOKEEPER
+    assert before_cutover(before_cutover(board, is_undo=True).board).action is Action.GIVE_UP
+    for promise in Fence:
+        assert (board.is_undoing, board.stages[FENCE_KEY - 1]) == (True, promise)
+        board = before_cutover(board).board
+    assert (board.is_undoing, before_cutover(board).action) == (False, Action.CUT_OVER)
+
+
+def test_commands_that_were_changed_or_never_tried_get_a_turn_before_the_cutover():
+    moved = [Stage.MOVED] * 3
+    assert step(1, moved, **MOVED).board.turn == 1
+    assert action(1, moved, turn=1, **MOVED) is Action.TRY_COMMANDS
+    assert action(1, moved, turn=1, modes=MODES | {2: ""}, **MOVED) is Action.WAIT
+    assert step(1, moved, turn=1, is_proven=True, **MOVED).board.turn is None
 
 
 @pytest.mark.parametrize(

@@ -4,11 +4,12 @@
   failed; and when the commands are repeated, every run ends with all machines migrated, or all undone
 - ZooKeeper stays fenced: whatever files are put back, no ZooKeeper starts after its fence but from the export of the
   present freeze; and the cluster thaws only when every export is fenced, and none has taken a write
+- tried before trusted: at the cutover every ZooKeeper is fenced, and no machine has a command that does not work
 - failure leaves service up: where nothing else goes wrong, a command that fails leaves the client port with an owner,
   and the cluster not frozen
 
-Two things are left out, because no file can stop them: a start with the original zoo.cfg between the cutover and that
-machine's fence, and an emptied `version-2` on more than one machine.
+Two things are left out, because no file can stop them: a start with the original zoo.cfg after a migration by
+version 0.4, which wrote no fence, and an emptied `version-2` on more than one machine.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from pathlib import Path
 from tests.simulation.migration.ensemble import NUMBERS
 from tests.simulation.migration.old_server import OWN_DATA, Text
 from tests.simulation.migration.simulation import MigrationSimulation
-from tests.simulation.migration.site import InPlaceMachine, Site
+from tests.simulation.migration.site import Flaw, InPlaceMachine, Site
 from tests.simulation.simulation import RECOVERY_S
 from tests.simulation.trouble import Trouble
 from tests.simulation.windows import has_narrow_window
@@ -34,6 +35,7 @@ IN_PLACE_ODDS = 0.4
 #: Trouble and calm take turns of about this length.
 SPELL_S = 1.5
 THINK_PER_WRITE = 25
+FLAW_ODDS, CUTOVER_REBOOT_ODDS = 0.3, 0.6
 ONLY_STEPS_ODDS, MASKED_ODDS, STAY_ODDS, OLD_RELEASE_ODDS = 0.3, 0.4, 0.4, 0.15
 
 
@@ -63,6 +65,7 @@ class InPlaceSimulation(MigrationSimulation):
         #: The machines at which ZooKeeper's unit cannot start until a command has failed there.
         self._masked: list[Site] = []
         self._may_wipe = self.has_trouble and not self.only_steps_fail
+        self._reboots_at_cutover = self._left["reboot"] > 0 and self.world.odds(CUTOVER_REBOOT_ODDS)
 
     def _drawn_trouble(self) -> Trouble:
         """A member that logs one txn at a time on a slow disk would fall behind ZooKeeper's clients for good."""
@@ -97,6 +100,11 @@ class InPlaceSimulation(MigrationSimulation):
 
     def meddle(self, site: Site) -> None:
         """While the command at `site` waits: at that machine, or at all."""
+        if self._reboots_at_cutover and site.step.action is Action.CUT_OVER and self.world.odds(0.3):
+            self._reboots_at_cutover = False
+            for each in self.chance.sample(self.sites, self.chance.randint(1, len(self.sites))):
+                each.put_files_back()
+                each.reboot()
         for kind in ("files", "reboot"):
             if self.strikes(kind, site.step.action):
                 for each in self.sites if self.world.odds(0.3) else [site]:
@@ -123,7 +131,11 @@ class InPlaceSimulation(MigrationSimulation):
 
     def _moved_on(self, tree: Tree) -> None:
         was_frozen, zxid = self.phase is Phase.FROZEN, self.migration and self.migration.legacy_zxid
+        was_following = self.phase is Phase.FOLLOWING
         super()._moved_on(tree)
+        for site in self.sites if was_following and self.phase is Phase.OWN else ():
+            require(site.zookeeper.is_fenced, "tried before trusted", f"a cutover without a fence at {site.server}")
+            require(site.flaw is None, "tried before trusted", f"a cutover with {site.flaw} at {site.server}")
         if was_frozen and self.phase is Phase.OWN:
             self.reached["thaw"] += 1
             require(
@@ -138,6 +150,8 @@ class InPlaceSimulation(MigrationSimulation):
     # ---- the operator
 
     def _migrate(self) -> None:
+        for site in self.sites:
+            site.flaw = self.chance.choice(list(Flaw)) if self.world.odds(FLAW_ODDS) else None
         self._run_commands(is_undo=False)
         undo_at = self.chance.choice((None, Action.DONE, Action.DONE, *self.chance.sample(_UNDO_POINTS, 3)))
         if undo_at in (None, Action.DONE):
@@ -162,7 +176,7 @@ class InPlaceSimulation(MigrationSimulation):
         if self.world.odds(OLD_RELEASE_ODDS):
             self.reached["migrated by 0.4"] += 1
             for each in (site.zookeeper for site in self.sites):
-                each.is_fenced, each.was_fenced, each.is_wiped, each.data = False, False, False, OWN_DATA
+                each.is_fenced, each.is_left_by_0_4, each.is_wiped, each.data = False, True, False, OWN_DATA
             if may_be_old and self.world.odds(0.5):
                 return
             for site in self.sites:
@@ -250,6 +264,8 @@ _UNDO_POINTS = (
     Action.EDIT_FILES,
     Action.RESTART_ZOOKEEPER,
     Action.TAKE_PORTS,
+    Action.TRY_COMMANDS,
+    Action.FENCE,
     Action.CUT_OVER,
     Action.STOP_ZOOKEEPER,
 )

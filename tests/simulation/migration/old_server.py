@@ -31,8 +31,8 @@ class OldServer:
         self.text = Text.ORIGINAL
         self.has_myid, self.has_myid_aside, self.is_fenced = True, False, False
         self.data: Store | None = OWN_DATA
-        #: Whether the command has ever fenced it, and whether somebody has emptied `version-2` since.
-        self.was_fenced = self.is_wiped = False
+        #: Whether it is as version 0.4 left it, with no fence, and whether somebody has emptied `version-2`.
+        self.is_left_by_0_4 = self.is_wiped = False
         self._logged_zxid = 0
 
     @property
@@ -52,8 +52,8 @@ class OldServer:
         return newest.zxid if self.takes_part and self._ensemble.leader else self._logged_zxid
 
     def fence(self) -> None:
-        self.is_fenced = self.was_fenced = True
-        self.is_wiped = False
+        self.is_fenced = True
+        self.is_left_by_0_4 = self.is_wiped = False
 
     def replace_data(self, data: Store | None) -> None:
         require(
@@ -73,10 +73,10 @@ class OldServer:
             return
         if self.listens is not Listens.NOWHERE or self.is_wiped:  # one empty server has no quorum
             return
-        if simulation.phase is Phase.OWN and is_public and not self.was_fenced:
-            simulation.reached["exempt: a start between the cutover and the fence"] += 1
+        if self.is_left_by_0_4 and is_public:
+            simulation.reached["exempt: version 0.4 wrote no fence"] += 1
             return
-        is_late = simulation.phase is Phase.OWN and (is_public or self.was_fenced)
+        is_late = simulation.phase is Phase.OWN and not self.is_left_by_0_4
         require(not is_late, "ZooKeeper stays fenced", f"{self.number} starts after the cutover")
         require(self.data is not None, "ZooKeeper stays fenced", f"{self.number} starts without data")
         if self.data.zxid != simulation.data.zxid:

@@ -8,6 +8,7 @@ machine can reboot, and configuration management can put ZooKeeper's files back.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Generator
+from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -37,6 +38,17 @@ TIMEOUT_S = 3.0
 
 class StepFailed(Exception):
     """What the command takes for a failed step."""
+
+
+class Flaw(Enum):
+    """What is wrong with one of the operator's commands, until a run has failed by it."""
+
+    STOP_DOES_NOTHING = auto()
+    STOP_HANGS = auto()
+    SUPERVISOR_STARTS_IT_AGAIN = auto()
+    RESTART_DOES_NOTHING = auto()
+    RESTART_NEEDS_A_RUNNING_SERVER = auto()
+    START_DOES_NOTHING = auto()
 
 
 class InPlaceMachine(MigratingMachine):
@@ -72,8 +84,10 @@ class Site:
         self.server, self.machine, self.zookeeper = server, machine, OldServer(simulation, server)
         machine.site = self
         self.is_undo = self.is_off = False
+        self.flaw: Flaw | None = None
+        self._has_met_flaw = False
         #: The marks in the work directory.
-        self._has_agreed = self._may_leave = self.is_editing = False
+        self._has_agreed = self._may_leave = self._is_proven = self.is_editing = False
         #: The step that ended the last command, unless it is to be repeated, and the one that it is at.
         self.ending: Action | None = None
         self.step = Step(Action.WAIT, "")
@@ -170,6 +184,8 @@ class Site:
                 urgent_since_s = self._world.now_s
             self.step = step
             self._simulation.reached[step.action.name] += 1
+            if cluster and cluster.board.is_undoing and not cluster.is_undoing:
+                self._simulation.reached["a fence is lifted"] += 1
             yield self._world.chance.choice((0.001, 0.001, 0.001, 0.2))  # what it saw grows old
             if step.action in (Action.DONE, Action.LEAVE, Action.GIVE_UP):
                 self._end(step, cluster)
@@ -196,6 +212,8 @@ class Site:
             self._is_confirmed,
             self._has_agreed,
             self._may_leave,
+            is_proven=self._is_proven,
+            is_fenced=zookeeper.is_fenced,
             is_edited=zookeeper.text is Text.EDITED,
             is_original=not self.is_editing,
             is_disabled=zookeeper.is_fenced and not zookeeper.has_myid,
@@ -215,6 +233,7 @@ class Site:
         if self._failed or is_called_off:
             self._check_service(cluster)
             self._simulation.command_failed(self)
+            self.flaw = None if self._has_met_flaw else self.flaw
             self._repeat_soon()
             return
         is_overruled = self._simulation.is_undone and not self.is_undo
@@ -256,7 +275,7 @@ class Site:
             case Action.WAIT:
                 yield POLL_S
             case Action.START_MEMBER:
-                self._may_fail()
+                self._may_fail(self._meets(Flaw.START_DOES_NOTHING))
                 machine.is_enabled = True
                 machine.start()
                 yield POLL_S
@@ -280,12 +299,17 @@ class Site:
                 zookeeper.is_fenced = False
             case Action.RESTART_ZOOKEEPER:
                 yield from self._restart_zookeeper(cluster)
+            case Action.TRY_COMMANDS:
+                yield from self._run_stop_command(cluster)
+                yield from self._restart_zookeeper(cluster)
+                self._is_proven = True
+            case Action.FENCE:
+                self._may_fail()
+                zookeeper.fence()
             case Action.STOP_ZOOKEEPER:
                 zookeeper.fence()
                 yield 0.01
-                self._may_fail()
-                self._stop_zookeeper(cluster)
-                yield 0.05
+                yield from self._run_stop_command(cluster)
                 zookeeper.has_myid, zookeeper.has_myid_aside = False, True
             case Action.TAKE_PORTS:
                 self._may_fail(zookeeper.listens is Listens.PUBLIC)
@@ -318,6 +342,24 @@ class Site:
         if must or self._simulation.strikes("failure", self.step.action):
             raise StepFailed
 
+    def _meets(self, flaw: Flaw) -> bool:
+        self._has_met_flaw |= self.flaw is flaw
+        self._simulation.reached[flaw.name] += self.flaw is flaw
+        return self.flaw is flaw
+
+    def _run_stop_command(self, cluster: steps.Cluster) -> Waits:
+        self._may_fail()
+        if not self._meets(Flaw.STOP_DOES_NOTHING):
+            self._stop_zookeeper(cluster)
+        if self._meets(Flaw.STOP_HANGS):
+            yield TIMEOUT_S
+            raise StepFailed
+        yield 0.05
+        if is_started := self._meets(Flaw.SUPERVISOR_STARTS_IT_AGAIN):
+            self._start_zookeeper()
+        if is_started or self.zookeeper.listens is not Listens.NOWHERE:
+            raise StepFailed
+
     def _stop_zookeeper(self, cluster: steps.Cluster) -> None:
         """A server that has gone down since the command looked is not its fault."""
         if cluster.phase != "following" or self.server != cluster.board.turn:
@@ -333,7 +375,11 @@ class Site:
     def _restart_zookeeper(self, cluster: steps.Cluster) -> Waits:
         """It can fail before it stops the server, before it starts it, or with all its effect."""
         wanted = Listens.PRIVATE if self.is_editing else Listens.PUBLIC
-        self._may_fail(self._simulation.is_masked(self))
+        is_down = self.zookeeper.listens is Listens.NOWHERE
+        is_idle = self._meets(Flaw.RESTART_DOES_NOTHING) or (
+            is_down and self._meets(Flaw.RESTART_NEEDS_A_RUNNING_SERVER)
+        )
+        self._may_fail(is_idle or self._simulation.is_masked(self))
         self._stop_zookeeper(cluster)
         yield self._world.chance.uniform(0.02, 0.3)
         self._may_fail()

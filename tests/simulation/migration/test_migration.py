@@ -9,6 +9,7 @@ import pytest
 
 from tests.simulation.migration.in_place import is_in_place
 from tests.simulation.migration.runs import run
+from tests.simulation.migration.site import Flaw
 from tests.zab_raft.core.history import Violation
 from znoded.member import application as flows
 from znoded.migrate.checks import comparison
@@ -47,7 +48,7 @@ def test_the_seeds_try_what_they_are_meant_to_try() -> None:
         "only the fence stops ZooKeeper", "version-2 is emptied", "migrated by 0.4", "thaw", "the operator stays",
         *(f"{fault} in phase {phase}" for fault in ("reboot", "files put back") for phase in ("FOLLOWING", "FROZEN")),
         *(f"{name} fails" for name in ("START_MEMBER", "RESTART_ZOOKEEPER", "STOP_ZOOKEEPER", "EXPORT")),
-        *(action.name for action in Action),
+        *(each.name for each in (*Action, *Flaw)), "a fence is lifted",
         "notification", "acknowledged and kept", "ZooKeeper's leader dies in phase FOLLOWING",
         *(f"a member ends in phase {phase}" for phase in ("FOLLOWING", "OWN", "FROZEN", "DIVERGED")),
     }  # fmt: skip
@@ -84,6 +85,10 @@ def _remembers_the_edit(machine, cluster, is_undo):
     return next_step(replace(machine, is_edited=not machine.is_original), cluster, is_undo)
 
 
+def _trusts_the_commands(machine, cluster, is_undo):
+    return next_step(replace(machine, is_proven=True), cluster, is_undo)
+
+
 def _thaws_at_once(machine, cluster):
     return Step(Action.THAW, "thawing")
 
@@ -101,6 +106,8 @@ FAULTS_IN_PLACE = {
     "no turn waits for a server to rejoin": (steps, "SERVING_MODES", (*steps.SERVING_MODES, "")),
     "an undo keeps outdated data": (steps, "next_step", _keeps_old_data),
     "an edit is remembered": (steps, "next_step", _remembers_the_edit),
+    "the commands are not tried": (steps, "next_step", _trusts_the_commands),
+    "the fence follows the cutover": (steps, "_cut_over", lambda *_: Step(Action.CUT_OVER, "cutting over")),
     "a failed undo thaws at once": (steps, "_call_off", _thaws_at_once),
     "a failed step is not taken back": (steps, "MAX_FAILURES", 0),
 }

@@ -13,8 +13,18 @@ from znoded.platforms import require_linux
 
 @click.command()
 @click.option("--zoo-cfg", metavar="FILE", required=True, help="The zoo.cfg of this machine's ZooKeeper.")
-@click.option("--restart-command", metavar="COMMAND", help="Restarts that ZooKeeper, or starts it, and returns.")
-@click.option("--stop-command", metavar="COMMAND", help="Stops that ZooKeeper.")
+@click.option(
+    "--restart-command",
+    metavar="COMMAND",
+    help="Restarts that ZooKeeper, or starts it after --stop-command, and returns. "
+    "For example: systemctl enable zookeeper && systemctl restart zookeeper",
+)
+@click.option(
+    "--stop-command",
+    metavar="COMMAND",
+    help="Stops that ZooKeeper for good; it is tried once before the cutover. "
+    "For example: systemctl disable zookeeper && systemctl stop zookeeper",
+)
 @click.option(
     "--start-command",
     metavar="COMMAND",

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from znoded.migrate.in_place.steps import Cluster, Freeze, Listens, Machine, freeze_of
 
+FENCED_TEXT = "ZooKeeper is FENCED on this machine: after a crash or a reboot, only this command can start it."
+
 
 def failure_text(errors: Sequence[Exception]) -> str:
     """The first error is the cause. The others came while service was being restored."""
@@ -34,9 +36,11 @@ def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_
             yield "NOBODY has this machine's client ports."
         if machine.zookeeper is Listens.NOWHERE:
             yield "ZooKeeper is DOWN on this machine."
+        if machine.is_fenced:
+            yield FENCED_TEXT
         if not cluster.is_linked:
             yield "The cluster has no link to ZooKeeper's leader, and serves no client until it has one."
-        if cluster.board.is_undoing:
+        if cluster.is_undoing:
             yield "ZooKeeper orders the writes, and the undo has to be finished."
             yield "Remove the cause, and run the command with --undo on every machine where it has ended."
         else:
@@ -47,7 +51,7 @@ def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_
 
 
 def frozen_text(cluster: Cluster, admin_options: str) -> str:
-    if not cluster.board.is_undoing:
+    if not cluster.is_undoing:
         return (
             "The cluster is FROZEN by znoded export --live, and writes wait. To thaw it, stop every ZooKeeper that "
             f"was started from the export, and run: znoded export --live --abort {admin_options}"

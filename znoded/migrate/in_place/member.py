@@ -51,6 +51,9 @@ class Member:
         return Path(self._plan.data_dir, PORTS_TAKEN).exists()
 
     def answers(self) -> bool:
+        """Whether the admin port is open. Until a member has used the data directory, that is another program's."""
+        if not Path(self._plan.data_dir, "lock").exists():
+            return False
         with socket.socket() as probe:
             probe.settimeout(rendezvous.TIMEOUT_S)
             return probe.connect_ex((LOOPBACK, self._plan.ports.admin)) == 0

@@ -83,8 +83,12 @@ class OldFiles:
     # ---- the fence, and myid
 
     @property
+    def is_fenced(self) -> bool:
+        return all(path.exists() for path in self._fences)
+
+    @property
     def is_disabled(self) -> bool:
-        return all(path.exists() for path in self._fences) and not self._myid.exists()
+        return self.is_fenced and not self._myid.exists()
 
     @property
     def is_enabled(self) -> bool:

@@ -7,7 +7,6 @@ import pwd
 import signal
 import subprocess
 import sys
-import time
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
@@ -16,8 +15,7 @@ from typing import Any, BinaryIO
 from znoded.input_files import MAX_TEXT_BYTES, read_bytes
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place import log_writer
-from znoded.migrate.in_place.interface import POLL_S, Options, Progress
-from znoded.migrate.in_place.work_dir import WorkDir, open_to_append
+from znoded.migrate.in_place.work_dir import open_to_append
 
 CONFIG_VARIABLE = "ZNODED_MEMBER_CONFIG"
 SHELL = "/bin/sh"
@@ -67,6 +65,18 @@ def arguments_of(pid: int) -> list[str]:
     with suppress(OSError):
         return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
     return []
+
+
+def zookeeper_pids(zoo_cfg: str) -> set[int]:
+    """The JVMs that run a ZooKeeper server from this file, as far as this process can see them."""
+    pids = set()
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        match arguments_of(pid):
+            case [program, *_, main, path] if program.endswith("java") and main.endswith(".QuorumPeerMain"):
+                with suppress(OSError):
+                    if os.path.samefile(f"/proc/{pid}/{'root' if os.path.isabs(path) else 'cwd'}/{path}", zoo_cfg):
+                        pids.add(pid)
+    return pids
 
 
 def ends_with_terminal(pid: int) -> bool:
@@ -146,42 +156,3 @@ class Process:
             lines = log.read(TAIL_BYTES).decode(errors="replace").splitlines()
             return "".join(f"\n  {''.join(filter(str.isprintable, line))}" for line in lines)
         return ""
-
-
-# ---- the operator's --restart-command and --stop-command
-
-
-class Commands:
-    """Runs one of ZooKeeper's commands at a time, also across runs. Its methods raise MigrationError or OSError."""
-
-    def __init__(self, config_path: str, work_dir: WorkDir, options: Options, progress: Progress) -> None:
-        self._config_path, self._work_dir, self._options, self._progress = config_path, work_dir, options, progress
-        #: The options whose commands this run has not needed.
-        self.unused = ["--restart-command", "--stop-command"]
-
-    def run(self, option: str, command: str, may_fail: bool = False) -> str:
-        """Returns the end of its output."""
-        self.unused = [each for each in self.unused if each != option]
-        with self.lock() as lock:
-            process = Process.of_command(command, self._work_dir.path / "commands.log", self._config_path, lock)
-        if not self._options.until(lambda: process.status() is not None):
-            process.end(signal.SIGKILL)
-            raise MigrationError(
-                f"{option} was killed, because it had not returned {self._options.after_timeout}; it must not stay in "
-                f"the foreground or ask for a password{process.output()}"
-            )
-        if process.status() and not may_fail:
-            raise MigrationError(f"{option} failed with status {process.status()}{process.output()}")
-        return process.output()
-
-    def lock(self) -> BinaryIO:
-        deadline_s = time.monotonic() + self._options.timeout_s
-        while (lock := self._work_dir.lock("command")) is None:
-            if time.monotonic() > deadline_s:
-                raise MigrationError(
-                    f"a command that an earlier run started has not returned {self._options.after_timeout}; end the "
-                    f"process that has {self._work_dir.path}/command.lock open"
-                )
-            self._progress.show("waiting for a command that an earlier run started")
-            time.sleep(POLL_S)
-        return lock

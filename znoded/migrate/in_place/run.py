@@ -13,14 +13,14 @@ from znoded.config.zoo_cfg.servers import server_line
 from znoded.migrate.checks.named import Check
 from znoded.migrate.errors import MigrationError, RequestFailed
 from znoded.migrate.in_place import rendezvous
-from znoded.migrate.in_place.failure import failure_text, frozen_text, state_lines
+from znoded.migrate.in_place.commands import Commands
+from znoded.migrate.in_place.failure import FENCED_TEXT, failure_text, frozen_text, state_lines
 from znoded.migrate.in_place.interface import POLL_S, Admin, Console, Options, Progress
 from znoded.migrate.in_place.member import Member
 from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.peers import Peers
 from znoded.migrate.in_place.plan import Plan, address_of, host_of
 from znoded.migrate.in_place.probe import Probe
-from znoded.migrate.in_place.processes import Commands
 from znoded.migrate.in_place.steps import (
     MAX_FAILURES,
     SERVING_MODES,
@@ -52,7 +52,7 @@ class Run:
         self._console, self._admin = console, admin
         self._files, self._probe, self._progress = OldFiles(plan, work_dir), Probe(plan), Progress(console)
         self._peers = Peers(plan, work_dir.read_offers())
-        self._commands = Commands(plan.config_path, work_dir, options, self._progress)
+        self._commands = Commands(plan, work_dir, options, self._progress, lambda: self._zookeeper()[0])
         self.member = Member(plan, work_dir, options, self._progress, admin)
         self._has_verified = self._is_confirmed = self._has_given_up = self._has_seen_freeze = False
         self._errors: list[Exception] = []
@@ -84,6 +84,8 @@ class Run:
             except KeyboardInterrupt:
                 if self._cluster and self._cluster.phase == "frozen":
                     self._console.warn(frozen_text(self._cluster, self._plan.admin_options))
+                elif self._cluster and self._cluster.phase == "following" and self._files.is_fenced:
+                    self._console.warn(FENCED_TEXT)
                 raise
 
     def _take_steps(self) -> None:
@@ -180,8 +182,10 @@ class Run:
             self._is_confirmed,
             has_agreed=has(Mark.AGREED),
             may_leave=has(Mark.MAY_LEAVE),
+            is_proven=self._commands.is_proven,
             is_edited=self._files.is_edited,
             is_original=self._files.is_original,
+            is_fenced=self._files.is_fenced,
             is_disabled=self._files.is_disabled,
             is_enabled=self._files.is_enabled,
             has_data=bool(self._files.data_files),
@@ -229,7 +233,7 @@ class Run:
                 self._give_up(step, cluster)
             return False
         self._check_in_time(step, is_urgent(machine, cluster))
-        if step.action is Action.DONE and self.member.awaits_supervisor:
+        if step.action in (Action.FENCE, Action.DONE) and self.member.awaits_supervisor:
             self.member.hand_to_supervisor(self._peers)
         if cluster and (self._options.is_undo or cluster.board.stages.get(machine.server)):
             self._has_verified = self._is_confirmed = True
@@ -247,8 +251,10 @@ class Run:
             Action.EDIT_FILES: files.edit,
             Action.RESTORE_FILES: files.restore,
             Action.ENABLE_ZOOKEEPER: files.enable,
-            Action.RESTART_ZOOKEEPER: partial(self._restart_zookeeper, machine.is_edited),
-            Action.STOP_ZOOKEEPER: partial(self._stop_zookeeper, machine.zookeeper is not Listens.NOWHERE),
+            Action.RESTART_ZOOKEEPER: partial(self._commands.restart, machine.is_edited),
+            Action.TRY_COMMANDS: self._commands.prove,
+            Action.FENCE: files.fence,
+            Action.STOP_ZOOKEEPER: self._commands.retire,
             Action.TAKE_PORTS: partial(self._command_member, "take-ports"),
             Action.RELEASE_PORTS: partial(self._command_member, "release-ports"),
             Action.FORGET_PORTS: self.member.forget_ports,
@@ -264,7 +270,7 @@ class Run:
         return step.action not in (Action.DONE, Action.LEAVE)
 
     def _give_up(self, step: Step, cluster: Cluster | None) -> None:
-        if self._options.is_undo and cluster and not cluster.board.is_undoing:
+        if self._options.is_undo and cluster and not cluster.is_undoing:
             self._work_dir.erase(Mark.UNDO)
         self._has_given_up = True
         self._errors.append(MigrationError(step.text))
@@ -381,25 +387,3 @@ class Run:
         target = self._work_dir.put_away(self._plan)
         self._progress.show("undone: ZooKeeper has its files and ports on this machine")
         self._console.show_undone(self._plan, self._work_dir.path, target)
-
-    # ---- the operator's commands
-
-    def _restart_zookeeper(self, is_edited: bool) -> None:
-        wanted = Listens.PRIVATE if is_edited else Listens.PUBLIC
-        output = self._commands.run("--restart-command", self._options.restart_command)
-        if not self._options.until(lambda: self._zookeeper()[0] is wanted):
-            address = self._probe.private if wanted is Listens.PRIVATE else self._probe.public
-            if is_edited and not self._files.is_edited:
-                output = f". Its configuration was replaced meanwhile: stop what does that{output}"
-            raise MigrationError(
-                f"ZooKeeper does not listen at {address} {self._options.after_timeout} of --restart-command, which "
-                f"has to start it from {self._plan.zoo_cfg}; see ZooKeeper's log{output}"
-            )
-
-    def _stop_zookeeper(self, is_running: bool) -> None:
-        """A stop command may fail if there is nothing to stop. It is run anyway: ZooKeeper may be starting."""
-        self._files.fence()
-        output = self._commands.run("--stop-command", self._options.stop_command, may_fail=not is_running)
-        if not self._options.until(lambda: self._zookeeper()[0] is Listens.NOWHERE):
-            raise MigrationError(f"ZooKeeper still runs {self._options.after_timeout} of --stop-command{output}")
-        self._files.disable()

@@ -1,6 +1,6 @@
 """What one machine does next, from what it sees. No I/O and no memory, so a run can be killed between any two steps.
 
-    NEW -> READY -> AGREED -> MOVED -> (cutover, ZooKeeper stops)
+    NEW -> READY -> AGREED -> MOVED -> (fences, cutover, ZooKeeper stops)
                        |        |                   |
     undo:              |        |                STANDBY -> (freeze) -> EXPORTED -> (ZooKeeper starts)
                        +--------+---------------------------------------------------------+-> RETURNED -> LEAVING
@@ -26,6 +26,8 @@ SERVING_MODES = ("leader", "follower", "observer")
 MAX_FAILURES = 2
 #: The key of the `Freeze` among the board's stages. No server has this id, so version 0.4 ignores it.
 FREEZE_KEY = -1
+#: A machine's `Fence` is at this key minus its server id.
+FENCE_KEY = -2
 
 
 class Stage(IntEnum):
@@ -63,6 +65,17 @@ class Freeze(IntEnum):
     SERVED = 4
 
 
+class Fence(IntEnum):
+    """What a machine has promised about its fence, before the cutover. The numbers are stored."""
+
+    #: It may remove the fence, to start ZooKeeper.
+    LIFTED = 0
+    #: It writes the fence. To remove it, it has to change the board, which voids a proposal of UP that is under way.
+    PLANNED = 1
+    #: ZooKeeper cannot start there. The cutover needs this of every machine.
+    UP = 2
+
+
 class Listens(Enum):
     """Where this machine's ZooKeeper takes clients: at the ports of its own file, or at that of the edited one."""
 
@@ -87,6 +100,9 @@ class Action(Enum):
     ENABLE_ZOOKEEPER = auto()
     #: Run the restart command, and wait until ZooKeeper listens where its files say.
     RESTART_ZOOKEEPER = auto()
+    #: Run the stop command, see that ZooKeeper stays down, and restart it. Then `Machine.is_proven` holds.
+    TRY_COMMANDS = auto()
+    FENCE = auto()
     #: Fence it, run the stop command, wait until it listens nowhere, and set `myid` aside.
     STOP_ZOOKEEPER = auto()
     TAKE_PORTS = auto()
@@ -124,6 +140,11 @@ class Cluster:
     is_linked: bool
     board: Board
 
+    @property
+    def is_undoing(self) -> bool:
+        """Whether an undo has begun. While the board has fences, its flag only bars the cutover."""
+        return self.board.is_undoing and all(key > FENCE_KEY for key in self.board.stages)
+
 
 @dataclass(frozen=True, slots=True)
 class Machine:
@@ -138,9 +159,12 @@ class Machine:
     is_confirmed: bool = False
     has_agreed: bool = False
     may_leave: bool = False
+    #: The stop command and the restart command of this run have been seen to work.
+    is_proven: bool = False
     #: Both are false after a crash in the middle of an edit, or when somebody else has replaced an edited file.
     is_edited: bool = False
     is_original: bool = True
+    is_fenced: bool = False
     #: ZooKeeper is fenced and has no `myid`, or the opposite. Both are false in between.
     is_disabled: bool = False
     is_enabled: bool = True
@@ -165,6 +189,7 @@ class Machine:
 _EDIT = Step(Action.EDIT_FILES, "taking the client ports out of ZooKeeper's configuration")
 _RESTORE = Step(Action.RESTORE_FILES, "restoring ZooKeeper's configuration")
 _ENABLE = Step(Action.ENABLE_ZOOKEEPER, "removing the fence from ZooKeeper's data directory")
+_TRY = Step(Action.TRY_COMMANDS, "trying the commands: stopping ZooKeeper, and starting it again")
 _STOP = Step(Action.STOP_ZOOKEEPER, "fencing and stopping ZooKeeper")
 _TAKE_PORTS = Step(Action.TAKE_PORTS, "opening the client ports at the member")
 _FAILED = Step(Action.GIVE_UP, "a step has failed")
@@ -189,8 +214,13 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
     if _has_thawed(cluster):  # at once, or the next freeze, which may be made by hand, would be taken for this one
         return _reset(machine, replace(cluster.board, is_undoing=False), "the cluster takes writes again")
     if machine.failures:
-        return _recover(machine, cluster, is_undo)
-    return _backward(machine, cluster) if is_undo else _forward(machine, cluster)
+        step = _recover(machine, cluster, is_undo)
+    else:
+        step = _backward(machine, cluster) if is_undo else _forward(machine, cluster)
+    if step is _ENABLE and _fence(cluster.board, machine.server) is not Fence.LIFTED:
+        barred = replace(cluster.board, is_undoing=True)  # the flag also voids a cutover that was requested already
+        return _set_fence(Fence.LIFTED, machine, barred, "putting off the cutover, because ZooKeeper has to start")
+    return step
 
 
 def is_urgent(machine: Machine, cluster: Cluster | None) -> bool:
@@ -217,12 +247,12 @@ def _forward(machine: Machine, cluster: Cluster) -> Step:
         return _after_cutover(machine, board)
     if cluster.phase == "frozen" and stage >= Stage.STANDBY and freeze_of(board) is not Freeze.SERVED:
         return _call_off(machine, cluster)
-    if board.is_undoing:
+    if cluster.is_undoing:
         return Step(Action.GIVE_UP, "the migration is being undone: run the command with --undo on this machine too")
     if cluster.phase == "frozen":
         return Step(Action.GIVE_UP, "the cluster is frozen for an export; go back with --undo, or abort the export")
     if board.turn == machine.server:
-        return _move(machine, board)
+        return _move(machine, cluster)
     if stage >= Stage.MOVED and machine.zookeeper is Listens.PUBLIC:
         return _reach(Stage.AGREED, machine, board, "ZooKeeper has the client ports again, and needs another turn")
     if stage >= Stage.MOVED and (repair := _keep_moved(machine)):
@@ -235,8 +265,26 @@ def _forward(machine: Machine, cluster: Cluster) -> Step:
         return _wait(f"the command at {_named(behind)}")
     if remaining := _before(Stage.MOVED, machine, board):
         return _take_turn(machine, board, remaining)
-    if machine.unattended:  # its ZooKeeper would not be fenced
+    if not machine.is_proven or board.turn is not None:
+        return _take_turn(machine, board, [machine.server])
+    if machine.unattended:  # its ZooKeeper would not be stopped
         return _wait(f"the command at {_named(machine.unattended)}")
+    return _cut_over(machine, board)
+
+
+def _cut_over(machine: Machine, board: Board) -> Step:
+    """Fence every ZooKeeper while it still runs, so that none can start after the cutover, and then cut over."""
+    fence, text = _fence(board, machine.server), "fencing ZooKeeper: it runs on, but cannot start again"
+    if fence is Fence.LIFTED:
+        return _set_fence(Fence.PLANNED, machine, board, text)
+    if not machine.is_fenced:
+        return Step(Action.FENCE, text)
+    if fence is Fence.PLANNED:
+        return _set_fence(Fence.UP, machine, board, text)
+    if unfenced := [server for server in machine.modes if _fence(board, server) is not Fence.UP]:
+        return _wait(f"the fence at {_named(unfenced)}")
+    if board.is_undoing:
+        return _set(board, "every ZooKeeper is fenced again", is_undoing=False)
     return Step(Action.CUT_OVER, "cutting over")
 
 
@@ -277,7 +325,7 @@ def _wait_to_stop(machine: Machine) -> Step | None:
     return _wait_for_quorum(machine, machine.modes.keys() - {machine.server})
 
 
-def _move(machine: Machine, board: Board) -> Step:
+def _move(machine: Machine, cluster: Cluster) -> Step:
     if machine.zookeeper is Listens.PUBLIC and (waiting := _wait_to_stop(machine)):
         return waiting
     if not machine.is_edited:
@@ -286,7 +334,12 @@ def _move(machine: Machine, board: Board) -> Step:
         return _restart(machine, "restarting ZooKeeper without its client ports")
     if not machine.has_ports:
         return _TAKE_PORTS
-    return _end_turn(Stage.MOVED, machine, board)
+    if machine.is_proven or machine.modes[machine.server] not in SERVING_MODES:
+        return _end_turn(Stage.MOVED, machine, cluster.board)
+    if not cluster.is_linked:
+        return _wait("the cluster to follow ZooKeeper's leader")
+    # Not before the first restart: a restart command that does nothing would then leave ZooKeeper down.
+    return _wait_to_stop(machine) or _enable(machine) or _TRY
 
 
 def _keep_moved(machine: Machine) -> Step | None:
@@ -373,8 +426,9 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
         return Step(Action.GIVE_UP, "the migration is finished; only znoded export leads back, without the sessions")
     if cluster.phase == "own" and machine.has_seen_freeze:
         return _retire(machine) or Step(Action.GIVE_UP, "the undo has failed on another machine, or was called off")
-    if not board.is_undoing:
-        return _set(board, "undoing the migration", is_undoing=True)
+    if not cluster.is_undoing:
+        without_fences = {key: value for key, value in board.stages.items() if key > FENCE_KEY}
+        return _set(board, "undoing the migration", is_undoing=True, stages=without_fences)
     if cluster.phase != "following":
         return _prepare_freeze(machine, board) if cluster.phase == "own" else _hand_data_back(machine, cluster)
     if board.turn == machine.server:
@@ -393,7 +447,7 @@ def _keep_running(machine: Machine, board: Board) -> Step | None:
     if stage < Stage.MOVED or machine.zookeeper is Listens.PUBLIC:
         return None
     if stage < Stage.RETURNED:
-        return _keep_moved(machine)
+        return _keep_moved(machine) or _enable(machine)
     return _restart(machine, "starting ZooKeeper") if machine.zookeeper is Listens.NOWHERE else None
 
 
@@ -513,6 +567,14 @@ def freeze_of(board: Board) -> Freeze:
 
 def _set_freeze(freeze: Freeze, board: Board, text: str) -> Step:
     return _set(board, text, stages={**board.stages, FREEZE_KEY: freeze})
+
+
+def _fence(board: Board, server: int) -> Fence:
+    return Fence(board.stages.get(FENCE_KEY - server, Fence.LIFTED))
+
+
+def _set_fence(fence: Fence, machine: Machine, board: Board, text: str) -> Step:
+    return _set(board, text, stages={**board.stages, FENCE_KEY - machine.server: fence})
 
 
 def _reset(machine: Machine, board: Board, text: str) -> Step:

@@ -27,6 +27,7 @@ FORMAT = 1
 class Mark(Enum):
     """A fact about the run. It holds while there is a file of this name."""
 
+    #: Its note names the commands that have been seen to work.
     AGREED = "agreed"
     EDITING = "editing"
     UNDO = "undo"
@@ -42,8 +43,11 @@ class WorkDir:
     def has(self, mark: Mark) -> bool:
         return (self.path / mark.value).exists()
 
-    def record(self, mark: Mark) -> None:
-        write_file(self.path / mark.value, b"")
+    def record(self, mark: Mark, note: bytes = b"") -> None:
+        write_file(self.path / mark.value, note)
+
+    def note_of(self, mark: Mark) -> bytes:
+        return (self.path / mark.value).read_bytes() if self.has(mark) else b""
 
     def erase(self, mark: Mark) -> None:
         (self.path / mark.value).unlink(missing_ok=True)

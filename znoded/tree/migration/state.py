@@ -43,7 +43,7 @@ class Board:
     """
 
     version: int = 0
-    #: While it is set, a cutover needs `--force`: ZooKeeper may be getting its ports back.
+    #: While it is set, a cutover needs `--force`: ZooKeeper may be getting its ports back, or lack its fence.
     is_undoing: bool = False
     #: The machine that may restart its ZooKeeper server.
     turn: int | None = None

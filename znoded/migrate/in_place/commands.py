@@ -1,0 +1,111 @@
+"""The operator's --restart-command and --stop-command, each judged by what it does to ZooKeeper."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from typing import BinaryIO
+
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.in_place.interface import POLL_S, Options, Progress
+from znoded.migrate.in_place.old_files import OldFiles
+from znoded.migrate.in_place.plan import Plan
+from znoded.migrate.in_place.processes import Process, zookeeper_pids
+from znoded.migrate.in_place.steps import Listens
+from znoded.migrate.in_place.work_dir import Mark, WorkDir
+
+#: The pause before a trial, in which clients reconnect after the restart and ZooKeeper syncs its log.
+RECONNECT_S = 2.0
+#: How long ZooKeeper has to stay down in a trial: with a voter to spare, and without, when clients wait meanwhile.
+DOWN_S, SHORT_DOWN_S = 6.0, 3.0
+
+
+class Commands:
+    """Runs one of ZooKeeper's commands at a time, also across runs. Its methods raise MigrationError or OSError."""
+
+    def __init__(
+        self, plan: Plan, work_dir: WorkDir, options: Options, progress: Progress, listens: Callable[[], Listens]
+    ) -> None:
+        self._plan, self._work_dir, self._options, self._progress = plan, work_dir, options, progress
+        self._files, self._listens = OldFiles(plan, work_dir), listens
+        self._proof = os.fsencode(f"{options.stop_command}\0{options.restart_command}")
+        #: The options whose commands this run has not needed.
+        self.unused = ["--restart-command", "--stop-command"]
+
+    @property
+    def is_proven(self) -> bool:
+        return self._work_dir.note_of(Mark.AGREED) == self._proof
+
+    def prove(self) -> None:
+        """Stop a ZooKeeper that has no clients, as after the cutover, and start it, as in an undo."""
+        time.sleep(RECONNECT_S)
+        try:
+            self._stop(may_fail=False)
+            watch = replace(self._options, timeout_s=DOWN_S if self._plan.voters >= 3 else SHORT_DOWN_S)
+            if watch.until(self._is_running):
+                raise MigrationError("ZooKeeper was started again after --stop-command")
+        except MigrationError as error:
+            raise MigrationError(
+                f"{error}\n--stop-command has to stop ZooKeeper at its supervisor, for example: systemctl disable "
+                "zookeeper && systemctl stop zookeeper\nIf yours has disabled ZooKeeper's unit, enable that again: "
+                "clients need ZooKeeper until the cutover."
+            ) from error
+        self.restart(is_edited=True)
+        self._work_dir.record(Mark.AGREED, self._proof)
+
+    def restart(self, is_edited: bool) -> None:
+        wanted = Listens.PRIVATE if is_edited else Listens.PUBLIC
+        output = self._run("--restart-command", self._options.restart_command)
+        if not self._options.until(lambda: self._listens() is wanted):
+            port = f"port {self._plan.ports.private}" if is_edited else "its client port"
+            if is_edited and not self._files.is_edited:
+                output = f". Its configuration was replaced meanwhile: stop what does that{output}"
+            raise MigrationError(
+                f"ZooKeeper does not listen at {port} {self._options.after_timeout} of --restart-command, which has to "
+                f"start it from {self._plan.zoo_cfg}, whether it runs or is stopped; see ZooKeeper's log{output}"
+            )
+
+    def retire(self) -> None:
+        """Fence ZooKeeper and stop it. If it does not listen, it may be starting: the command is run, and may fail."""
+        self._files.fence()
+        self._stop(may_fail=self._listens() is Listens.NOWHERE)
+        self._files.disable()
+
+    def _stop(self, may_fail: bool) -> None:
+        output = self._run("--stop-command", self._options.stop_command, may_fail)
+        if not self._options.until(lambda: not self._is_running()):
+            raise MigrationError(f"ZooKeeper still runs {self._options.after_timeout} of --stop-command{output}")
+
+    def _is_running(self) -> bool:
+        """Whether there is a process, which shows long before its port, or a port, which shows from a container."""
+        return bool(zookeeper_pids(self._plan.zoo_cfg)) or self._listens() is not Listens.NOWHERE
+
+    def _run(self, option: str, command: str, may_fail: bool = False) -> str:
+        """Returns the end of its output."""
+        self.unused = [each for each in self.unused if each != option]
+        with self.lock() as lock:
+            process = Process.of_command(command, self._work_dir.path / "commands.log", self._plan.config_path, lock)
+        if not self._options.until(lambda: process.status() is not None):
+            process.end(signal.SIGKILL)
+            raise MigrationError(
+                f"{option} was killed, because it had not returned {self._options.after_timeout}; it must not stay in "
+                f"the foreground or ask for a password{process.output()}"
+            )
+        if process.status() and not may_fail:
+            raise MigrationError(f"{option} failed with status {process.status()}{process.output()}")
+        return process.output()
+
+    def lock(self) -> BinaryIO:
+        deadline_s = time.monotonic() + self._options.timeout_s
+        while (lock := self._work_dir.lock("command")) is None:
+            if time.monotonic() > deadline_s:
+                raise MigrationError(
+                    f"a command that an earlier run started has not returned {self._options.after_timeout}; end the "
+                    f"process that has {self._work_dir.path}/command.lock open"
+                )
+            self._progress.show("waiting for a command that an earlier run started")
+            time.sleep(POLL_S)
+        return lock
