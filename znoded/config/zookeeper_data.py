@@ -11,7 +11,7 @@ from znoded.config.znoded_data import is_znoded_directory
 
 #: The file in a data directory that says that the ZooKeeper data beside it was imported.
 IMPORT_RECORD = "imported"
-#: `znoded migrate run` puts this snapshot, which ZooKeeper cannot load, into `version-2` after the cutover.
+#: `znoded migrate run` puts this snapshot, which ZooKeeper cannot load, into `version-2` just before the cutover.
 FENCE = "snapshot.7fffffffffffffff"
 #: It adds this to the names of what it sets aside.
 ASIDE = ".before-znoded"

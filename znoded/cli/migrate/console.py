@@ -93,8 +93,8 @@ def _plan_lines(plan: Plan, options: Options) -> Iterator[str]:
     yield f"1. Meet the other machines, write the configuration, and {start}"
     yield f"2. Follow ZooKeeper and verify{'' if options.is_confirmed else '; ask before going on'}"
     yield f"3. In turn, the leader last: edit as below, and run: {options.restart_command or '--restart-command'}"
-    yield "4. Open the client ports at the member, and wait until ZooKeeper has rejoined"
-    yield f"5. Cut over, and run: {options.stop_command or '--stop-command'}"
+    yield "4. Open the client ports at the member; try the commands by stopping ZooKeeper and starting it again"
+    yield f"5. Fence ZooKeeper, cut over, and run: {options.stop_command or '--stop-command'}"
     yield f"6. Move ZooKeeper's myid and data to *{ASIDE}*; version-2/{FENCE} keeps it from starting"
     for edit in plan.edits:
         yield from _difference(edit.path, edit.before, edit.after)

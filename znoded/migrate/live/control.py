@@ -240,7 +240,9 @@ class Control:
         if migration.is_holding and not force:
             raise StepRefused("another cutover is under way; znoded migrate status shows the phase")
         if migration.board.is_undoing and not force:
-            raise StepRefused("the migration is being undone; finish that with znoded migrate run --undo")
+            raise StepRefused(
+                "the migration is being undone, or a ZooKeeper lacks its fence; finish znoded migrate run"
+            )
         judgement = Judgement()
         if not force:
             _, judgement = await self._pass_checks("cutover", waive, "the cluster cannot take over yet")
