@@ -35,7 +35,7 @@ IN_PLACE_ODDS = 0.4
 #: Trouble and calm take turns of about this length.
 SPELL_S = 1.5
 THINK_PER_WRITE = 25
-FLAW_ODDS, CUTOVER_REBOOT_ODDS = 0.3, 0.6
+FLAW_ODDS = 0.3
 ONLY_STEPS_ODDS, MASKED_ODDS, STAY_ODDS, OLD_RELEASE_ODDS = 0.3, 0.4, 0.4, 0.15
 
 
@@ -65,7 +65,8 @@ class InPlaceSimulation(MigrationSimulation):
         #: The machines at which ZooKeeper's unit cannot start until a command has failed there.
         self._masked: list[Site] = []
         self._may_wipe = self.has_trouble and not self.only_steps_fail
-        self._reboots_at_cutover = self._left["reboot"] > 0 and self.world.odds(CUTOVER_REBOOT_ODDS)
+        #: The steps at which machines reboot once more, with their files put back.
+        self._reboots_at = [Action.FENCE, Action.CUT_OVER] if self._left["reboot"] else []
 
     def _drawn_trouble(self) -> Trouble:
         """A member that logs one txn at a time on a slow disk would fall behind ZooKeeper's clients for good."""
@@ -100,8 +101,8 @@ class InPlaceSimulation(MigrationSimulation):
 
     def meddle(self, site: Site) -> None:
         """While the command at `site` waits: at that machine, or at all."""
-        if self._reboots_at_cutover and site.step.action is Action.CUT_OVER and self.world.odds(0.3):
-            self._reboots_at_cutover = False
+        if site.step.action in self._reboots_at and self.world.odds(0.4):
+            self._reboots_at.remove(site.step.action)
             for each in self.chance.sample(self.sites, self.chance.randint(1, len(self.sites))):
                 each.put_files_back()
                 each.reboot()
