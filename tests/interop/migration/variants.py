@@ -10,7 +10,8 @@ import ssl
 from tests.interop.migration.ensemble import SETTINGS
 from tests.interop.migration.machines import RUN_TIMEOUT_S, Setup, running_site, there_and_back
 from tests.support.waiting import wait_until
-from znoded.migrate.in_place.processes import arguments_of, member_pid, zookeeper_pids
+from znoded.migrate.in_place.old_process import find_jvm
+from znoded.migrate.in_place.processes import arguments_of, member_pid
 from znoded.testing.certificates import make_certificates
 
 LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule required"
@@ -110,7 +111,7 @@ def test_an_undo_after_a_restart_command_that_hangs_and_then_a_new_migration(par
 def test_commands_that_do_not_work_show_before_the_cutover_and_can_be_corrected(parts, tmp_path):
     with running_site(parts, tmp_path, Setup()) as site:
         *others, machine = site.machines
-        assert zookeeper_pids(str(machine.server.zoo_cfg)) == {machine.server.process.pid}
+        assert find_jvm(str(machine.server.zoo_cfg)).name.endswith(f" {machine.server.process.pid}")
         for other in others:
             other.run()
         for option, command in (

@@ -206,9 +206,17 @@ def test_an_undo_without_a_cluster_leaves_only_if_no_machine_can_need_this_one()
     assert action(1, [], None, is_undo=True, is_all_public=True, is_enabled=False) is Action.WAIT
     put_back = {"is_undo": True, "is_all_public": True, "is_original": False}
     assert action(1, [], None, **put_back) is Action.WAIT
-    assert action(1, [], None, has_lost_cluster=True, **put_back) is Action.RESTORE_FILES
+    assert action(1, [], None, is_stalled=True, **put_back) is Action.RESTORE_FILES
     assert action(1, [], None, is_undo=True, is_all_public=True) is Action.LEAVE
     assert action(1, [], None, is_undo=True, has_agreed=False) is Action.LEAVE
+
+
+def test_an_undo_goes_on_without_a_machine_that_has_left_in_its_turn():
+    stages, seen = [Stage.MOVED, Stage.MOVED, Stage.RETURNED], MOVED | {"is_undo": True, "unattended": [2]}
+    assert action(1, stages, turn=2, **seen) is Action.WAIT
+    assert action(1, stages, turn=2, is_stalled=True, modes=MODES | {2: ""}, **seen) is Action.WAIT
+    assert step(1, stages, turn=2, is_stalled=True, **seen).board.turn is None
+    assert step(1, stages, is_stalled=True, **seen).board.turn == 1
 
 
 def test_an_undo_waits_only_for_machines_whose_command_runs():

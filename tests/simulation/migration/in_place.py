@@ -66,7 +66,7 @@ class InPlaceSimulation(MigrationSimulation):
         self._masked: list[Site] = []
         self._may_wipe = self.has_trouble and not self.only_steps_fail
         #: The steps at which machines reboot once more, with their files put back.
-        self._reboots_at = [Action.FENCE, Action.CUT_OVER] if self._left["reboot"] else []
+        self._reboots_at = [Action.FENCE, Action.CUT_OVER, Action.EXPORT] if self._left["reboot"] else []
 
     def _drawn_trouble(self) -> Trouble:
         """A member that logs one txn at a time on a slow disk would fall behind ZooKeeper's clients for good."""

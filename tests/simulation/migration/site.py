@@ -8,6 +8,7 @@ machine can reboot, and configuration management can put ZooKeeper's files back.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Generator
+from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -168,15 +169,17 @@ class Site:
             self._simulation.meddle(self)
 
     def _steps(self) -> Waits:
-        urgent_since_s = cluster_seen_s = self._world.now_s
+        urgent_since_s = stalled_since_s = self._world.now_s
         self._has_seen_freeze = False
         while True:
             member_runs = self.machine.runs
             cluster = yield from self._ask(lambda: self.machine.boards.look())
             self._looked_s = self._world.now_s
             self._has_seen_freeze |= steps.is_under_way(cluster)
-            cluster_seen_s = self._looked_s if cluster else cluster_seen_s
-            seen = self._seen(member_runs, has_lost_cluster=self._looked_s > cluster_seen_s + TIMEOUT_S)
+            seen = self._seen(member_runs)
+            if cluster and not steps.may_have_left(seen.modes, seen.unattended):
+                stalled_since_s = self._looked_s
+            seen = replace(seen, is_stalled=self._looked_s > stalled_since_s + TIMEOUT_S)
             step = steps.next_step(seen, cluster, self.is_undo)
             if step.text != self.step.text:
                 self._world.note(f"{self.server}: {step.text}")
@@ -200,7 +203,7 @@ class Site:
                 self._failed.append(step.action)
                 urgent_since_s = self._world.now_s
 
-    def _seen(self, member_runs: bool, has_lost_cluster: bool) -> steps.Machine:
+    def _seen(self, member_runs: bool) -> steps.Machine:
         sites, zookeeper, mode_of = self._simulation.sites, self.zookeeper, self._ensemble.mode_of
         public = [each for each in sites if self.is_undo and each.zookeeper.listens is Listens.PUBLIC]
         return steps.Machine(
@@ -222,7 +225,6 @@ class Site:
             first_zxid=None if zookeeper.data in (None, OWN_DATA) else zookeeper.data.zxid,
             last_zxid=zookeeper.last_zxid,
             is_all_public=all(each.zookeeper.listens is Listens.PUBLIC and mode_of(each.server) for each in sites),
-            has_lost_cluster=has_lost_cluster,
             unattended=[each.server for each in sites if not each.command_runs],
             has_seen_freeze=self._has_seen_freeze,
             failures=len(self._failed),

@@ -9,11 +9,13 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import BinaryIO
 
+from znoded.config.zoo_cfg import NO_JVM
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.interface import POLL_S, Options, Progress
 from znoded.migrate.in_place.old_files import OldFiles
+from znoded.migrate.in_place.old_process import find_jvm
 from znoded.migrate.in_place.plan import Plan
-from znoded.migrate.in_place.processes import Process, zookeeper_pids
+from znoded.migrate.in_place.processes import Process
 from znoded.migrate.in_place.steps import Listens
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
@@ -81,7 +83,7 @@ class Commands:
 
     def _is_running(self) -> bool:
         """Whether there is a process, which shows long before its port, or a port, which shows from a container."""
-        return bool(zookeeper_pids(self._plan.zoo_cfg)) or self._listens() is not Listens.NOWHERE
+        return find_jvm(self._plan.zoo_cfg) is not NO_JVM or self._listens() is not Listens.NOWHERE
 
     def _run(self, option: str, command: str, may_fail: bool = False) -> str:
         """Returns the end of its output."""

@@ -67,18 +67,6 @@ def arguments_of(pid: int) -> list[str]:
     return []
 
 
-def zookeeper_pids(zoo_cfg: str) -> set[int]:
-    """The JVMs that run a ZooKeeper server from this file, as far as this process can see them."""
-    pids = set()
-    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
-        match arguments_of(pid):
-            case [program, *_, main, path] if program.endswith("java") and main.endswith(".QuorumPeerMain"):
-                with suppress(OSError):
-                    if os.path.samefile(f"/proc/{pid}/{'root' if os.path.isabs(path) else 'cwd'}/{path}", zoo_cfg):
-                        pids.add(pid)
-    return pids
-
-
 def ends_with_terminal(pid: int) -> bool:
     """It was started by hand in a terminal, or by a run of version 0.4, which takes its member with it."""
     with suppress(OSError):

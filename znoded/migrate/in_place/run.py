@@ -31,6 +31,7 @@ from znoded.migrate.in_place.steps import (
     Step,
     is_under_way,
     is_urgent,
+    may_have_left,
     next_step,
 )
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
@@ -59,7 +60,7 @@ class Run:
         #: What the last look showed.
         self._machine: Machine | None = None
         self._cluster: Cluster | None = None
-        self._cluster_seen_s = time.monotonic()
+        self._stalled_since_s = time.monotonic()
         #: The present step, and since when it has been urgent.
         self._urgent_text, self._urgent_since_s = "", 0.0
         #: The last step, and whether it has to be tried again.
@@ -157,14 +158,13 @@ class Run:
         has, member_runs = self._work_dir.has, bool(self._peers.offers) and self.member.answers()
         cluster = self.member.cluster() if member_runs else None
         self._has_seen_freeze |= is_under_way(cluster)
-        self._cluster_seen_s = time.monotonic() if cluster else self._cluster_seen_s
         zookeeper, mode = self._zookeeper()
         modes, unattended = dict.fromkeys(self._plan.servers, "") | {self._plan.server: mode}, []
         # A machine that is off makes this slow, so not while writes wait.
         if (
             cluster
             and cluster.phase != "frozen"
-            and cluster.board.turn in (None, self._plan.server)
+            and (self._options.is_undo or cluster.board.turn in (None, self._plan.server))
             and has(Mark.AGREED)
         ):
             is_needed = cluster.phase == "following" or self._options.is_undo
@@ -173,6 +173,8 @@ class Run:
             unattended = [server for server, answer in answers.items() if not answer]
             if self._options.is_undo and cluster.phase == "following":  # one that was never moved may have left
                 modes |= {server: self._public_mode(server) for server in unattended}
+        if cluster and not may_have_left(modes, unattended):
+            self._stalled_since_s = time.monotonic()
         machine = Machine(
             self._plan.server,
             modes,
@@ -192,7 +194,7 @@ class Run:
             first_zxid=self._files.first_zxid,
             last_zxid=self._files.last_zxid,
             is_all_public=self._options.is_undo and cluster is None and self._is_all_public(),
-            has_lost_cluster=time.monotonic() > self._cluster_seen_s + self._options.timeout_s,
+            is_stalled=time.monotonic() > self._stalled_since_s + self._options.timeout_s,
             unattended=unattended,
             observers=[int(number) for number, line in self._plan.offer.lines.items() if server_line(line).observer],
             has_seen_freeze=self._has_seen_freeze,

@@ -178,8 +178,8 @@ class Machine:
     #: The other machines at which no command answers.
     unattended: Collection[int] = ()
     observers: Collection[int] = ()
-    #: This command has not reached a leader for the whole of its timeout.
-    has_lost_cluster: bool = False
+    #: For the whole of this command's timeout, it has reached no leader, or a machine `may_have_left`.
+    is_stalled: bool = False
     #: At one of its looks, `is_under_way` held.
     has_seen_freeze: bool = False
     #: How many steps of this command have failed. While `is_urgent` holds, a step that takes too long has failed.
@@ -226,6 +226,11 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
 def is_urgent(machine: Machine, cluster: Cluster | None) -> bool:
     """Whether clients may be waiting for the next step."""
     return bool(machine.failures or (cluster and cluster.phase == "frozen"))
+
+
+def may_have_left(modes: Mapping[int, str], unattended: Iterable[int]) -> list[int]:
+    """The machines without a command whose ZooKeeper serves clients. One that left without a leader told nobody."""
+    return [server for server in unattended if modes[server] in SERVING_MODES]
 
 
 def is_under_way(cluster: Cluster | None) -> bool:
@@ -400,7 +405,7 @@ def _leave(machine: Machine, cluster: Cluster | None) -> Step | None:
     leave = Step(Action.LEAVE, "stopping the member")
     if cluster is None:
         # A server that got its ports from anybody but this command may be outdated, which only the cluster knows.
-        is_returned = machine.is_all_public and machine.is_enabled and (machine.is_original or machine.has_lost_cluster)
+        is_returned = machine.is_all_public and machine.is_enabled and (machine.is_original or machine.is_stalled)
         is_unneeded = not machine.has_agreed or machine.may_leave or is_returned
         return (leave if machine.is_original else _RESTORE) if is_unneeded else None
     board = cluster.board
@@ -436,6 +441,11 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
     if repair := _keep_running(machine, board):
         return repair
     remaining = [each for each in _before(Stage.RETURNED, machine, board) if _stage(board, each) >= Stage.MOVED]
+    gone = may_have_left(machine.modes, machine.unattended) if machine.is_stalled else []
+    if board.turn is not None and board.turn in gone:  # if its command does come back, it takes another turn
+        text = f"going on without {_named([board.turn])}, where ZooKeeper has its client ports"
+        return _set(board, text, turn=None, stages={**board.stages, board.turn: Stage.MOVED})
+    remaining = [each for each in remaining if each not in gone]
     if remaining or board.turn is not None:
         return _take_turn(machine, board, remaining)
     return Step(Action.RECORD_MAY_LEAVE, "ZooKeeper has all client ports")
