@@ -15,10 +15,10 @@ fail() {
     exit 1
 }
 
-# The bundle's configuration, with its data and backups where the unit may write.
+# The bundle's configuration, with the unit's directories in place of relative ones.
 configuration() {
-    sed -e "s|^\( *data_dir *= *\)[\"']data[\"']|\1\"$STATE/data\"|" \
-        -e "s|^\( *destination *= *\)[\"']backups[\"']|\1\"$BACKUPS\"|" znoded.toml
+    sed -E -e "s|^( *data_dir *= *)[\"'][^/][^\"':]*[\"']|\1\"$STATE/data\"|" \
+        -e "s|^( *destination *= *)[\"'][^/][^\"':]*[\"']|\1\"$BACKUPS\"|" znoded.toml
 }
 
 # put FILE: standard input replaces that file in one step, since a running server may read it at any time.

@@ -36,12 +36,13 @@ _ROLES = {AS_SERVER: "server authentication", AS_CLIENT: "client authentication"
 
 
 def certificate_warnings(config: Config) -> list[str]:
-    """One line for each fault, with its key. Files that cannot be loaded at all are left to `make_contexts`."""
-    lines: list[str] = []
+    """One line for each fault, with its keys. Files that cannot be loaded at all are left to `make_contexts`."""
+    keys: dict[str, list[str]] = {}
     for key, faults in _checks(config):
         with suppress(Exception):  # OpenSSL takes certificates that `cryptography` refuses, with errors of many classes
-            lines.extend(f"{key}: {fault}" for fault in faults)
-    return list(dict.fromkeys(lines))
+            for fault in faults:
+                keys.setdefault(fault, []).append(key)
+    return [f"{', '.join(dict.fromkeys(keys[fault]))}: {fault}" for fault in keys]
 
 
 def _checks(config: Config) -> Iterator[tuple[str, Iterator[str]]]:
@@ -105,6 +106,8 @@ def _faults(settings: TlsSettings, roles: Sequence[x509.ObjectIdentifier]) -> It
         trusted = load_trusted(settings.ca, settings.ca_password.read()) if is_store else _pem(settings.ca)
         if trusted and all(map(_why_not_valid, trusted)):
             yield f"{settings.ca} {_why_not_valid(trusted[0])}, so every certificate will be refused"
+        elif trusted and not any(map(_is_ca, trusted)):
+            yield f"{settings.ca} has no CA, so only the very certificates in it will be accepted"
         if settings.crl and not all(each.is_current for each in read_lists(settings.crl)):
             yield f"{settings.crl} has an outdated revocation list; without a current one, its CA is refused"
 
@@ -128,6 +131,12 @@ def _chains(settings: TlsSettings, role: x509.ObjectIdentifier) -> list[Sequence
 
 def _pem(path: str) -> list[x509.Certificate]:
     return list(pem_certificates(read_pem_or_der(path)))
+
+
+def _is_ca(certificate: x509.Certificate) -> bool:
+    values = (extension.value for extension in certificate.extensions)
+    is_marked = any(isinstance(each, x509.BasicConstraints) and each.ca for each in values)
+    return is_marked or certificate.subject == certificate.issuer
 
 
 def _why_not_valid(certificate: x509.Certificate) -> str:

@@ -50,6 +50,8 @@ def starts():
         ("audit = {enabled = true, file = 'znoded-data/audit.log'}", 1, "audit.file"),
         ("metrics.listen = 'unix:missing/s'", 1, "metrics.listen"),
         ("api.listen = 'unix:znoded-data/s'", 0, ""),
+        ("log.dir = 'l'\napi.listen = 'unix:l/s'", 0, ""),
+        ("api.listen = 'unix:z.toml'", 1, "not a socket"),
         ("backup.destination = 'z.toml'", 0, "warning: backup.destination"),
     ],
 )
@@ -99,7 +101,8 @@ def test_a_port_in_use_is_a_warning(check):
         (MEMBER + "client.tls = {listen = [':2281'], OWN}", "member-2", "is for zk2"),
         (MEMBER + "cluster.tls = {ca = 'ca.crt', OWN}", "member-2", "is for zk2"),
         (MEMBER + "cluster.tls = {ca = 'ca.crt', verify_hosts = false, OWN}", "member-2", ""),
-        (MEMBER + "cluster.tls = {ca = 'client.crt', OWN}", "member-1", "does not lead to a CA"),
+        (MEMBER + "cluster.tls = {ca = 'other.crt', OWN}", "member-1", "does not lead to a CA"),
+        ("api = {listen = ':1', tls = {client_ca = 'client.crt', OWN}}", "member-1", "has no CA"),
         ("metrics = {listen = ':1', tls = {OWN}}", "member-3", "member-3.crt expired on"),
         ("api = {listen = ':1', tls = {client_ca = 'member-3.crt', OWN}}", "member-1", "every certificate"),
     ],
@@ -107,6 +110,7 @@ def test_a_port_in_use_is_a_warning(check):
 def test_certificates(check, tmp_path, text, holder, warning):
     main(["certs", ".", "--hosts=zk1,zk2,zk3", "--clients=client", "--pkcs12"])
     Pki(tmp_path).renew("member-3", -0.01)
+    Pki(tmp_path).add_ca("other")
     own = f"certificate = '{holder}.crt', private_key = '{holder}.key'"
     status, said = check(text.replace("OWN", own), "--file-only")
     assert (status, warning in said, said.count("\n")) == (0, True, bool(warning)), said

@@ -42,19 +42,25 @@ def test_an_option_s_path_starts_at_the_working_directory(tmp_path, monkeypatch)
     assert load_toml("c/member-1/znoded.toml", {"data_dir": "other"}).data_dir == f"{tmp_path}/other"
 
 
-@pytest.mark.parametrize(
-    ("hosts", "listed"), [("a,b,c,d", "abcd"), ("d", "abcd"), ("d,c,b,a", "abcd"), ("a,b,d", "abd")]
-)
-def test_a_second_run_adds_a_host_and_replaces_nothing(tmp_path, capsys, hosts, listed):
+@pytest.mark.parametrize("hosts", ["a,b,c,d", "d", "d,c,b,a", "a,d"])
+def test_a_second_run_adds_a_host_and_replaces_nothing(tmp_path, capsys, hosts):
     init(tmp_path, "--hosts a+10.0.0.1,b,c --zones x,y,z")
     (tmp_path / "admin.toml").write_text("# edited")
     before = contents(tmp_path)
     assert init(tmp_path, f"--hosts {hosts}") == 0
     assert {path.parent.name for path, _ in contents(tmp_path).items() - before.items()} == {"member-4"}
-    assert peers(tmp_path / "member-4") == {" abcd".index(host): host for host in listed}
+    assert peers(tmp_path / "member-4") == dict(enumerate("abcd", 1))
     out = capsys.readouterr().out
     assert "members add 'server.4=d:2888'" in out
-    assert ("members remove 3" in out) == ("c" not in listed)
+
+
+def test_certs_renews_a_bundle_by_its_host_and_adds_none(tmp_path):
+    init(tmp_path, "--hosts a,b,c")
+    (tmp_path / "other.crt").write_text("somebody else's")
+    before = contents(tmp_path)
+    for arguments, status in ("--renew --hosts=b", 0), ("--renew --clients=ap", 1), ("--proxies=p", 2):
+        assert main(["certs", str(tmp_path), *arguments.split()]) == status
+    assert [path.name for path, _ in contents(tmp_path).items() - before.items()] == ["member-2.crt"]
 
 
 def test_a_lost_bundle_is_made_again(tmp_path):

@@ -47,17 +47,12 @@ def certs(
     --renew replaces files: run it again with more hosts, or with --clients alone, and the same CA signs the new ones.
     """
     pki = Pki(directory)
-    if not hosts and not pki.has(CA):
+    if (renew or not hosts) and not pki.has(CA):
         raise click.UsageError(f"{directory} has no {CA}.crt: give the directory of the CA, or --hosts to make one")
-    if clients is None:
-        clients = DEFAULT_CLIENTS if hosts and not renew else []
-    wanted: dict[str, list[str]] = {f"member-{number}": names for number, names in enumerate(hosts, 1)}
-    wanted |= {f"proxy-{number}": [*names, ANY_PROXY] for number, names in enumerate(proxies, 1)}
-    wanted |= {name: [] for name in clients if name not in wanted}
-    wanted = wanted or {name: pki.hosts_of(name) for name in pki.holders()}
-    pki.check(wanted, may_be_expired=renew)
-    if not hosts:  # with them, 0.5 made such a certificate for a proxy on a member's machine
-        pki.check_client_names(wanted)
+    if renew or not (hosts or proxies or clients):
+        wanted = _existing(pki, [*(names[0] for names in (*hosts, *proxies)), *(clients or ())])
+    else:
+        wanted = _to_add(pki, hosts, proxies, DEFAULT_CLIENTS if hosts and clients is None else clients or [])
     if not pki.has(CA):
         pki.add_ca(CA)
         click.echo(f"{pki.path(CA)}: the CA; keep {CA}.key away from the members")
@@ -74,3 +69,24 @@ def certs(
         if pkcs12 and not names:
             pki.add_pkcs12(name)
             click.echo(f"{pki.path(name, 'p12')}: its password is in {pki.path(name, 'password')}")
+
+
+def _existing(pki: Pki, named: list[str]) -> dict[str, list[str]]:
+    """The hosts of the certificates that have one of these names or hosts; without any, of all."""
+    everyone = {name: pki.hosts_of(name) for name in pki.holders()}
+    if unknown := set(named).difference(everyone, *everyone.values()):
+        raise click.ClickException(f"there is no certificate for {min(unknown)}; there are {', '.join(everyone)}")
+    return {name: hosts for name, hosts in everyone.items() if not named or {name, *hosts}.intersection(named)}
+
+
+def _to_add(pki: Pki, hosts: list[list[str]], proxies: list[list[str]], clients: list[str]) -> dict[str, list[str]]:
+    """The hosts of each certificate that the options ask for."""
+    wanted = {f"member-{number}": names for number, names in enumerate(hosts, 1)}
+    wanted |= {f"proxy-{number}": [*names, ANY_PROXY] for number, names in enumerate(proxies, 1)}
+    if pki.has_bundles and not all(pki.has(name) and pki.hosts_of(name) == wanted[name] for name in wanted):
+        raise click.UsageError("this directory has bundles: add members and proxies with `znoded init`")
+    wanted |= {name: [] for name in clients if name not in wanted}
+    pki.check(wanted)
+    if pki.has_bundles or not hosts:  # otherwise as in 0.5, which made such a certificate for a proxy
+        pki.check_client_names(wanted)
+    return wanted

@@ -56,7 +56,7 @@ def init(
     trial on one machine, give --hosts 127.0.0.1,127.0.0.2,127.0.0.3.
     """
     pki = Pki(directory)
-    if pki.has("member-1") and not pki.has(METRICS_CA):
+    if pki.has("member-1") and not pki.has_bundles:
         raise click.ClickException(
             f"{directory} has the members' certificates of `znoded certs`; use another directory"
         )
@@ -95,10 +95,12 @@ def _numbers(directory: Path, kind: str) -> list[int]:
 
 
 def _listed_members(directory: Path) -> Members:
-    """The members of an earlier run, as the newest bundle lists them."""
-    if not (numbers := _numbers(directory, "member")):
-        return {}
-    path = directory / f"member-{numbers[-1]}" / CONFIG_FILE
+    """The members that the bundles of earlier runs list."""
+    paths = (directory / f"member-{number}" / CONFIG_FILE for number in _numbers(directory, "member"))
+    return {number: member for path in paths for number, member in _members_in(path).items()}
+
+
+def _members_in(path: Path) -> Members:
     try:
         tables: Any = read_tables(str(path))
         return {int(number): {"peer": each["peer"], **each} for number, each in tables["cluster"]["members"].items()}
@@ -134,8 +136,7 @@ def _numbered(kind: str, given: list[list[str]], zones: list[str], old: Mapping[
 
 
 def _members(old: Members, named: Sequence[Server]) -> Members:
-    """Hosts that are all new are added to the old members. A list with an old one is the whole cluster."""
-    members = {} if any(each.number in old for each in named) else dict(old)
+    members = dict(old)
     for each in named:
         entry = {"peer": str(Address(each.names[0], PEER_PORT))} | ({"zone": each.zone} if each.zone else {})
         members[each.number] = old.get(each.number, entry)
@@ -226,6 +227,8 @@ def _first_steps(directory: Path, members: Members) -> Iterator[str]:
     if summary := zone_summary(voters):
         yield f"It {summary}."
     yield _how_to_start(quoted, "member-N", members)
+    if _numbers(directory, "proxy"):
+        yield _how_to_start(quoted, "proxy-N", members)
     yield f"Then check the cluster: znoded status --profile {quoted}/{PROFILE}"
     yield f"Keep {directory} safe and off the servers: its {CA}.key can make any identity."
     yield f"Renew the certificates before {Pki(directory).expiry(ADMIN):%Y-%m-%d}: znoded certs {quoted} --renew"
@@ -245,9 +248,9 @@ def _steps_to_add(directory: Path, added: Sequence[Server], old: Members, member
             yield f"Then add this to [cluster.members] of the others: {bundles.member_line(each.number, members)}"
         if joins or is_proxy:
             yield f"Add {Address(each.names[0], METRICS_PORT)} to Prometheus' targets, and its host to your clients."
-    for number, host in _hosts_in(old).items():
-        if number not in members:
-            yield f"\n{host} is not in --hosts, but is a member until you run: znoded members remove {number} {profile}"
+    if members != old:
+        listed = ", ".join(_hosts_in(members).values())
+        yield f"\nThe new files list these members: {listed}. Delete the line of any that has left the cluster."
 
 
 def _how_to_start(directory: str, bundle: str, members: Members) -> str:

@@ -19,12 +19,13 @@ from znoded.config import Config
 from znoded.config.checks import listeners
 from znoded.config.values import Place, place_of
 from znoded.config.znoded_data import holds_its_log, is_znoded_directory
-from znoded.volume import KEEP_LOG_FILE
+from znoded.volume import KEEP_LOG_FILE, contents_of
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import find_meta
 
 #: Backups often go to a network file system, and a member starts while that hangs.
 BACKUP_TIMEOUT_S = 5.0
+_CHOWN = "give the directory and its files to the server's user, and run this check as that user"
 
 
 class Finding(NamedTuple):
@@ -60,25 +61,35 @@ def _storage(config: Config) -> Iterator[Finding]:
 
 
 def _locked_directory(key: str, path: str, *, is_needed: bool, is_new: bool) -> Finding:
-    """A start begins by opening the file `lock` there. After a restore as root, the files are often root's."""
+    """Check a directory that a start locks. After a restore as root, its files are often root's."""
     if why := _why_not_directory(path):
         return Finding(key, why, is_needed and (is_new or not os.access(Path(path, "lock"), os.W_OK)))
-    for pattern in ("lock", "log", "state", "log/*", "state/*"):
-        for each in Path(path).glob(pattern):
-            if not os.access(each, os.R_OK | os.W_OK) and os.path.exists(each) and each.name != "lost+found":
-                why = f"this user cannot write {each}; give {path} to the server's user with chown -R"
-                return Finding(key, why, is_needed and pattern == "lock")
+    if os.path.exists(meta := Path(path, "meta")) and not os.access(meta, os.R_OK):
+        return Finding(key, f"this user cannot read {meta}; {_CHOWN}", is_needed)
+    for name in ("lock", "log", "state"):
+        files = [each for each in (Path(path, name), *_entries(Path(path, name))) if os.path.exists(each)]
+        if closed := [each for each in files if not os.access(each, os.R_OK | os.W_OK) and os.path.exists(each)]:
+            return Finding(key, f"this user cannot write {closed[0]}; {_CHOWN}", is_needed and closed == files)
     return Finding(key, "")
+
+
+def _entries(path: Path) -> list[Path]:
+    try:
+        return [path / name for name in contents_of(str(path))]
+    except OSError:
+        return []
 
 
 def _why_not_own(config: Config) -> str:
     try:
         meta = find_meta(config.data_dir)
-    except DirectoryError as error:
+    except (DirectoryError, OSError) as error:
         return str(error)
-    except OSError:
+    if meta is None or meta.seed or not meta.initialised:
         return ""
-    if meta and meta.initialised and not meta.seed and meta.member != config.member:
+    if not meta.standalone and not config.cell.members:
+        return f"{config.data_dir} has the data of a cluster's member, and this file lists no members"
+    if meta.member != config.member:
         return f"{config.data_dir} has the data of member {meta.member}, and this is member {config.member}"
     return ""
 
@@ -97,19 +108,23 @@ def _audit(config: Config) -> Iterator[Finding]:
 
 
 def _listeners(config: Config) -> Iterator[Finding]:
-    """A port is only a warning: the file may be for another machine, and its server may be running."""
+    """A port or address that is not free is only a warning: its server may be running, or the network starting."""
+    made = [] if config.is_proxy else [Path(each) for each in (config.data_dir, config.log.dir) if each]
     has_run = not config.is_proxy and (is_znoded_directory(config.data_dir) or config.migrate is not None)
     for key, endpoint in listeners(config):
-        if place := place_of(endpoint):
-            error = _bind_error(place)
-            if error and not (has_run and getattr(error, "errno", None) == errno.EADDRINUSE):
-                why = getattr(error, "strerror", None) or error
-                yield Finding(key, f"port {place.port} of {place.interface or 'this machine'} cannot be opened: {why}")
+        is_needed = not (key == "admin.listen" and config.admin.optional) and config.migrate is None
+        if (place := place_of(endpoint)) and (error := _bind_error(place)):
+            port, number = f"port {place.port} of {place.interface or 'this machine'}", getattr(error, "errno", None)
+            if number != errno.EADDRINUSE:
+                yield Finding(key, f"{port} cannot be opened: {error}", is_needed and number == errno.EACCES)
+            elif not has_run:
+                yield Finding(key, f"{port} is in use; unless this server has it, the start will fail")
         elif unix := re.match(r"unix:(?:address=)?([^:=\\\0]+)(:|$)", endpoint):
-            folder = Path(unix[1]).absolute().parent
-            is_made = not config.is_proxy and Path(config.data_dir).is_relative_to(folder)
-            is_optional = key == "admin.listen" and config.admin.optional
-            yield Finding(key, _why_not_directory(str(folder), is_made=is_made), not is_optional)
+            path = Path(os.path.abspath(unix[1]))
+            if os.path.isdir(path) or os.path.isfile(path):
+                yield Finding(key, f"{path} exists, and is not a socket", is_needed)
+            is_made = any(each.is_relative_to(path.parent) for each in made)
+            yield Finding(key, _why_not_directory(str(path.parent), is_made=is_made), is_needed)
 
 
 def _bind_error(place: Place) -> Exception | None:
@@ -137,8 +152,8 @@ def _why_not_directory(path: str, *, is_made: bool = True) -> str:
         tempfile.TemporaryFile(dir=nearest).close()
     except OSError as error:
         advice = {
-            errno.EACCES: "give the directory to the server's user, and run this check as that user",
-            errno.EPERM: "give the directory to the server's user, and run this check as that user",
+            errno.EACCES: _CHOWN,
+            errno.EPERM: _CHOWN,
             errno.EROFS: f"under systemd, make the directory and add ReadWritePaths=-{path} to the unit",
             errno.ENOENT: "make the directory",
             errno.ENOTDIR: f"{nearest} must be a directory",

@@ -84,11 +84,12 @@ class Pki:
 
     def path(self, name: str, suffix: str = "crt") -> Path:
         """A file of a holder. It is in the holder's bundle, if there is one."""
-        has_bundle = self._has_bundles and (self._directory / name).is_dir()
+        has_bundle = self.has_bundles and (self._directory / name).is_dir()
         return self._directory / (name if has_bundle else "") / f"{name}.{suffix}"
 
     @property
-    def _has_bundles(self) -> bool:
+    def has_bundles(self) -> bool:
+        """Whether `znoded init` has made the directory."""
         return (self._directory / f"{METRICS_CA}.crt").exists()
 
     def has(self, name: str) -> bool:
@@ -96,9 +97,14 @@ class Pki:
         return self.path(name).exists()
 
     def holders(self) -> list[str]:
-        """The names of all certificates but those of the CAs."""
+        """The names of all certificates that the CAs have signed."""
         names = {each.name.removesuffix(".crt") for each in self._directory.glob("*")}
-        return sorted(filter(self.has, names - {CA, METRICS_CA}))
+        found = []
+        for name in sorted(filter(self.has, names - {CA, METRICS_CA})):
+            with suppress(click.ClickException):
+                self._issuer_of(name)
+                found.append(name)
+        return found
 
     def hosts_of(self, name: str) -> list[str]:
         """The hosts that a certificate is for. A client's has none."""
@@ -109,14 +115,14 @@ class Pki:
         """When a certificate ends."""
         return self._certificate(name).not_valid_after_utc
 
-    def check(self, wanted: Mapping[str, Sequence[str]], *, may_be_expired: bool = False) -> None:
+    def check(self, wanted: Mapping[str, Sequence[str]]) -> None:
         """Refuse a certificate that is there and cannot be kept. `wanted` has the hosts of each name."""
         for name in filter(self.has, wanted):
             path = self.path(name)
             self._issuer_of(name)
             if set(wanted[name]) != set(self.hosts_of(name)):
                 raise click.ClickException(f"{path} is for other hosts; delete it and its key to get a new one")
-            if self.expiry(name) < datetime.now(UTC) and not may_be_expired:
+            if self.expiry(name) < datetime.now(UTC):
                 raise click.ClickException(f"{path} has expired; renew it with `znoded certs --renew`")
 
     def check_client_names(self, wanted: Mapping[str, Sequence[str]]) -> None:
