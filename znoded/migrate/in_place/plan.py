@@ -311,7 +311,7 @@ def _notes(config: Config, ports: Ports, has_plain: bool) -> list[str]:
     if not has_plain:
         notes.append(f"until it is stopped, ZooKeeper takes connections without TLS at {LOOPBACK}:{ports.private}")
     if sum(member.role == "voter" for member in config.cell.members.values()) < 3:
-        notes.append("with fewer than three voters, nobody is served while a ZooKeeper server restarts")
+        notes.append("with fewer than three voters, nobody is served while a ZooKeeper server restarts, twice each")
     return notes
 
 
