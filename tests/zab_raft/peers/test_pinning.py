@@ -9,12 +9,12 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.support.pki import Pki
 from tests.zab_raft.peers.loop import CELL, connect, introduce
-from znoded.cli.server.certs import _issue
 from znoded.command import main
 from znoded.config import parse
 from znoded.member.replication import peer_port_is_open
 from znoded.net.tls.certificate_hosts import names_host
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
+from znoded.testing.certificates import issue
 from znoded.zab_raft.peers.handshake import Purpose, Refused
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity, is_pinned, new_cluster_id
 from znoded.zab_raft.peers.own_line import Listing
@@ -111,12 +111,12 @@ def test_it_can_be_switched_off_or_kept_to_dialled_members(loop, secured):
 
 def test_names_are_matched_as_charts_write_them():
     names = [x509.DNSName(name) for name in ("*.zk-headless.prod.svc", "127.0.0.1", "*", "stack_zoo1")]
-    certificate = _issue("other", names, None, 1).certificate
+    certificate = issue("other", None, x509.SubjectAlternativeName(names)).certificate
     for host in ("zk-0.zk-headless.prod.svc", "ZK-1.zk-headless.prod.svc.", "127.0.0.1", "stack_zoo1"):
         assert names_host(certificate, host)
     for host in ("a.b.zk-headless.prod.svc", "zk-headless.prod.svc", "other", "127.0.0.2", "[::1]", ""):
         assert not names_host(certificate, host)
-    assert names_host(_issue("zk1", [], None, 1).certificate, "zk1")
+    assert names_host(issue("zk1", None).certificate, "zk1")
 
 
 @pytest.mark.parametrize(

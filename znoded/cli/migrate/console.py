@@ -39,8 +39,8 @@ def run_migration(zoo_cfg: str, choices: start.Choices, options: Options, is_dry
             return
         if is_dry or is_new:
             click.echo("\n".join(_undo_lines(plan, work_dir) if options.is_undo else _plan_lines(plan, options)))
-        for warning in () if options.is_undo else start.warnings_of(plan, work_dir):
-            click.echo(f"warning: {warning}")
+            for warning in () if options.is_undo else start.warnings_of(plan, work_dir):
+                click.echo(f"warning: {warning}")
         if not is_dry:
             start.check_commands(options)
             _check_confirmation(plan, options, work_dir)
