@@ -214,7 +214,7 @@ TABLE: dict[str, Row | None] = {
         "4lw.commands.whitelist", Check.SETTINGS, _if_a_word_is_missing, "other words would be answered"
     ),
     "words.read_only_mode": Row("readonlymode.enabled", Check.SETTINGS, _if_lost, "no read-only mode would be shown"),
-    "logging.level": Row("znoded.logging.level", Check.SETTINGS, _never, "other lines would be logged"),
+    "logging.level": None,  # znoded's own key, which ZooKeeper ignores
     "logging.slow_fsync_ms": Row(
         "fsync.warningthresholdms", Check.SETTINGS, _if_dropped, "other fsyncs would be logged"
     ),
