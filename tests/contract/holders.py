@@ -270,7 +270,10 @@ class LockCommand(Holder):
 
     def standing(self):
         with suppress(OSError):
-            state = Path(f"/proc/{self.pid}/stat").read_text().split()[2]
+            status = dict(line.split(":", 1) for line in Path(f"/proc/{self.pid}/status").read_text().splitlines())
+            # SIGKILL wakes a stopped process. It shows as running until it has exited, but runs none of its code.
+            is_killed = int(status["ShdPnd"], 16) >> (signal.SIGKILL - 1) & 1 or not int(status["Threads"])
+            state = "X" if is_killed else status["State"].split()[0]
             return {"T": Standing.JEOPARDY, "Z": Standing.LOST, "X": Standing.LOST}.get(state, Standing.SAFE)
         return Standing.LOST
 
