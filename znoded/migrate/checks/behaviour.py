@@ -5,6 +5,7 @@ No try changes a znode. What only a write or a secret would show is left to `set
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -29,8 +30,6 @@ _HANDSHAKE = frame(ConnectRequest(0, 0, 1, 0, bytes(16), False).encode())
 _VISIT = _HANDSHAKE + frame(INT.pack(1) + INT.pack(Op.CLOSE_SESSION))
 #: The length of the frame that answers a handshake, and what the error in the next one says of a required login.
 _WELCOME_BYTES, _REQUIRES_LOGIN = 41, {INT.pack(0): False, INT.pack(ErrorCode.SESSION_CLOSED_REQUIRE_AUTH): True}
-#: Asks for a session that never was. A server answers it, with any padding, unless the frame is too large.
-_NO_SESSION = ConnectRequest(0, 0, 1, 1, bytes(16), False).encode()
 
 
 @dataclass(slots=True)
@@ -57,10 +56,20 @@ async def try_port(prober: Prober, address: str, is_tls: bool, config: Config) -
         if answer := await ask(word.encode()):
             seen.words[word] = b"not in the whitelist" not in answer
     for size in (config.limits.frame_bytes, config.limits.frame_bytes + 1):
-        answer = await ask(frame(_NO_SESSION.ljust(size, b"\0")))
-        if answer or (answer is not None and await ask(frame(_NO_SESSION))):  # in an election it answers none
+        answer = await ask(_unknown_session(size))
+        if answer == b"":  # it must refuse twice, and answer a small request in between: in an election it answers none
+            answer = await ask(_unknown_session(size)) if await ask(_unknown_session(0)) else None
+        if answer is not None:
             seen.sizes[size] = bool(answer)
     return seen
+
+
+def _unknown_session(size: int) -> bytes:
+    """Ask for a session that never was. A server answers that, with any padding, unless the frame is too large.
+
+    The id is random because ZooKeeper closes other connections with the same one, and all members may try at once.
+    """
+    return frame(ConnectRequest(0, 0, 1, 1 + secrets.randbits(31), bytes(16), False).encode().ljust(size, b"\0"))
 
 
 def mismatches(behaviours: Mapping[str, Behaviour], config: Config) -> Iterator[Problem | str]:
