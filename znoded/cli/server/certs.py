@@ -44,7 +44,8 @@ def certs(
 
     DIRECTORY, which may be that of `znoded init`, gets NAME.crt and NAME.key (PEM) for ca, member-1, member-2, ... and
     each client. A client's identity is x509:CN=NAME; with --hosts, the default clients are client and admin. Only
-    --renew replaces files: run it again with more hosts, or with --clients alone, and the same CA signs the new ones.
+    --renew replaces files: run it again with --clients alone, or with more hosts, and the same CA signs the new ones.
+    In a directory with bundles, `znoded init` adds the hosts.
     """
     pki = Pki(directory)
     if (renew or not hosts) and not pki.has(CA):
