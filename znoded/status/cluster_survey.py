@@ -1,6 +1,6 @@
 """Asks a question of every process of the cluster that has clients: members, proxies and their workers.
 
-Each front end has one `ClusterSurvey`, as `front_end.survey`. A part registers its topic where every process builds it,
+Each server has one `ClusterSurvey`, as `Server.survey`. A part registers its topic where every process builds it,
 in `Server`, and a route's handler, which gets the survey in `front_end_handlers`, asks:
 
     survey.on("sessions", lambda question: {"count": len(sessions)})

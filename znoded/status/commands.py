@@ -35,7 +35,7 @@ class Command:
     has_lines: bool = False
 
     def is_allowed(self, words: Words) -> bool:
-        """Whether the admin listener, which has no password, may answer it."""
+        """Whether it may be answered. One that shows paths ignores ACLs, so its four-letter word must be allowed."""
         return not self.shows_paths or words.is_allowed(self.word.encode())
 
     def run(self, words: Words) -> Answer:

@@ -72,7 +72,7 @@ def put_tls(result: Translation) -> None:
 
 
 def put_admin(result: Translation) -> None:
-    """The admin listener has no password and more routes than ZooKeeper's, so it stays on loopback by default."""
+    """Translates `admin.*`. The default is loopback: there are more routes than ZooKeeper's, some without a login."""
     if (result.text("admin.enableServer") or "").lower() == "false":
         result.put("admin.listen", "", "admin.enableServer")
         if not result.result("admin.listen"):
