@@ -1,6 +1,6 @@
-"""The links that release 0.4 prints or ships still lead to their subject.
+"""The links that releases up to 0.4 print or ship still lead to their subject.
 
-They are in its alert rules, messages, example files, chart, news and library docstrings.
+They are in their alert rules, messages, example files, chart, news and library docstrings.
 """
 
 import re
@@ -8,12 +8,16 @@ import re
 from tests.support.server_process import ROOT
 
 DOCS = ROOT / "docs"
+#: `znoded recover`, the alerts or the systemd unit name these paths, so they stay files.
 MOVED = {
     "cells.md": "operate/cluster.md",
-    "configuration.md": "reference/configuration.md",
-    "containers.md": "operate/containers.md",
     "deployment.md": "operate/systemd.md",
     "disaster-recovery.md": "operate/disaster-recovery.md",
+    "runbooks.md": "reference/runbooks.md",
+}
+REDIRECTED = {
+    "configuration.md": "reference/configuration.md",
+    "containers.md": "operate/containers.md",
     "fencing.md": "develop/fencing.md",
     "kubernetes.md": "operate/kubernetes.md",
     "limits.md": "reference/limits.md",
@@ -21,7 +25,6 @@ MOVED = {
     "proxies.md": "operate/proxies.md",
     "python.md": "reference/python.md",
     "resizing.md": "operate/resizing.md",
-    "runbooks.md": "reference/runbooks.md",
     "security.md": "operate/security.md",
     "several-cells.md": "operate/several-cells.md",
     "testing.md": "develop/testing.md",
@@ -41,6 +44,12 @@ def test_each_old_path_leads_to_its_page_and_nothing_else_is_outside_the_folders
     for old, new in MOVED.items():
         assert (DOCS / old).read_text().startswith(f"# Moved\n\nSee [{new}]({new}).\n")
         assert (DOCS / new).exists()
+
+
+def test_the_site_redirects_the_other_old_paths():
+    redirects = re.findall(r"^ +(\S+\.md): (\S+)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
+    assert dict(redirects) == REDIRECTED
+    assert [new for new in REDIRECTED.values() if not (DOCS / new).exists()] == []
 
 
 def test_each_anchor_of_the_alert_rules_leads_to_its_runbook():
