@@ -1,4 +1,4 @@
-"""`znoded.client` and the server work together when either is of release 0.4."""
+"""`znoded.client` and the server work together when either is of release 0.4 or 0.5."""
 
 from __future__ import annotations
 
@@ -41,11 +41,14 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.parametrize(("old", "tasks"), [("server", 300), ("client", 20)])
-def test_tasks_take_turns(tmp_path: Path, api_port: int, old: str, tasks: int) -> None:
+@pytest.mark.parametrize(
+    ("version", "old", "tasks"),
+    [("0.4", "server", 300), ("0.4", "client", 20), ("0.5", "server", 20), ("0.5", "client", 20)],
+)
+def test_tasks_take_turns(tmp_path: Path, api_port: int, version: str, old: str, tasks: int) -> None:
     server = ServerProcess(tmp_path, toml(api_port))
-    server.python = python_of("0.4") if old == "server" else None
-    python = python_of("0.4") if old == "client" else sys.executable
+    server.python = python_of(version) if old == "server" else None
+    python = python_of(version) if old == "client" else sys.executable
     arguments = [f"127.0.0.1:{api_port}", str(tasks), Path(h11.__file__).parent.parent]
     with server:
         done = subprocess.run([python, "-c", PROGRAM, *arguments], cwd=tmp_path, capture_output=True, timeout=300)

@@ -1,4 +1,4 @@
-"""Empty members of this release and of 0.4 bootstrap one cluster from equal lists."""
+"""Empty members of this release and of 0.4 or 0.5 bootstrap one cluster from equal lists."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from tests.upgrade.conftest import python_of
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.parametrize("version", ["0.4", "0.5"])
 @pytest.mark.parametrize("old", [1, 3])
-def test_either_release_may_be_the_one_that_bootstraps(tmp_path, old):
+def test_either_release_may_be_the_one_that_bootstraps(tmp_path, version, old):
     tables = "".join(f'[cell.members.{number}]\npeer = "127.0.0.1:{free_port()}"\n' for number in (1, 2, 3))
-    python, servers = python_of("0.4"), {}
+    python, servers = python_of(version), {}
     with ExitStack() as running:
         for number in sorted((1, 2, 3), key=lambda number: number == old):
             (tmp_path / str(number)).mkdir()

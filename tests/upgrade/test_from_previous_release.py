@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import subprocess
 import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,7 +17,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade import page
-from tests.upgrade.conftest import Release, toml
+from tests.upgrade.conftest import EARLIER, Release, toml
 from tests.upgrade.workload import PATIENCE_S, Stored, Writer, check_session_goes_on, connected, dump, levels, post
 from znoded.feature_level import CURRENT, Level
 from znoded.zab_raft.storage.directory import read_meta
@@ -100,6 +101,29 @@ def test_backup_opens_whole(request: pytest.FixtureRequest, source: str, tmp_pat
     with restored:
         assert restored.mode() == "standalone"
         stored.check(restored.address, api_port)
+
+
+@pytest.mark.parametrize("release", EARLIER[-1:], indirect=True)
+def test_archive_restores_whole(old_server: ServerProcess, release: Release, api_port: int, tmp_path: Path) -> None:
+    archive, admin = tmp_path / "old.backup", f"http://127.0.0.1:{old_server.admin_port}"
+    backup = [
+        release.python.with_name("znoded"),
+        "backup",
+        archive,
+        "--admin",
+        admin,
+        "--data-dir",
+        old_server.data_dir,
+    ]
+    with connected(old_server.address) as client:
+        stored = Stored(client)
+        subprocess.run(backup, check=True, timeout=PATIENCE_S)
+        old_server.kill()
+    shutil.rmtree(old_server.data_dir)
+    Znoded().ok("restore", archive, "--data-dir", old_server.data_dir)
+    old_server.python = None
+    old_server.start()
+    stored.check(old_server.address, api_port)
 
 
 @pytest.mark.parametrize(
