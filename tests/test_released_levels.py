@@ -61,6 +61,7 @@ RELEASED = {
         "feed frames": "SURVEY=32",
         "tables": "meta.history_time meta.voter_memory",
     },
+    6: {"peer frames": "LINEAGE=33"},
 }
 #: These declare no level in the code. Whoever adds a number must send it only to a member that supports it.
 RELEASED_NUMBERS = {
@@ -182,7 +183,7 @@ def test_a_cluster_at_the_last_released_level_stores_only_released_tables():
 
 def test_the_options_of_released_levels_keep_their_stored_form():
     options = TreeOptions(True, False, True, False, True, children_bytes=2, acl_entries=3)
-    assert {options.encode(level).hex() for level in range(1, 6)} == {"0100010001" + f"{2:016x}{3:016x}"}
+    assert {options.encode(level).hex() for level in range(1, 7)} == {"0100010001" + f"{2:016x}{3:016x}"}
 
 
 def test_every_level_up_to_the_last_release_is_pinned():
