@@ -20,17 +20,18 @@ FOREIGN_MESSAGES = {
 }
 
 
-def test_the_readme_and_the_site_list_every_page_once_in_the_same_groups_and_order():
-    table = (ROOT / "README.md").read_text().partition("## Manual")[2]
-    rows = re.findall(r"^\| ([A-Z]\w+) \|(.*)", table, re.MULTILINE)
-    readme = [(group, re.findall(r"\(docs/([\w/-]+\.md)\)", links)) for group, links in rows]
+def test_the_site_lists_every_page_once_and_the_readme_links_the_folder_of_each_group():
     nav = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
     sections = re.findall(r"^  - (.+):\n((?:    .*\n)+)", nav, re.MULTILINE)
-    assert [(group, re.findall(r"\S+\.md", entries)) for group, entries in sections] == readme
-    assert [group for group, _ in readme] == ["Start", "Develop", "Migrate", "Operate", "Reference", "Internals"]
-    assert sorted(page for _, pages in readme for page in pages) == sorted(PAGES)
-    misplaced = [page for group, pages in readme for page in pages if not page.startswith(f"{group.lower()}/")]
+    site = [(group, re.findall(r"\S+\.md", entries)) for group, entries in sections]
+    assert [group for group, _ in site] == ["Start", "Develop", "Migrate", "Operate", "Reference", "Internals"]
+    assert sorted(page for _, pages in site for page in pages) == sorted(PAGES)
+    misplaced = [page for group, pages in site for page in pages if not page.startswith(f"{group.lower()}/")]
     assert misplaced == ["index.md"]
+
+    index = (ROOT / "README.md").read_text().partition("## Manual")[2]
+    folders = [(group, f"{group.lower()}/") for group, _ in site]
+    assert re.findall(r"\[([^]]+)\]\(docs/(.*?)\)", index) == [("overview", "index.md"), *folders]
 
 
 def test_all_pages_and_sample_files_name_the_same_data_directory():
