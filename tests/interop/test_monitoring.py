@@ -31,7 +31,7 @@ JARS = (
     "zookeeper", "jetty9-server", "jetty9-servlet", "jetty9-http", "jetty9-io", "jetty9-util", "jetty9-security",
     "servlet-api", "jackson-databind", "jackson-core", "jackson-annotations",
 )  # fmt: skip
-#: They change something, so the admin listener, which has no password, does not have them.
+#: znoded does not serve these: four-letter words, `znoded backup` and `znoded restore` take their place.
 WRITING_COMMANDS = {
     "connection_stat_reset", "observer_connection_stat_reset", "set_trace_mask", "stat_reset", "snapshot", "restore",
 }  # fmt: skip
