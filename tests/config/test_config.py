@@ -62,9 +62,13 @@ def test_the_configurations_we_ship_are_usable(path: Path) -> None:
 
 
 def test_the_documentation_has_every_key_with_its_default_and_range() -> None:
-    text = (ROOT / "docs/reference/configuration.md").read_text() + (ROOT / "docs/reference/limits.md").read_text()
-    cells = [[cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| `")]
-    documented = {key.strip("`"): (default.strip("`"), numbers) for _, key, default, numbers, *_ in cells}
+    limits = (ROOT / "docs/reference/limits.md").read_text()
+    (usual_range,) = re.findall(r"Ranges are (.+) unless given", limits)
+    documented = {
+        key: (default.strip("`"), numbers or implied)
+        for page, implied in (((ROOT / "docs/reference/configuration.md").read_text(), ""), (limits, usual_range))
+        for key, default, numbers in re.findall(r"^\| `([\w.]+)` \| ([^|(]*?)(?: \((.*?)\))? ?\|", page, re.MULTILINE)
+    }
     keys = {f"{name_in_files(section)}.": section.default_factory for section in dataclasses.fields(Config)}
     keys = {name: section for name, section in keys.items() if dataclasses.is_dataclass(section)} | {"": Config}
     for prefix, section in keys.items():

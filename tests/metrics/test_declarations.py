@@ -40,14 +40,16 @@ def declared():
 
 
 def documented_units():
-    rows = re.findall(r"^\| (`znoded_[^|]*)\|([^|]*)\|", (ROOT / "docs/reference/metrics.md").read_text(), re.MULTILINE)
-    return {name: unit for names, unit in rows for name in re.findall(r"`(znoded_\w+)", names)}
+    """Map each metric to the unit in parentheses behind it, or else to the words of its name."""
+    page = (ROOT / "docs/reference/metrics.md").read_text()
+    rows = re.findall(r"^\| (`znoded_[^|(]*)(\([^|]*\) )?\|", page, re.MULTILINE)
+    return {name: unit or name.split("_") for names, unit in rows for name in re.findall(r"`(znoded_\w+)", names)}
 
 
 def test_the_manual_has_exactly_the_declared_metrics_with_their_units():
     units = documented_units()
     assert {each.exported_name for each in declared()} | {"znoded_member_info"} == set(units)
-    assert [each for each in declared() if each.unit not in units[each.exported_name]] == []
+    assert [each for each in declared() if each.unit and each.unit not in units[each.exported_name]] == []
 
 
 def test_each_metric_is_declared_once():
