@@ -177,6 +177,7 @@ model: ## model-check the rules for who may vote; needs spin and gcc
 bench: $(VENV)/installed-test ## benchmark against ZooKeeper, and measure scale and costs; see docs/reference/performance.md
 	$(BIN)/python -m bench
 	$(BIN)/python -m bench --traffic
+	$(BIN)/python -m bench.deployment
 	$(BIN)/python -m bench.scale
 	$(BIN)/python -m bench.costs
 

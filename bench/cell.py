@@ -7,7 +7,7 @@ from pathlib import Path
 
 from bench.driver import Relay
 from bench.server import LOOPBACK, Server, ServerError
-from bench.znoded import Znoded, quoted
+from bench.znoded import Znoded, peer_tls_table
 from bench.zookeeper import HEAP_MB, TLS_STORES, ZooKeeper
 from znoded.testing.local_cluster import LocalCluster
 
@@ -52,31 +52,35 @@ class Cluster(LocalCluster[Server]):
 class ZnodedMember(Znoded):
     """One of a cluster, with its ordinary settings. `client_ports` and `peer_ports` are those of all members.
 
-    Those after the first `MEMBERS` are learners.
+    Those after the first `voters` are learners.
     """
 
     def __init__(
-        self, directory: Path, number: int, client_ports: list[int], peer_ports: list[int], admin: int
+        self,
+        directory: Path,
+        number: int,
+        client_ports: list[int],
+        peer_ports: list[int],
+        admin: int,
+        voters: int = MEMBERS,
     ) -> None:
         super().__init__(directory, client_ports[number - 1], admin)
         self._number = number
         self.peer_address = f"{LOOPBACK}:{peer_ports[number - 1]}"
         self._client_ports = client_ports
         self._peer_ports = peer_ports
+        self._voters = voters
         #: Where it listens for the others, if its peer port is a relay's.
         self.listen_port: int | None = None
 
     def configuration(self) -> str:
         tables = (
             f'[cell.members.{number}]\npeer = "{LOOPBACK}:{peer}"\nclient = "{LOOPBACK}:{client}"\n'
-            f'role = "{"voter" if number <= MEMBERS else "learner"}"\n'
+            f'role = "{"voter" if number <= self._voters else "learner"}"\n'
             for number, (client, peer) in enumerate(zip(self._client_ports, self._peer_ports, strict=True), 1)
         )
         listen = f'[cell]\nlisten = "tcp:{self.listen_port}:interface={LOOPBACK}"\n' if self.listen_port else ""
-        text = f"member = {self._number}\n{super().configuration()}{listen}{''.join(tables)}"
-        if self.tls:
-            text += f"[cell.tls]\ncertificate = {quoted(self.tls.key_store)}\nca = {quoted(self.tls.ca)}\n"
-        return text
+        return f"member = {self._number}\n{super().configuration()}{listen}{''.join(tables)}{peer_tls_table(self.tls)}"
 
 
 class ZooKeeperMember(ZooKeeper):
@@ -97,14 +101,14 @@ class ZooKeeperMember(ZooKeeper):
         return text
 
 
-def znoded_cell(directory: Path, ports: Iterator[int], relayed: bool = False) -> Cluster:
+def znoded_cell(directory: Path, ports: Iterator[int], relayed: bool = False, voters: int = MEMBERS) -> Cluster:
     """A cluster that takes three ports for each member, below this directory.
 
     `relayed` takes a fourth. The membership then names only the relay's ports, so no member can bypass it.
     """
-    client_ports, peer_ports, admin_ports = ([next(ports) for _ in range(MEMBERS)] for _ in range(3))
+    client_ports, peer_ports, admin_ports = ([next(ports) for _ in range(voters)] for _ in range(3))
     members = [
-        ZnodedMember(directory / str(number), number, client_ports, peer_ports, admin)
+        ZnodedMember(directory / str(number), number, client_ports, peer_ports, admin, voters)
         for number, admin in enumerate(admin_ports, 1)
     ]
     if not relayed:
@@ -116,19 +120,26 @@ def znoded_cell(directory: Path, ports: Iterator[int], relayed: bool = False) ->
 
 
 def zookeeper_cell(
-    jars: Path, directory: Path, ports: Iterator[int], heap_mb: int = HEAP_MB, relayed: bool = False
+    jars: Path,
+    directory: Path,
+    ports: Iterator[int],
+    heap_mb: int = HEAP_MB,
+    relayed: bool = False,
+    voters: int = MEMBERS,
+    observers: int = 0,
 ) -> Cluster:
-    """An ensemble that takes three ports for each member, below this directory.
+    """An ensemble that takes three ports for each member, below this directory. The observers come last.
 
     `relayed` takes a fourth. A server listens where its own line says, so only the others' lines name the relay.
     The election ports, which are silent while there is a leader, stay direct.
     """
-    client_ports, quorum_ports, election_ports = ([next(ports) for _ in range(MEMBERS)] for _ in range(3))
+    client_ports, quorum_ports, election_ports = ([next(ports) for _ in range(voters + observers)] for _ in range(3))
     routes = {next(ports) if relayed else port: port for port in quorum_ports}
 
     def servers(own: int) -> str:
         return "".join(
-            f"server.{number}={LOOPBACK}:{routes[port] if number == own else port}:{election}\n"
+            f"server.{number}={LOOPBACK}:{routes[port] if number == own else port}:{election}"
+            f"{':observer' if number > voters else ''}\n"
             for number, (port, election) in enumerate(zip(routes, election_ports, strict=True), 1)
         )
 

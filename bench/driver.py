@@ -48,6 +48,13 @@ def build(name: str, tls: bool = False) -> Path:
     return program
 
 
+def build_preload(name: str, directory: Path) -> Path:
+    """Compile NAME.c into a library for LD_PRELOAD, in this directory."""
+    library = directory / f"{name}.so"
+    subprocess.run(["cc", *FLAGS, "-shared", "-fPIC", "-o", library, SOURCES / f"{name}.c", "-ldl"], check=True)
+    return library
+
+
 def load(ports: Ports, mode: str, tls: bool = False, /, **options: float | str) -> Result:
     """Run the driver in a mode against loopback ports, with its options by name (`warm_up=0` is `--warm-up 0`)."""
     return _run(f"load {mode} {options}", _command("load", ports, options, mode, tls=tls))
@@ -109,8 +116,8 @@ class BackgroundSteady:
     `opened` is the driver's first line.
     """
 
-    def __init__(self, ports: Ports, **options: float | str) -> None:
-        self._command = _command("steady", ports, options)
+    def __init__(self, ports: Ports, tls: bool = False, /, **options: float | str) -> None:
+        self._command = _command("steady", ports, options, tls=tls)
 
     def __enter__(self) -> Self:
         self._process = subprocess.Popen(

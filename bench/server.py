@@ -74,6 +74,11 @@ class Server(Process):
         """Where clients reach it."""
         return [self.tls.port if self.tls else self.port]
 
+    def metric(self, word: bytes, name: str) -> str | None:
+        """The value of `name` in its answer to a four-letter word."""
+        found = re.search(rf"^{name}\s(.*)$", four_letter_word(self.port, word).decode(), re.MULTILINE)
+        return found[1] if found else None
+
     def anonymous_bytes(self) -> int:
         """The process's anonymous resident memory (RssAnon of proc(5)): what it holds beyond its files."""
         return self.memory_bytes("RssAnon")

@@ -6,7 +6,6 @@ import json
 import os
 import re
 import signal
-import subprocess
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -15,8 +14,8 @@ from itertools import combinations
 from pathlib import Path
 
 from bench.cell import MEMBERS, Cluster, ZooKeeperMember, znoded_cell
-from bench.driver import FLAGS, SOURCES, Relay
-from bench.server import LOOPBACK, Server, ServerError, four_letter_word
+from bench.driver import Relay, build_preload
+from bench.server import LOOPBACK, Server, ServerError
 from bench.tier import Proxy
 from tests.drill.disk import Disk, build_library
 from znoded.addresses import Address
@@ -56,8 +55,7 @@ class SickCluster:
             yield
 
     def _make_relays(self) -> None:
-        library = self._directory / "detour.so"
-        subprocess.run(["cc", *FLAGS, "-shared", "-fPIC", "-o", library, SOURCES / "detour.c"], check=True)
+        library = build_preload("detour", self._directory)
         detours: dict[Server, list[str]] = {server: [] for server in (*self.cluster, self.proxy)}
         for pair in combinations(detours, 2):
             routes = {}
@@ -124,17 +122,17 @@ class SickZnoded(SickCluster):
         self.proxy.start()
 
     def follower(self) -> Server:
-        upstream, leader = _figure(self.proxy, b"mntr", "zk_proxy_upstream"), self.cluster.leader()
+        upstream, leader = self.proxy.metric(b"mntr", "zk_proxy_upstream"), self.cluster.leader()
         for member in self.cluster:
             if member.peer_address == upstream and member is not leader:
                 return member
         raise ServerError(f"the proxy follows {upstream}, which is no follower; see {self.proxy.log_end()}")
 
     def leader_changes(self) -> dict[Server, int]:
-        return {each: int(text) for each in self.cluster if (text := _figure(each, b"mntr", "zk_leader_changes"))}
+        return {each: int(text) for each in self.cluster if (text := each.metric(b"mntr", "zk_leader_changes"))}
 
     def proxy_moves(self) -> int | None:
-        text = _figure(self.proxy, b"mntr", "zk_proxy_upstream_changes")
+        text = self.proxy.metric(b"mntr", "zk_proxy_upstream_changes")
         return int(text) if text else None
 
     def unfit(self) -> dict[int, str]:
@@ -163,12 +161,7 @@ class SickZooKeeper(SickCluster):
 
     def leader_changes(self) -> dict[Server, int]:
         """The epoch of each member's last zxid."""
-        return {each: int(text, 16) >> 32 for each in self.cluster if (text := _figure(each, b"srvr", "Zxid:"))}
-
-
-def _figure(server: Server, word: bytes, name: str) -> str | None:
-    found = re.search(rf"^{name}\s(.*)$", four_letter_word(server.port, word).decode(), re.MULTILINE)
-    return found[1] if found else None
+        return {each: int(text, 16) >> 32 for each in self.cluster if (text := each.metric(b"srvr", "Zxid:"))}
 
 
 def own_cpu_cgroup() -> Path | None:

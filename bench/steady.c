@@ -13,6 +13,8 @@
  * Sessions ping, and give up a connection that is silent for two thirds of their timeout. With --reconnect 1 they then resume at
  * another address after up to a second, with setWatches, as ZooKeeper's Java client does.
  *
+ * Compiled with -DTLS, it speaks TLS on every connection, and shows the --certificate if there is one.
+ *
  * A worker process holds up to --sessions-per-process sessions, and reaches loopback servers from a loopback address of its own. The
  * parent has one more session, which owns and changes the watched znodes. Exit status 1: one of the FAULTS was counted. */
 #define _GNU_SOURCE
@@ -269,7 +271,7 @@ _Noreturn static void usage(const char *why) {
     fprintf(stderr,
             "steady: %s\nusage: steady HOST:PORT[,HOST:PORT...] [--sessions 1000] [--watches 5] [--reads 1000] [--writes 100] [--hot-interval 0]\n"
             "    [--keys 1000] [--size 100] [--seconds 10] [--warm-up 1] [--drain 60] [--reconnect 0] [--session-timeout-ms 30000]\n"
-            "    [--sessions-per-process 15000] [--serializable 0] [--rewatch-delay 0] [--prefix /bench]\n",
+            "    [--sessions-per-process 15000] [--serializable 0] [--rewatch-delay 0] [--prefix /bench] [--certificate FILE]\n",
             why);
     exit(2);
 }
@@ -287,7 +289,7 @@ static void parse_options(int argc, char **argv) {
     };
     if (argc < 2 || argc % 2) usage("an address and pairs of option and value");
     parse_addresses(argv[1], &options.servers);
-    parse_pairs(argc - 2, argv + 2, numbers, sizeof numbers / sizeof *numbers, &options.prefix, NULL);
+    parse_pairs(argc - 2, argv + 2, numbers, sizeof numbers / sizeof *numbers, &options.prefix, &options.certificate);
     options.sessions = floor(options.sessions), options.watches = floor(options.watches);
     if (options.hot_interval && (!options.watches || options.hot_interval < 0.1)) usage("--hot-interval takes a watch, and 0.1 at least");
     workers = (int)ceil(options.sessions / options.sessions_per_process);
@@ -297,6 +299,7 @@ static void parse_options(int argc, char **argv) {
 int main(int argc, char **argv) {
     parse_options(argc, argv);
     make_room_for_files((int)ceil(options.sessions / workers));
+    transport_init(options.certificate);
     run_id = getpid();
     value = calloc(1, (size_t)options.size + 1);
     size_t shared_bytes = sizeof *shared + (size_t)(workers + 1) * sizeof(struct tally);

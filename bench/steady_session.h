@@ -5,6 +5,7 @@
 #include "command_line.h"
 #include "histogram.h"
 #include "requests.h"
+#include "transport.h"
 
 #include <errno.h>
 #include <netinet/tcp.h>
@@ -55,7 +56,7 @@ static struct {
     struct servers servers;
     double sessions, sessions_per_process, watches, reads, writes, hot_interval, rewatch_delay, keys, size, seconds, warm_up, drain;
     double session_timeout_ms, serializable, reconnect;
-    const char *prefix;
+    const char *prefix, *certificate;
 } options = {.sessions = 1000, .sessions_per_process = 15000, .watches = 5, .reads = 1000, .writes = 100, .keys = 1000, .size = 100,
              .seconds = 10, .warm_up = 1, .drain = 60, .session_timeout_ms = 30000, .prefix = "/bench"};
 
@@ -67,6 +68,7 @@ struct request {
 
 struct session {
     int fd, number, attempts;
+    transport transport;
     uint8_t servers[SERVERS_MOST]; /* the order in which it tries them */
     enum state state;
     bool is_ready, is_missing_hot;
@@ -164,6 +166,7 @@ static void queue_set_watches(struct session *s) {
 /* ---- One session ---- */
 
 static void disconnect(struct session *s, enum state state) {
+    transport_free(s->transport);
     close(s->fd);
     s->state = state;
     s->armed = 0;
@@ -190,7 +193,7 @@ static void on_lost(struct session *s, uint64_t now) {
 static void flush(struct session *s, uint64_t now) {
     struct buffer *out = &s->out;
     if (out->start < out->end) {
-        ssize_t sent = send(s->fd, out->bytes + out->start, out->end - out->start, MSG_NOSIGNAL);
+        ssize_t sent = transport_send(s->transport, out->bytes + out->start, out->end - out->start);
         if (sent < 0 && errno != EAGAIN) {
             on_lost(s, now);
             return;
@@ -198,7 +201,8 @@ static void flush(struct session *s, uint64_t now) {
         if (sent > 0) out->start += (size_t)sent;
         if (s->is_ready) s->ping_ns = now + (uint64_t)s->timeout_ms * MS / 3;
     }
-    struct epoll_event event = {.events = out->start < out->end ? EPOLLIN | EPOLLOUT : EPOLLIN, .data.ptr = s};
+    bool awaits_room = out->start < out->end && !transport_awaits_input(s->transport);
+    struct epoll_event event = {.events = awaits_room ? EPOLLIN | EPOLLOUT : EPOLLIN, .data.ptr = s};
     if (s->armed != event.events) epoll_ctl(epoll_fd, s->armed ? EPOLL_CTL_MOD : EPOLL_CTL_ADD, s->fd, &event);
     s->armed = event.events;
 }
@@ -213,6 +217,7 @@ static void start_connecting(struct session *s, uint64_t now) {
         setsockopt(s->fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &(int){1}, sizeof(int));
         if (bind(s->fd, (struct sockaddr *)&source, sizeof source)) die_errno("steady: bind");
     }
+    s->transport = transport_open(s->fd);
     s->state = CONNECTING;
     s->heard_ns = now;
     if (connect(s->fd, (const struct sockaddr *)server, sizeof *server) && errno != EINPROGRESS) {
@@ -349,10 +354,12 @@ static void on_readable(struct session *s) {
     static uint8_t scratch[SCRATCH_BYTES];
     size_t have = s->rest.end - s->rest.start, at = 0;
     if (have) memcpy(scratch, s->rest.bytes + s->rest.start, have);
-    ssize_t got = recv(s->fd, scratch + have, sizeof scratch - have, 0);
+    errno = 0;
+    ssize_t got = transport_recv(s->transport, scratch + have, sizeof scratch - have);
     uint64_t now = now_ns();
     if (got <= 0) {
         if (!got || errno != EAGAIN) on_lost(s, now);
+        else flush(s, now); /* a TLS handshake may have ended */
         return;
     }
     s->rest.start = s->rest.end = 0;

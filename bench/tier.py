@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bench.cell import MEMBERS, ZnodedMember
 from bench.server import LOOPBACK, Server, cpu_seconds
-from bench.znoded import twistd
+from bench.znoded import client_tls_table, peer_tls_table, twistd
 
 #: Only the open file limit bounds the connections. Proxies inherit the limit on sessions.
 MEMBER_LIMITS = "connections = 0\nsessions = 10000000\n"
@@ -30,7 +30,7 @@ class Proxy(Server):
         self.upstream = ",".join(member.peer_address for member in upstream)
 
     def prepare(self) -> list[str]:
-        self._config_path.write_text(PROXY_CONFIGURATION)
+        self._config_path.write_text(PROXY_CONFIGURATION + client_tls_table(self.tls) + peer_tls_table(self.tls))
         return [
             twistd(), "--nodaemon", "--pidfile=", "znoded-proxy", f"--config={self._config_path}", "--admin=",
             f"--upstream={self.upstream}", f"--client=tcp:{self.port}:interface={LOOPBACK}",

@@ -17,6 +17,7 @@ static inline void transport_init(const char *certificate) {
 }
 
 static inline transport transport_open(int fd) { return fd; }
+static inline void transport_free(transport t) { (void)t; }
 static inline ssize_t transport_send(transport t, const uint8_t *bytes, size_t count) { return send(t, bytes, count, MSG_NOSIGNAL); }
 static inline ssize_t transport_recv(transport t, uint8_t *bytes, size_t room) { return recv(t, bytes, room, 0); }
 static inline bool transport_awaits_input(transport t) { return (void)t, false; }
@@ -52,6 +53,9 @@ static inline transport transport_open(int fd) {
     SSL_set_connect_state(t);
     return t;
 }
+
+/* Leaves the socket open. */
+static inline void transport_free(transport t) { SSL_free(t); }
 
 static inline ssize_t tls_failed(transport t, int result) {
     int error = SSL_get_error(t, result);

@@ -8,7 +8,7 @@ import sys
 from http import HTTPStatus
 from pathlib import Path
 
-from bench.server import LOOPBACK, Server, ServerError
+from bench.server import LOOPBACK, Server, ServerError, Tls
 
 CONFIGURATION = """\
 data_dir = {data_dir}
@@ -58,10 +58,21 @@ class Znoded(Server):
             loopback=LOOPBACK,
             limits=self.limits,
         )
-        if self.tls:
-            key_store, ca = quoted(self.tls.key_store), quoted(self.tls.ca)
-            text += TLS_CONFIGURATION.format(port=self.tls.port, key_store=key_store, ca=ca, loopback=LOOPBACK)
-        return text
+        return text + client_tls_table(self.tls)
+
+
+def client_tls_table(tls: Tls | None) -> str:
+    """The configuration of mutual TLS for clients, if there is any."""
+    if not tls:
+        return ""
+    return TLS_CONFIGURATION.format(
+        port=tls.port, key_store=quoted(tls.key_store), ca=quoted(tls.ca), loopback=LOOPBACK
+    )
+
+
+def peer_tls_table(tls: Tls | None) -> str:
+    """The configuration of mutual TLS between servers, if there is any."""
+    return f"[cell.tls]\ncertificate = {quoted(tls.key_store)}\nca = {quoted(tls.ca)}\n" if tls else ""
 
 
 def quoted(path: Path) -> str:

@@ -32,6 +32,7 @@ clientPort={port}
 clientPortAddress={loopback}
 maxClientCnxns=0
 admin.enableServer=false
+4lw.commands.whitelist=srvr,mntr
 """
 #: Only Netty serves TLS, and it then serves the plain port too.
 TLS_CONFIGURATION = """\
@@ -51,8 +52,8 @@ TLS_STORES = """\
 class ZooKeeper(Server):
     """One ZooKeeper server process on the loopback interface.
 
-    It runs with stock settings, except that the admin server is off, that one address may bring any number of clients
-    and that only warnings are logged.
+    It runs with stock settings, except that the admin server is off, that one address may have any number of clients,
+    that it answers `mntr` and that only warnings are logged.
     """
 
     name = "ZooKeeper"
