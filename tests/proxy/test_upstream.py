@@ -281,7 +281,7 @@ def test_a_proxy_cannot_propose_what_members_decide(net, kind, command):
 def test_the_time_of_a_write_is_the_members(net, monkeypatch):
     server, proxy = net.server(A), net.proxy(A)
     client = proxy.client()
-    monkeypatch.setattr("znoded.server.requests.pipeline.wall_ms", lambda: 5)
+    monkeypatch.setattr("znoded.server.requests.write_batch.wall_ms", lambda: 5)
     monkeypatch.setattr("znoded.proxy.feed.downstream.wall_ms", lambda: 7)
     proxy.ask(client, create(1, b"/a"))
     assert server.member.tree.time_ms == 7

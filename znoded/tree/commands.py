@@ -28,11 +28,8 @@ HEAD_BYTES = HEAD.size
 TIME_BYTES = LONG.size
 #: Where the session id lies in a command.
 SESSION_SLICE = slice(8, 16)
-#: `HEAD` in two steps: time, session id and attach are packed once for the commands that come together.
-HEAD_PREFIX = struct.Struct(">qqq")
-HEAD_FROM_PREFIX = struct.Struct(f">{HEAD_PREFIX.size}sqii")
 #: Session id and attach. Clients' commands that agree in these must stay in order.
-FLOW_KEY = slice(TIME_BYTES, HEAD_PREFIX.size)
+FLOW_KEY = slice(TIME_BYTES, TIME_BYTES + 2 * LONG.size)
 
 
 @unique

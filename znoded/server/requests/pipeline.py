@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import struct
 import time
-from collections import deque
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 
@@ -33,17 +32,19 @@ from znoded.server.connection import NEW, OPEN, OPENING, OUTPUT_SLICE_BYTES, Cli
 from znoded.server.delivery.flusher import Flusher
 from znoded.server.delivery.receipts import Receipts
 from znoded.server.handshake import Handshake
-from znoded.server.hooks import GRANTED_ONCE, HELD, Hooks
+from znoded.server.hooks import GRANTED_ONCE, HELD, REFUSED, Hooks
 from znoded.server.limiter import Limiter
 from znoded.server.replies import REPLY, REPLY_HEADER_BYTES, reply_frame
 from znoded.server.requests.answers import CHILD_READS, PATH_READS, Answer, Answers
 from znoded.server.requests.queue import RequestQueue
 from znoded.server.requests.read_gate import HELD_BYTES_LIMIT, ReadGate
+from znoded.server.requests.write_batch import REQUEST_HEADER_BYTES, WriteBatch
 from znoded.server.sessions.leases import Leases
+from znoded.server.sessions.live import LiveSession
 from znoded.server.state import ServerState
 from znoded.server.unread_output import UnreadOutput
 from znoded.tree.acl import Identity
-from znoded.tree.commands import HEAD, HEAD_FROM_PREFIX, HEAD_PREFIX
+from znoded.tree.commands import encode_command
 from znoded.tree.cost import reply_bytes
 from znoded.tree.reads import GET_DATA, read
 from znoded.tree.znode import STAT_BYTES
@@ -53,7 +54,6 @@ log = Logger()
 REQUEST = struct.Struct(">iii")  # frame length, xid, op: 12 bytes, which `serve` has as a number
 #: The same, and the length of the path if the record begins with one. Unsigned, so a null path fits no frame.
 REQUEST_WITH_PATH = struct.Struct(">iiiI")
-REQUEST_HEADER_BYTES = 8
 #: The least that a read of one path has: the header, the length of the path, the watch flag.
 PATH_READ_BYTES = REQUEST_HEADER_BYTES + 5
 PING = int(Op.PING)
@@ -99,6 +99,11 @@ MAX_OVERRUN_S = 0.25
 
 #: What a place in a connection's queue holds: sends the answer to a request of this xid and record.
 Send = Callable[[ClientConnection, int, bytes], None]
+#: A connection with something to send, or a reason not to be read from; the reads that were answered at once; and
+#: whether that is all that came.
+Served = tuple[ClientConnection, int, bool]
+
+_unpack_request, _pack_reply = REQUEST_WITH_PATH.unpack_from, REPLY.pack
 
 
 class Pipeline:
@@ -134,8 +139,7 @@ class Pipeline:
         self._stats = state.stats
         self._load = state.load
         self._other_reads = 0  # answered in this pass by `_answer`
-        self._outstanding_limit = state.limits.outstanding_per_connection
-        self._outstanding_bytes_limit = state.limits.outstanding_bytes_per_connection
+        self._batch = WriteBatch(backend, limiter, state.limits)
         self.limit_frames(state.limits.frame_bytes)
         self._admit = hooks.admit
         self._is_guarded = hooks.router is not None
@@ -167,153 +171,86 @@ class Pipeline:
         `turn`: where it has waited. Its first request is not queued again, unless it is long and that was another lane.
         `was_kept`: it has waited for another reason. What has waited is no sign of life.
         """
-        clock = self._scheduler.clock
+        clock, tree, load, gate, batch = self._scheduler.clock, self._tree, self._load, self.gate, self._batch
         ends_s = clock() + self._scheduler.left_s
         started = time.monotonic()
         heard_ms = int(started * 1000)
         self._leases.enforce()
-        load = self._load
         if started >= load.period_ends_s:
             load.end_period(started)
         sampled = load.plain_reads.gap  # the next read to sample, as `answered` counts
         is_new = not (confirmed or was_kept) and turn is None
-        note_heard = self._state.sessions.heard.add
-        takes_writes = self._backend.writable
-        propose = self._backend.propose
-        now_ms = room = room_bytes = 0  # looked up for the first write: most often there is none
-        shares: tuple[int, int] | None = None  # looked up when there is no room
-        own_room, own_room_bytes = self._outstanding_limit, self._outstanding_bytes_limit
-        tree = self._tree
-        tenants, admit = tree.tenants, self._admit
-        has_rules = tenants is not None or self._is_guarded
+        heard, takes_writes, zxid = self._state.sessions.heard, self._backend.writable, tree.zxid
+        has_rules = tree.tenants is not None or self._is_guarded
         verdict, lane_op, lane_prefix, lane_bucket = GRANTED_ONCE
-        zxid = tree.zxid
-        frame_limit = self._frame_bytes
-        gate = self.gate
         gated = NOTHING if gate is None or confirmed else GATED
-        unpack = REQUEST_WITH_PATH.unpack_from
-        pack = REPLY.pack
-        pack_prefix, pack_head = HEAD_PREFIX.pack, HEAD_FROM_PREFIX.pack
-        commands: list[bytes] = []  # that the log does not have yet
-        all_requests = 0
-        #: Connections with something to send, or a reason not to be read from; with each the reads answered at once,
-        #: and whether that is all that came.
-        to_settle: list[tuple[ClientConnection, int, bool]] = []
+        to_settle: list[Served] = []
         for connection, data in received:
             try:
                 if connection.kept is not None or connection.state is not OPEN:
-                    if commands:
-                        propose(commands)
-                        commands = []
                     data = self._to_serve(connection, data)
-                live = connection.live
-                if live is not None and connection.state is OPEN:
+                if (live := connection.live) is not None and connection.state is OPEN:
                     was_silent = heard_ms - live.heard_ms > live.timeout_ms >> 1
                     if is_new and (was_silent or connection.has_backlog):
                         self.queue.hear(connection, live, heard_ms)
                     elif is_new:
                         live.heard_ms = heard_ms
-                        note_heard(live.session_id)
-                    if was_silent and gate and data:
-                        # A lease covers neither so long a silence nor so old a confirmation: the session may expire.
-                        if not confirmed or held_s * 2000 > live.timeout_ms:
-                            gate.hold(connection, data)
-                            connection.confirming_ms = live.late_ms
-                            continue
-                        live.heard_ms = max(live.heard_ms, connection.confirming_ms)
-                out = connection.out
-                pending = connection.pending
+                        heard.add(live.session_id)
+                    if was_silent and data and self._holds_after_silence(connection, live, data, confirmed, held_s):
+                        continue
                 # Without the required login everything goes to `_answer`, which refuses it.
-                writes, path_reads = (connection.writes, PATH_READS) if connection.is_logged_in else (NOTHING, NOTHING)
+                out, is_logged_in, end = connection.out, connection.is_logged_in, len(data)
                 position = requests = answered = made_bytes = 0
-                head_prefix = lane_op = None
-                may_stall = False
-                is_late = clock() >= ends_s
+                lane_op, may_stall, is_late = None, False, clock() >= ends_s
                 may_wait = MAY_WAIT if self.unread.is_full else MAY_BE_LONG
-                end = len(data)
                 while end - position >= 12:
                     try:
-                        length, xid, op, path_bytes = unpack(data, position)
+                        length, xid, op, path_bytes = _unpack_request(data, position)
                     except struct.error:  # nothing follows the header, as in a ping
-                        length, xid, op, path_bytes = unpack(data[position:] + bytes(4))
+                        length, xid, op, path_bytes = _unpack_request(data[position:] + bytes(4))
                     frame_end = position + 4 + length
-                    if frame_end > end or not REQUEST_HEADER_BYTES <= length <= frame_limit:
+                    if frame_end > end or not REQUEST_HEADER_BYTES <= length <= self._frame_bytes:
                         break
                     # What is not confirmed yet goes to the gate first, or it would wait twice.
-                    if (is_late or op in may_wait or (pending and op in GATED)) and (
+                    if (is_late or op in may_wait or (connection.pending and op in GATED)) and (
                         op not in gated or (connection.is_serializable and op != SYNC)
                     ):
-                        if pending and self._waits_for_writes(connection, op, data, position, frame_end, len(commands)):
+                        if connection.pending and self._waits_for_writes(connection, op, data, position, frame_end):
                             connection.waits_for_writes = True
                             break
-                        lane = self._lane_to_wait_in(connection, op, data, position, frame_end, is_late, turn)
-                        if lane is not None:
+                        if lane := self._lane_to_wait_in(connection, op, data, position, frame_end, is_late, turn):
                             self.queue.hold(self.serve, lane, connection, data[position:], confirmed, held_s)
                             position, may_stall = end, True
                             break
-                    if has_rules and path_reads:
-                        if (
-                            op == lane_op
-                            and lane_bucket.level >= 1
-                            and data.startswith(lane_prefix, position + 16, frame_end)
-                            and path_bytes >= len(lane_prefix)
-                        ):
+                    if has_rules and is_logged_in:
+                        is_in_lane = op == lane_op and data.startswith(lane_prefix, position + 16, frame_end)
+                        if is_in_lane and path_bytes >= len(lane_prefix) and lane_bucket.level >= 1:
                             lane_bucket.level -= 1
                             lane_bucket.served += 1
-                        elif op not in gated or connection.is_serializable:
-                            # The others wait below, and are charged when they come by again.
-                            verdict, lane_op, lane_prefix, lane_bucket = admit(
-                                tenants, connection, op, data, position, frame_end
-                            )
-                            if verdict >= HELD:
-                                if verdict == HELD:
-                                    position = end
-                                    break
+                        elif op not in gated or connection.is_serializable:  # the others are charged after the gate
+                            admitted = self._admit(tree.tenants, connection, op, data, position, frame_end)
+                            verdict, lane_op, lane_prefix, lane_bucket = admitted
+                            if verdict == HELD:
+                                position = end
+                                break
+                            if verdict == REFUSED:
                                 position, requests, may_stall = frame_end, requests + 1, True
                                 continue
-                    if op in writes and takes_writes:
-                        requests += 1
-                        if pending is None:
-                            pending = connection.pending = deque()
-                        if head_prefix is None:
-                            if not now_ms:
-                                now_ms = wall_ms()
-                                room, room_bytes = self._limiter.room_for_writes()
-                            head_prefix = pack_prefix(now_ms, connection.session_id, connection.attach)
-                        connection.sequence = sequence = connection.sequence + 1
-                        identities = connection.identities_record
-                        head = pack_head(head_prefix, sequence, op, len(identities))
-                        commands.append(head + identities + data[position + 12 : frame_end])
-                        pending.append((xid, None, started))
-                        position = frame_end
-                        length += len(identities)
-                        connection.waiting_bytes += length
-                        if length > connection.largest_write_bytes:
-                            connection.largest_write_bytes = length
-                        room -= 1
-                        room_bytes -= length
-                        if len(pending) >= own_room or connection.waiting_bytes >= own_room_bytes:
-                            may_stall = True
-                            break
-                        if room <= 0 or room_bytes <= 0:
-                            share, share_bytes = shares = shares or self._limiter.share_of_writes()
-                            if (room <= 0 and len(pending) >= share) or (
-                                room_bytes <= 0 and connection.waiting_bytes >= share_bytes
-                            ):
-                                may_stall = True
-                                break
-                        continue
+                    if op in connection.writes and takes_writes and is_logged_in:
+                        record, position, requests = data[position + 12 : frame_end], frame_end, requests + 1
+                        if batch.add(connection, xid, op, record, started):
+                            continue
+                        may_stall = True
+                        break
                     # Who is content with serializable reads waits only for a sync, which is refused if it is read-only.
-                    if (
-                        op in gated
-                        and not (connection.is_read_only if op == SYNC else connection.is_serializable)
-                        and gate is not None
-                    ):
+                    if op in gated and not (connection.is_read_only if op == SYNC else connection.is_serializable):
+                        assert gate is not None
                         gate.hold(connection, data[position:])
                         position = end
                         break
                     requests += 1
-                    if op in path_reads and not pending and length == PATH_READ_BYTES + path_bytes:
+                    is_path_read = op in PATH_READS and length == PATH_READ_BYTES + path_bytes
+                    if is_path_read and is_logged_in and not connection.pending:
                         flag_at = frame_end - 1
                         position, path = frame_end, data[position + 16 : flag_at]
                         if data[flag_at]:
@@ -323,7 +260,7 @@ class Pipeline:
                         if error and threshold.is_debug:
                             debug_log.refused(connection, xid, error, op, encode_buffer(path))
                         length = REPLY_HEADER_BYTES + len(body) + len(stat)
-                        out.append(pack(length, xid, zxid, error))
+                        out.append(_pack_reply(length, xid, zxid, error))
                         out.append(body)
                         if stat:
                             out.append(stat)
@@ -333,23 +270,11 @@ class Pipeline:
                         made_bytes += 4 + length
                         if made_bytes < UNCHECKED_REPLY_BYTES:
                             continue
-                        if connection.is_blocked:
-                            connection.waiting_bytes += made_bytes  # what it has asked for may wait for it
-                            self.unread.add(connection, made_bytes)
-                    elif op == PING and path_reads and not pending and connection.listener is None:
-                        connection.put(pack(REPLY_HEADER_BYTES, PING_XID, zxid, 0))
-                        position = frame_end
+                        self._count_if_unread(connection, made_bytes)
                     else:
-                        if commands and op not in path_reads:
-                            propose(commands)
-                            commands = []
-                        record = data[position + 12 : frame_end]
-                        position = frame_end
-                        may_stall = True
+                        record, position, may_stall = data[position + 12 : frame_end], frame_end, True
                         self._answer(connection, xid, op, record)
-                        if not path_reads and connection.is_logged_in:
-                            writes, path_reads = connection.writes, PATH_READS
-                        pending = connection.pending
+                        is_logged_in = connection.is_logged_in
                     connection.out_bytes += made_bytes
                     made_bytes = 0
                     if connection.out_bytes > OUTPUT_SLICE_BYTES:
@@ -358,35 +283,50 @@ class Pipeline:
                         break
                     is_late = clock() >= ends_s
                 if requests:
-                    all_requests += requests
                     sampled -= answered
                     connection.out_bytes += made_bytes
-                    connection.last_op = op
-                    connection.last_xid = xid
+                    connection.last_op, connection.last_xid = op, xid
                     connection.stats.packets_received += requests
+                    self._stats.packets_received += requests
                 if position != end:
-                    if commands:
-                        propose(commands)
-                        commands = []
                     self._keep_rest(connection, data[position:])
-                if out or may_stall or position != end:
-                    to_settle.append((connection, answered, answered == requests and position == end and not may_stall))
+                    may_stall = True
+                if out or may_stall:
+                    to_settle.append((connection, answered, answered == requests and not may_stall))
             except Exception:
                 log.failure("internal error while serving a client; closing its connection")
                 connection.abort()
         load.plain_reads.gap = sampled
-        if commands:
-            propose(commands)
-        self._stats.packets_received += all_requests
+        batch.propose()
         if gate is not None:
             gate.ask()
         if to_settle:
             self._settle(to_settle, started, held_s)
         self._scheduler.spent(ends_s)
 
-    def _waits_for_writes(
-        self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, unproposed: int
+    def _holds_after_silence(
+        self, connection: ClientConnection, live: LiveSession, data: bytes, confirmed: bool, held_s: float
     ) -> bool:
+        """Send a session that was silent for half its timeout to the read gate, unless it has just passed that.
+
+        A lease covers neither so long a silence nor so old a confirmation: the session may expire.
+        """
+        if self.gate is None:
+            return False
+        if not confirmed or held_s * 2000 > live.timeout_ms:
+            self.gate.hold(connection, data)
+            connection.confirming_ms = live.late_ms
+            return True
+        live.heard_ms = max(live.heard_ms, connection.confirming_ms)
+        return False
+
+    def _count_if_unread(self, connection: ClientConnection, size_bytes: int) -> None:
+        """Count replies to a client that does not read. What it has asked for may wait for it."""
+        if connection.is_blocked:
+            connection.waiting_bytes += size_bytes
+            self.unread.add(connection, size_bytes)
+
+    def _waits_for_writes(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> bool:
         """Whether the request in `data[start:end]` is left unread until its session's writes are answered.
 
         No budget can defer a read that queues behind writes. Of `READS_BEHIND_WRITES`, each connection has the share
@@ -399,7 +339,7 @@ class Pipeline:
         cost = self._cost_of(connection, op, data[start + 12 : end]) if op in LARGE_READS else 1
         own_writes = connection.sequence - connection.answered_sequence or 1
         reads = len(connection.pending or ()) - own_writes + 1
-        return reads * cost * (self._backend.outstanding + unproposed) > READS_BEHIND_WRITES * own_writes
+        return reads * cost * (self._backend.outstanding + len(self._batch.commands)) > READS_BEHIND_WRITES * own_writes
 
     def _lane_to_wait_in(
         self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, is_late: bool, turn: Hashable
@@ -435,6 +375,7 @@ class Pipeline:
 
     def _to_serve(self, connection: ClientConnection, data: bytes) -> bytes:
         """The part of `data` that is requests to be served now, with what was kept in front of it."""
+        self._batch.propose()
         if connection.kept is not None:
             if connection.only_hears:
                 connection.hear(data)
@@ -451,6 +392,7 @@ class Pipeline:
 
     def _keep_rest(self, connection: ClientConnection, rest: bytes) -> None:
         """Keep what is left behind the requests that were served, if what begins there can become a request."""
+        self._batch.propose()
         if connection.state is not OPEN:
             return
         if len(rest) < 4:
@@ -484,7 +426,7 @@ class Pipeline:
         self.oversized(connection, xid)
         self.serve([(connection, rest[4 + length :])], was_kept=True)
 
-    def _settle(self, served: list[tuple[ClientConnection, int, bool]], started: float, held_s: float) -> None:
+    def _settle(self, served: list[Served], started: float, held_s: float) -> None:
         """Send each connection its answers, and read no more from one that should not send more for now."""
         latency_ms = (time.monotonic() - started) * 1000
         zxid = self._tree.zxid
@@ -516,6 +458,12 @@ class Pipeline:
         self.refuse(connection, xid, ErrorCode.BAD_ARGUMENTS)
 
     def _answer(self, connection: ClientConnection, xid: int, op: int, record: bytes) -> None:
+        """Serve a request that is neither a write for the batch nor a plain read that can be answered at once."""
+        if op == PING and connection.is_logged_in and not connection.pending and connection.listener is None:
+            connection.put(_pack_reply(REPLY_HEADER_BYTES, PING_XID, self._tree.zxid, 0))
+            return
+        if op not in PATH_READS:
+            self._batch.propose()
         send = self._senders.get(op)
         if op in CHANGES and self._load.requests.is_due():
             self._load.request(connection, op, record)
@@ -584,7 +532,7 @@ class Pipeline:
                 debug_log.refused(connection, xid, reply[0], op, record)
             body, stat = reply[1], reply[2] if len(reply) == 3 else b""
             body_bytes = len(body) + len(stat)
-            connection.put(REPLY.pack(REPLY_HEADER_BYTES + body_bytes, xid, self._tree.zxid, reply[0]))
+            connection.put(_pack_reply(REPLY_HEADER_BYTES + body_bytes, xid, self._tree.zxid, reply[0]))
             connection.out += body, stat  # not joined here: it may be large
             connection.out_bytes += body_bytes
             if body_bytes > STAT_BYTES and connection.is_blocked:
@@ -687,15 +635,8 @@ class Pipeline:
 
     def _reconfig(self, connection: ClientConnection, xid: int, record: bytes) -> None:
         """A write whose command the leader makes: it depends on who is connected to it."""
-        connection.waiting().append((xid, None, time.monotonic()))
         connection.waiting_bytes += len(record)
-        connection.sequence += 1
-        identities = connection.identities_record
-        now_ms = int(time.time() * 1000)
-        head = HEAD.pack(
-            now_ms, connection.session_id, connection.attach, connection.sequence, Op.RECONFIG, len(identities)
-        )
-        self._backend.propose_change(head + identities + record)
+        self._backend.propose_change(_next_command(connection, xid, Op.RECONFIG, record))
 
     def _close_session(self, connection: ClientConnection, xid: int) -> None:
         if connection.is_read_only:
@@ -706,14 +647,15 @@ class Pipeline:
             self._decline_write(connection, xid)
             return
         live.closing = True
-        connection.waiting().append((xid, None, time.monotonic()))
-        now_ms = int(time.time() * 1000)
-        connection.sequence += 1
-        identities = connection.identities_record  # for the history, as the author of its ephemerals' deletion
-        head = HEAD.pack(
-            now_ms, connection.session_id, connection.attach, connection.sequence, Op.CLOSE_SESSION, len(identities)
-        )
-        self._backend.propose([head + identities])
+        self._backend.propose([_next_command(connection, xid, Op.CLOSE_SESSION, b"")])
+
+
+def _next_command(connection: ClientConnection, xid: int, op: int, record: bytes) -> bytes:
+    """Make the command of a request that is proposed by itself, and queue the request for its answer."""
+    connection.waiting().append((xid, None, time.monotonic()))
+    connection.sequence += 1
+    position = connection.session_id, connection.attach, connection.sequence
+    return encode_command(wall_ms(), *position, op, connection.identities_record, record)
 
 
 def _send(connection: ClientConnection, xid: int, frame: bytes) -> None:

@@ -20,7 +20,8 @@ from znoded.jute.records import ConnectRequest, ConnectResponse
 from znoded.net.reactor.interface import Reactor, looping_call
 from znoded.server.availability import Availability
 from znoded.server.connection import WRITES, ClientConnection, Host
-from znoded.server.requests.pipeline import REQUEST, REQUEST_HEADER_BYTES
+from znoded.server.requests.pipeline import REQUEST
+from znoded.server.requests.write_batch import REQUEST_HEADER_BYTES
 from znoded.server.state import ServerState
 from znoded.tree.commands import TXN
 

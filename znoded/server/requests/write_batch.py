@@ -1,0 +1,60 @@
+"""Turns write requests into commands, and proposes those that arrive together in one call."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from znoded.config import Limits
+from znoded.net.reactor.interface import wall_ms
+from znoded.server.backend import Backend
+from znoded.server.connection import ClientConnection
+from znoded.server.limiter import Limiter
+from znoded.tree.commands import HEAD
+
+REQUEST_HEADER_BYTES = 8
+
+_pack_head = HEAD.pack
+
+
+class WriteBatch:
+    """Collects the writes of one pass of the pipeline, which calls `propose` before anything else can be proposed."""
+
+    def __init__(self, backend: Backend, limiter: Limiter, limits: Limits) -> None:
+        #: Those that are not proposed yet.
+        self.commands: list[bytes] = []
+        self._backend = backend
+        self._limiter = limiter
+        self._max_pending = limits.outstanding_per_connection
+        self._max_pending_bytes = limits.outstanding_bytes_per_connection
+        self._now_ms = self._room = self._room_bytes = 0
+
+    def add(self, connection: ClientConnection, xid: int, op: int, record: bytes, received_s: float) -> bool:
+        """Add a write. Returns whether the limits leave room for another one of this connection."""
+        if not self.commands:
+            self._now_ms = wall_ms()
+            self._room, self._room_bytes = self._limiter.room_for_writes()
+        connection.sequence = sequence = connection.sequence + 1
+        identities = connection.identities_record
+        head = _pack_head(self._now_ms, connection.session_id, connection.attach, sequence, op, len(identities))
+        self.commands.append(head + identities + record)
+        if (pending := connection.pending) is None:
+            pending = connection.pending = deque()
+        pending.append((xid, None, received_s))
+        size_bytes = REQUEST_HEADER_BYTES + len(identities) + len(record)
+        connection.waiting_bytes = waiting_bytes = connection.waiting_bytes + size_bytes
+        if size_bytes > connection.largest_write_bytes:
+            connection.largest_write_bytes = size_bytes
+        self._room = room = self._room - 1
+        self._room_bytes = room_bytes = self._room_bytes - size_bytes
+        if len(pending) >= self._max_pending or waiting_bytes >= self._max_pending_bytes:
+            return False
+        if room > 0 and room_bytes > 0:
+            return True
+        share, share_bytes = self._limiter.share_of_writes()
+        return (room > 0 or len(pending) < share) and (room_bytes > 0 or waiting_bytes < share_bytes)
+
+    def propose(self) -> None:
+        """Give the commands to the log, if there are any."""
+        if commands := self.commands:
+            self.commands = []
+            self._backend.propose(commands)
