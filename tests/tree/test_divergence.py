@@ -36,7 +36,7 @@ LOCAL = {
     "time_ms",
     "undo",
 }
-LOCAL |= {"dirty", "dirty_bytes", "large", "largest_bytes", "_sender", "author"}
+LOCAL |= {"dirty", "dirty_bytes", "large", "largest_bytes", "_encoded_sender", "_sender", "author"}
 
 
 def at_level(level=Level.SAFETY):

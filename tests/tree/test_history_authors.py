@@ -192,3 +192,16 @@ def test_blocks_come_newest_first_and_end_where_the_history_was_dropped_meanwhil
         store(house, checkpoint)
         assert seen(blocks) == []
     assert seen(house.tree.history.log.newest_first(b"/", last + 1)) == []
+
+
+def test_authors_are_right_beyond_the_limits_of_their_cache(house, monkeypatch):
+    monkeypatch.setattr("znoded.tree.tables.CACHED_SHORT_IDENTITIES", 1)
+    names = ["x" * MAX_LOGIN_BYTES, "ann", "bob"]
+    clients = [house.session(number, (b"sasl", name.encode())) for number, name in enumerate(names, 1)]
+    for number, client in enumerate(clients * 2):
+        client.create(b"/%d" % number)
+    assert [author.logins for author in authors(house)] == [[f"sasl:{name}"] for name in names * 2]
+    assert list(house.tree.dirty.writers) == [2]
+    house.tree.take_changes()
+    clients[1].create(b"/later")
+    assert house.tree.dirty.sessions == {2}

@@ -86,11 +86,13 @@ def create_node(
     if acl is not None:
         acl = tree.requested_acl(acl)
     nodes, parent = tree.nodes, above or b"/"
-    created = tree.created.get(parent, 0)
+    old_created = tree.created.get(parent)
+    created = old_created or 0
     if flags in _SEQUENTIAL:
         name = numbered(name, created)
         path = above + slash + name
-    concerns_tenants = tree.tenants is not None or ROOT <= path < BEHIND_ROOT
+    is_reserved = quota.ROOT_SLASH <= path < BEHIND_ROOT  # the quotas, and behind them the tenants' policies
+    concerns_tenants = tree.tenants is not None or (is_reserved and path >= ROOT)
     if concerns_tenants:
         tree.require_role(CREATE, path)
     parent_node = nodes.get(parent)
@@ -133,7 +135,7 @@ def create_node(
     zxid, time_ms, dirty = tree.zxid, tree.time_ms, tree.dirty
     if undo := tree.undo:
         undo.nodes.setdefault(path, None)
-        undo.created.setdefault(parent, tree.created.get(parent))
+        undo.created.setdefault(parent, old_created)
     stat = _pack_stat(zxid, zxid, time_ms, time_ms, 0, 0, 0, owner, data_bytes, 0, zxid)
     nodes[path] = dirty.nodes[path] = node = data + stat
     cversion = cversion + 1 if cversion != INT32_MAX else next_count(cversion)
@@ -161,7 +163,7 @@ def create_node(
     tree.events.append((_CHILDREN_CHANGED, parent, parent_acl))
     if tree.quotas:
         quota.count(tree, path, 1, data_bytes)
-    if quota.ROOT_SLASH <= path < quota.BEHIND_ROOT:
+    if is_reserved and path < quota.BEHIND_ROOT:
         quota.node_created(tree, path)
     if tree.tenants is not None:
         tree.tenants.changed(path, 1, data_bytes)

@@ -55,7 +55,8 @@ def delete_node(tree: Tree, path: bytes, version: int) -> None:
     if tree.tenants is not None or tree.moves.frozen or ROOT <= path < BEHIND_ROOT:
         tree.require_role(DELETE, path)
     parent = above or b"/"
-    if parent not in tree.nodes:
+    parent_node = tree.nodes.get(parent)
+    if parent_node is None:
         raise Refused(ErrorCode.NO_NODE)
     if parent in tree.acls:
         tree.require(DELETE, parent)
@@ -66,16 +67,21 @@ def delete_node(tree: Tree, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
     if path in tree.children:
         raise Refused(ErrorCode.NOT_EMPTY)
-    remove_node(tree, path)
+    _remove(tree, path, node, parent, parent_node)
 
 
 def remove_node(tree: Tree, path: bytes) -> None:
-    """Take a childless znode out of the tree, whoever asks for it: a client, the end of its session, a sweep."""
+    """Take a childless znode out of the tree without any check, as the end of its session and a sweep do."""
     parent = parent_of(path)
+    _remove(tree, path, tree.nodes[path], parent, tree.nodes[parent])
+
+
+def _remove(tree: Tree, path: bytes, node: bytes, parent: bytes, parent_node: bytes) -> None:
     zxid, nodes, dirty = tree.zxid, tree.nodes, tree.dirty
-    if len(nodes[path]) > LARGE_BYTES:
-        tree.large.current(path)
-    node, parent_node, acl = nodes.pop(path), nodes[parent], tree.acls.get(path)
+    if len(node) > LARGE_BYTES:
+        node = tree.large.current(path)
+    del nodes[path]
+    acl = tree.acls.get(path)
     if undo := tree.undo:
         undo.nodes.setdefault(path, node)
     tree.keyspace_bytes -= len(path) + len(node)

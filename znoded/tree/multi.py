@@ -39,6 +39,9 @@ def check(tree: Tree, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
 
 
+#: A multi with no more calls the pulse once. Steps that can take long, such as the copy of a large znode, call it too.
+OPERATIONS_PER_PULSE = 16
+
 _CREATE, _CREATE_CONTAINER, _CONTAINER_FLAGS = int(Op.CREATE), int(Op.CREATE_CONTAINER), int(CreateFlags.CONTAINER)
 _CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (
     MULTI_HEADER.pack(op, False, ErrorCode.OK) for op in (Op.CREATE, Op.CREATE2, DELETE, SET_DATA, CHECK)
@@ -49,10 +52,13 @@ def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """op multi: the reply is a result of each op. Being refused as a whole is a success of the request itself."""
     operations = multi_ops(command, at)
     results: list[bytes] = []
+    is_long = len(operations) > OPERATIONS_PER_PULSE
+    tree.pulse()
     try:
         with Undo(tree):
             for op, fields in operations:
-                tree.pulse()
+                if is_long:
+                    tree.pulse()
                 if op == DELETE:
                     delete_node(tree, fields[0], fields[1])
                     results.append(_DELETED)

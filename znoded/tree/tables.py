@@ -19,14 +19,17 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, TypeAlias
 
 from znoded.feature_level import CURRENT, Level, UpgradeNeeded
-from znoded.jute.primitives import INT, LONG, Reader, encode_buffer
+from znoded.jute.primitives import INT, LONG, JuteError, Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree import alarms, keyspace, memory, quota, receipts
-from znoded.tree.acl import Acls, SharedAcls, encode_acl, size_bytes
+from znoded.tree.acl import Acls, Identities, SharedAcls, encode_acl, size_bytes
+from znoded.tree.commands import CACHED_SHORT_IDENTITIES, SHORT_IDENTITIES_BYTES, cached_identities
+from znoded.tree.history.authors import client_author
 from znoded.tree.jumps import Jumps
 from znoded.tree.migration.state import Migration
 from znoded.tree.moves.state import Moves
@@ -58,6 +61,9 @@ _KEYSPACE = struct.Struct(">qq")
 #: Keys of `meta` that may differ between members with the same state. The zxid at a given index implies the base.
 _NOT_COMPARED = (HISTORY_OLDEST, HISTORY_TIME, b"base", b"jumps")
 
+#: Who sent a command: its encoded identities, the same decoded or None, and the author for the history.
+Writer: TypeAlias = tuple[bytes, Identities | None, bytes]
+
 
 class Dirty:
     """What changed since the last checkpoint, by key, with the values as they are stored (None: deleted).
@@ -65,7 +71,9 @@ class Dirty:
     So it costs nothing to take it, however much it is. Sessions change with each write, and are encoded when taken.
     """
 
-    __slots__ = ("_last_acl", "_last_encoded", "acls", "created", "kinds", "nodes", "parent_bytes", "sessions")
+    __slots__ = (
+        "_last_acl", "_last_encoded", "acls", "created", "kinds", "nodes", "parent_bytes", "sessions", "writers",
+    )  # fmt: skip
 
     def __init__(self) -> None:
         self.nodes: Changed = {}
@@ -73,10 +81,22 @@ class Dirty:
         self.acls: Changed = {}
         self.kinds: Changed = {}
         self.sessions: set[int] = set()
+        #: For some of these, the result of `add_writer`, so that their next commands need not call it.
+        self.writers: dict[int, Writer] = {}
         #: The size of the large znodes that are in `nodes` for a change of their children.
         self.parent_bytes = 0
         self._last_acl: Acls | None = None
         self._last_encoded = b""
+
+    def add_writer(self, session_id: int, encoded: bytes) -> Writer:
+        """Mark the session of a client's command, which has these encoded identities."""
+        self.sessions.add(session_id)
+        author = client_author(session_id, encoded)
+        if len(self.writers) < CACHED_SHORT_IDENTITIES and len(encoded) <= SHORT_IDENTITIES_BYTES:
+            with suppress(JuteError):  # which only a command that needs the identities is refused for
+                writer = self.writers[session_id] = encoded, cached_identities(encoded), author
+                return writer
+        return encoded, None, author
 
     def put_acl(self, path: bytes, acl: Acls | None) -> None:
         """Paths that get the same ACL in a row share its bytes."""

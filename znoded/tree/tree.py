@@ -34,7 +34,7 @@ from znoded.tree.child_lists import ChildLists
 from znoded.tree.commands import ATTACH, EXPIRY_SEQUENCE, HEAD, HEAD_BYTES, TXN, Command, cached_identities
 from znoded.tree.create import create, create2, create_container, create_ttl
 from znoded.tree.delete import delete
-from znoded.tree.history.authors import UNKNOWN, Cause, encode_author, without_secrets
+from znoded.tree.history.authors import UNKNOWN, Cause, encode_author
 from znoded.tree.history.history import History
 from znoded.tree.history.log import nothing_stored
 from znoded.tree.history.segment import ReadStored
@@ -71,7 +71,7 @@ Applied: TypeAlias = tuple[int, int, int, int, bytes]
 #: In one multi or TXN, from feature level 5. Each `auth` entry becomes one entry for each of the sender's identities.
 MAX_ADDED_ACL_ENTRIES = 100_000
 # Looked up once: every command comes by.
-_CLOSE_SESSION, _CLIENT = int(Op.CLOSE_SESSION), int(Cause.CLIENT)
+_CLOSE_SESSION = int(Op.CLOSE_SESSION)
 _BY_SERVER = encode_author(Cause.SERVER, 0)
 _ZNODE_BYTES, _PARENT_BYTES = memory.ZNODE_BYTES, memory.PARENT_BYTES
 unpack_head = HEAD.unpack_from
@@ -167,8 +167,9 @@ class Tree:
         self.undo: Undo | None = None
         #: Who the history names for the command that is being applied (see `authors`).
         self.author = UNKNOWN
-        #: The identities of the client's command that is being applied, encoded until `sender` is asked for them.
-        self._sender: bytes | Identities = ()
+        #: The identities of the client's command that is being applied; None until `sender` has decoded them.
+        self._sender: Identities | None = ()
+        self._encoded_sender = b""
         self._make_reserved_nodes()
 
     def _make_reserved_nodes(self) -> None:
@@ -220,8 +221,8 @@ class Tree:
         return self._apply_each(first_index, commands, stops_at_unknown=True)
 
     def _apply_each(self, index: int, commands: Iterable[bytes], stops_at_unknown: bool) -> Iterator[Applied]:
-        session: Session | None = None  # kept for the next command, since those of a session mostly come together
-        identities: bytes | None = None  # likewise, with the author and the sender that follow from them
+        session: Session | None = None  # kept for the next command, since those of a session often come together
+        writer: tables.Writer | None = None
         for command in commands:
             self.zxid = self.base + index
             index += 1
@@ -241,17 +242,16 @@ class Tree:
                     INTERNAL_OPS.get(op, _unknown)(self, session_id, attach, command[record_at:])
                 else:
                     if session is None or session.id != session_id:
-                        session = self.sessions.get(session_id)
+                        session, writer = self.sessions.get(session_id), self.dirty.writers.get(session_id)
                         if session is None:
                             raise Refused(ErrorCode.SESSION_EXPIRED)
-                        self.dirty.sessions.add(session_id)
-                        identities = None
+                    identities = command[HEAD_BYTES:record_at]
+                    if writer is None or writer[0] != identities:
+                        writer = self.dirty.add_writer(session_id, identities)
                     if attach != session.attach or sequence != session.sequence + 1:
                         raise Refused(ErrorCode.SESSION_MOVED)
                     session.sequence = sequence
-                    if identities != command[HEAD_BYTES:record_at]:
-                        self._sender = identities = command[HEAD_BYTES:record_at]
-                        self.author = encode_author(_CLIENT, session_id) + without_secrets(identities)
+                    self._encoded_sender, self._sender, self.author = writer
                     body = CLIENT_OPS[op](self, session, command, record_at)
                     if op == _CLOSE_SESSION:
                         session = None
@@ -292,10 +292,9 @@ class Tree:
 
     def sender(self) -> Identities:
         """The identities of the client's command that is being applied. Most commands never ask. Raises JuteError."""
-        sender = self._sender
-        if isinstance(sender, bytes):
-            self._sender = sender = cached_identities(sender)
-        return sender
+        if self._sender is None:
+            self._sender = cached_identities(self._encoded_sender)
+        return self._sender
 
     def require(self, perm: int, path: bytes) -> None:
         """Refuse a sender who lacks the right `perm` on a znode."""

@@ -59,8 +59,13 @@ def with_cause(author: bytes, cause: Cause, session_id: int) -> bytes:
     return _HEAD.pack(cause, session_id) + author[_HEAD.size :]
 
 
+def client_author(session_id: int, identities: bytes) -> bytes:
+    """The author of a client's command that has these encoded identities."""
+    return encode_author(Cause.CLIENT, session_id) + _without_secrets(identities)
+
+
 @cached_by_identities
-def without_secrets(identities: bytes) -> bytes:
+def _without_secrets(identities: bytes) -> bytes:
     """What follows `encode_author` for a command with these encoded identities."""
     try:
         decoded = decode_identities(identities)

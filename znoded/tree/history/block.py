@@ -70,9 +70,12 @@ def kept_acl(acl: Acls | None) -> Acls | None:
 
 
 def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, list[bytes]]:
-    distinct = [acl for acl in dict.fromkeys(acls) if acl is not None]
+    ids = list(map(id, acls))  # each object is hashed once, however many changes share it
+    by_id = dict(zip(ids, acls, strict=True))
+    distinct = [acl for acl in dict.fromkeys(by_id.values()) if acl is not None]
     places = {acl: place for place, acl in enumerate((None, *distinct))}
-    numbers = struct.pack(f">{len(acls)}H", *map(places.__getitem__, acls))
+    places_by_id = {key: places[acl] for key, acl in by_id.items()}
+    numbers = struct.pack(f">{len(acls)}H", *map(places_by_id.__getitem__, ids))
     encoded = [_acl_pieces(kept_acl(acl) or NOBODY) for acl in distinct]
     return numbers, [piece for pieces in encoded for piece in (encode_int(sum(map(len, pieces))), *pieces)]
 
