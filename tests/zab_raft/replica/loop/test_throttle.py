@@ -7,7 +7,7 @@ from itertools import pairwise
 from znoded.fair_queue import MAX_TURN_COST, FairQueue
 from znoded.zab_raft.replica.loop.backpressure import UNLIMITED, write_rate
 from znoded.zab_raft.replica.loop.own_proposals import OwnProposals
-from znoded.zab_raft.replica.loop.throttle import WINDOW_COST_BYTES, Throttle
+from znoded.zab_raft.replica.loop.throttle import UNQUEUED_COST_BYTES, WINDOW_COST_BYTES, Throttle
 from znoded.zab_raft.replica.machine import Costs, Flow
 from znoded.zab_raft.replica.options import WAITING_BYTES
 
@@ -167,3 +167,15 @@ def test_a_flood_delays_the_deletion_of_a_whole_tree_only_so_long():
         queue.add(b"flood", 1 << 10, 50)
     queue.add(b"operator", 1 << 30, 50)
     assert [queue.pop() for _ in range(1001)].index(1 << 30) == MAX_TURN_COST >> 10
+
+
+def test_a_few_heavy_writes_pass_as_they_come_and_a_flood_shares_the_window():
+    throttle, own = costly(UNQUEUED_COST_BYTES // 4)
+    for _ in range(3):
+        throttle.add(few := [b"bWM", b"bWM", b"aWM"])
+        assert own.take() == few
+        own.applied(few)
+    throttle.add([*[b"aWM"] * 100, b"bWM"])
+    passed = own.take()
+    assert passed.index(b"bWM") == 5
+    assert len(passed) == 4 * WINDOW_COST_BYTES // UNQUEUED_COST_BYTES

@@ -21,6 +21,8 @@ RESERVE_PARTS = 4
 WINDOW_PARTS = 8
 #: The cost of the commands that may be under way from one member.
 WINDOW_COST_BYTES = 4 << 20
+#: With less under way, and nothing waiting, heavy commands need no fair order: they pass as they come.
+UNQUEUED_COST_BYTES = WINDOW_COST_BYTES // 4
 
 
 class Throttle:
@@ -56,6 +58,7 @@ class Throttle:
         if not self._is_paced and not self.count and self._costs.are_light(commands):
             self._pass(commands)
             return
+        self._forget_applied()
         for command in commands:
             self._admit(command, command)
         self.release()
@@ -93,16 +96,16 @@ class Throttle:
             proposal = self._queue.pop()
             self.count -= 1
             self.size_bytes -= len(proposal)
-            self._pass([proposal])
-            self._heavy.append((self._passed, cost_bytes))
-            self._heavy_bytes += cost_bytes
+            self._pass_heavy(proposal, cost_bytes)
         return self.count < count
 
     def _admit(self, proposal: Proposal, command: bytes) -> None:
+        is_light = self._costs.are_light([command])
+        if not (is_light or self._is_paced or self.count) and self._heavy_bytes < UNQUEUED_COST_BYTES:
+            self._pass_heavy(proposal, self._cost_of(proposal))
+            return
         flow = self._flow_of(command)
-        if flow is not None and (
-            self._queue.has_flow(flow.key) or self._waits_for_rate(flow) or not self._costs.are_light([command])
-        ):
+        if flow is not None and (self._queue.has_flow(flow.key) or self._waits_for_rate(flow) or not is_light):
             self._queue.add(flow.key, proposal, self._costs.assumed(command))
             self.count += 1
             self.size_bytes += len(proposal)
@@ -119,9 +122,18 @@ class Throttle:
         self._own.add(proposals)
         self._passed += len(proposals)
 
-    def _has_window(self) -> bool:
-        while self._heavy and self._heavy[0][0] <= self._passed - len(self._own):
+    def _pass_heavy(self, proposal: Proposal, cost_bytes: int) -> None:
+        self._pass([proposal])
+        self._heavy.append((self._passed, cost_bytes))
+        self._heavy_bytes += cost_bytes
+
+    def _forget_applied(self) -> None:
+        applied = self._passed - len(self._own)
+        while self._heavy and self._heavy[0][0] <= applied:
             self._heavy_bytes -= self._heavy.popleft()[1]
+
+    def _has_window(self) -> bool:
+        self._forget_applied()
         is_log_behind = self._is_paced and self._own.size_bytes >= self._window_bytes
         return self._heavy_bytes < WINDOW_COST_BYTES and not is_log_behind
 
