@@ -157,7 +157,10 @@ class SimulatedPeers:
         """Members have no addresses here."""
 
     def number_of(self, raft_id: int) -> int:
-        return self.members[raft_id][0]
+        if raft_id in self.members:
+            return self.members[raft_id][0]
+        other = self.network.end_of(raft_id)  # a real link is also made to a stranger that dials
+        return other.identity.number if other else 0
 
     def lossy(self) -> set[int]:
         return set()

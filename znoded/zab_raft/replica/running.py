@@ -86,7 +86,8 @@ class RunningReplica:
         timings.syncs = recovered.log.syncs
 
         self.members = members = MembershipTracker(node, recovered.cluster, peers, directory, options, application)
-        events = EventLog(reactor, members.number, options.standalone)
+        # A member that is being repaired has no membership yet, and knows its leader's number from the link alone.
+        events = EventLog(reactor, lambda each: members.number(each) or peers.number_of(each), options.standalone)
         self.fitness = fitness = Fitness(node, options, peers, events, reactor.seconds)
         self.proposals = proposals = Proposals(
             node,

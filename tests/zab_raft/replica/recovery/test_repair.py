@@ -9,6 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from twisted.logger import capturedLogs
 
 from tests.zab_raft.damage import flip_byte, flip_stored_value
 from tests.zab_raft.replica.faults import flip_in_checkpoint, newest_segment, refusal, waits_to_rejoin
@@ -51,7 +52,9 @@ def test_damaged_follower_is_repaired_without_an_election(cell: Cell, damage: st
     assert refusal(cell[2]).endswith(REPAIRED_AT_NEXT_START)
     assert "being repaired" in cell[2].start().replica.stall
     cell[1].replica._peer_events.unreachable(2)
-    cell.run_until(lambda: not (cell[2].directory / "repair").exists())
+    with capturedLogs() as events:
+        cell.run_until(lambda: not (cell[2].directory / "repair").exists())
+    assert [event["leader"] for event in events if event.get("event") == "leader_elected"] == [1]
     cell.check()
     assert (cell[2].replica.stall, cell[2].replica.term) == ("", term)
     assert not list(cell[2].directory.glob("*/damaged"))
