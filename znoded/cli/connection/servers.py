@@ -10,14 +10,15 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
+from znoded import __version__
 from znoded.addresses import Address, is_ip_address
 from znoded.feature_level import build_id
 from znoded.word_client import answer_parts
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]
-#: The releases that have no directory.
-_OLDER = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0")
+#: Those that may answer with a plain `srvr`: before 0.6 all did, and a later one does if the question arrives split.
+_RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", __version__)
 _NO_HOSTS = ("", "0.0.0.0", "::")
 
 
@@ -93,7 +94,7 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
     if server := parse_server(answer, host):
         return server
     has_leader = b"\nMode: " in answer
-    release = next((each for each in _OLDER if build_id(each).encode() in answer), "")
+    release = next((each for each in _RELEASES if build_id(each).encode() in answer), "")
     if has_leader and not release:
         return Server(is_zookeeper=True)
     lines = _ask(dial, b"envi").decode(errors="replace").splitlines()
