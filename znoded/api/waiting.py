@@ -14,7 +14,7 @@ from znoded.api import errors
 from znoded.http.turns import WAKE_LANE
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled, scheduler_of
-from znoded.server.hooks import TreeObserver
+from znoded.server.hooks import Observers, TreeObserver
 from znoded.tree.tree import Tree
 
 log = Logger()
@@ -35,7 +35,7 @@ def shielded(work: Coroutine[Any, Any, None]) -> Deferred[None]:
 class Waiting(TreeObserver):
     """The API requests of one front end that wait for the tree to change."""
 
-    def __init__(self, tree: Tree, observers: list[TreeObserver], reactor: Reactor) -> None:
+    def __init__(self, tree: Tree, observers: Observers, reactor: Reactor) -> None:
         self._tree = tree
         self._observers = observers
         self._reactor = reactor

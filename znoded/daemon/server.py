@@ -22,7 +22,7 @@ from znoded.proxy.feed.feed import Feed, feed_metrics
 from znoded.server.admission import Occupancy
 from znoded.server.availability import Availability
 from znoded.server.handshake import new_mark
-from znoded.server.hooks import Hooks
+from znoded.server.hooks import Hooks, Observers
 from znoded.server.listeners import Listeners
 from znoded.server.metrics import namespace_metrics
 from znoded.server.sessions.leases import Leases
@@ -91,7 +91,7 @@ class Server(Generic[BackendT]):
         self.tenancy = Tenancy(state, availability, backend, reactor, feed.share_usage, feed.is_enabled)
         throttle = Throttle(state, leases, self.tenancy)
         hooks = Hooks(
-            observers=[self.migration, feed, self.tenancy, self.moves],
+            observers=Observers(self.migration, feed, self.tenancy, self.moves),
             migration=self.migration,
             admit=router.guard(state, throttle.admit) if router else throttle.admit,
             quota_allows=self.tenancy.may_watch,

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from znoded.jute.primitives import INT, JuteError
 
+_unpack_int = INT.unpack_from
+
 
 class FrameTooLong(JuteError):
     """A frame's length is negative or above the limit; `payloads` are the whole frames that came before it."""
@@ -23,27 +25,35 @@ class FrameSplitter:
     def __init__(self, frame_bytes_limit: int) -> None:
         self._frame_bytes_limit = frame_bytes_limit
         self._buffer = bytearray()
+        self._needed_bytes = 0  # to complete what it holds
 
     def feed(self, data: bytes) -> list[bytes]:
         """The payloads that `data` completes, in order.
 
         Raises FrameTooLong as soon as a bad length is seen, and again at every later call: the stream is lost there.
         """
-        buffer = self._buffer
-        buffer += data
+        if self._buffer:
+            self._buffer += data
+            if len(self._buffer) < self._needed_bytes:
+                return []
+            data = bytes(self._buffer)
+            self._buffer.clear()
         payloads: list[bytes] = []
-        start = 0
-        while len(buffer) - start >= 4:
-            (frame_bytes,) = INT.unpack_from(buffer, start)
+        start, size_bytes = 0, len(data)
+        self._needed_bytes = 4
+        while size_bytes - start >= 4:
+            (frame_bytes,) = _unpack_int(data, start)
             if not 0 <= frame_bytes <= self._frame_bytes_limit:
-                del buffer[:start], buffer[4:]
+                self._buffer += data[start : start + 4]
                 raise FrameTooLong(frame_bytes, self._frame_bytes_limit, payloads)
             end = start + 4 + frame_bytes
-            if end > len(buffer):
+            if end > size_bytes:
+                self._needed_bytes += frame_bytes
                 break
-            payloads.append(bytes(buffer[start + 4 : end]))
+            payloads.append(data[start + 4 : end])
             start = end
-        del buffer[:start]
+        if start < size_bytes:
+            self._buffer += data[start:]
         return payloads
 
 

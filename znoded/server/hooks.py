@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
@@ -51,6 +51,35 @@ class TreeObserver:
         """The front end takes no more requests."""
 
 
+class Observers:
+    """The observers of a tree, in the order in which they are called.
+
+    For each call that comes with every batch, it lists those that implement it.
+    """
+
+    def __init__(self, *observers: TreeObserver) -> None:
+        self.replace(observers)
+
+    def __iter__(self) -> Iterator[TreeObserver]:
+        return iter(self._all)
+
+    def replace(self, observers: Iterable[TreeObserver]) -> None:
+        self._all = tuple(observers)
+        self.committed = self._implementations(TreeObserver.committed)
+        self.before_replies = self._implementations(TreeObserver.before_replies)
+        self.after_replies = self._implementations(TreeObserver.after_replies)
+
+    def append(self, observer: TreeObserver) -> None:
+        self.replace([*self._all, observer])
+
+    def remove(self, observer: TreeObserver) -> None:
+        self.replace(each for each in self._all if each is not observer)
+
+    def _implementations(self, default: Callable[..., None]) -> list[Callable[..., None]]:
+        methods = (getattr(each, default.__name__) for each in self._all)
+        return [method for method in methods if getattr(method, "__func__", None) is not default]
+
+
 class Migration(Listener, Protocol):
     """A live migration, in which ZooKeeper may order the writes."""
 
@@ -75,8 +104,8 @@ class Router(Protocol):
 class Hooks:
     """All that a front end calls of features."""
 
-    #: Called in this order. A part that starts later appends itself.
-    observers: list[TreeObserver]
+    #: A part that starts later appends itself.
+    observers: Observers
     migration: Migration
     #: Sees each request first: of a tree with tenants, or of any tree if there is a `router`.
     admit: Admit

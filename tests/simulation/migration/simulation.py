@@ -215,7 +215,7 @@ class MigrationSimulation(Simulation):
         observer = TreeObserver()
         look = partial(self.world.at, 0, "looks at a proxy", partial(self._look_at_proxy, host))
         observer.before_replies = observer.state_replaced = look
-        host.member.observers.insert(0, observer)
+        host.member.observers.replace([observer, *host.member.observers])
 
     def _look_at_proxy(self, host: ProxyHost) -> None:
         if host.serves:

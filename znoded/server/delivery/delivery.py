@@ -73,23 +73,23 @@ class Delivery:
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         """Apply consecutive commands of the log, and send their results. All effects of a batch are ordered here."""
-        for observer in self._observers:
-            observer.committed(first_index, commands)
+        for committed in self._observers.committed:
+            committed(first_index, commands)
         tree, load = self._state.tree, self._state.load
         if (now_s := time.monotonic()) >= load.period_ends_s:
             load.end_period(now_s)
         last_zxid = tree.base + first_index + len(commands) - 1 if tree.migration is None else -1
         for run, applied in runs(tree, first_index, commands, self._migration):
             self._deliver(run, applied, last_zxid)
-        for observer in self._observers:
-            observer.before_replies()
+        for before_replies in self._observers.before_replies:
+            before_replies()
         if self.auditor is not None:
             self.auditor.log.flush()
         self._flusher.flush()
         if self._notified:
             self._count_notifications(commands[0])
-        for observer in self._observers:
-            observer.after_replies(commands)
+        for after_replies in self._observers.after_replies:
+            after_replies(commands)
 
     def _deliver(self, commands: Iterable[bytes], applied: Iterator[Applied], last_zxid: int) -> None:
         """Carry out each command, and queue its notifications and its reply."""
@@ -112,7 +112,8 @@ class Delivery:
             session_id, attach, sequence, error, body = next(applied)
             gap -= 1
             if not gap:
-                state.load.command(command, self._client_of(session_id, attach, error))
+                client = self._client_of(session_id, attach, error) if state.load.recording.slices else None
+                state.load.command(command, client)
                 gap = sampler.gap
             if auditor is not None:
                 auditor.applied(command, error, body)

@@ -37,6 +37,8 @@ class Flusher:
 
     def flush(self) -> None:
         """Send what the batch made."""
+        if not self.to_flush:
+            return
         touched, self.to_flush = self.to_flush, []
         ClientConnection.flush_small(touched)
         self._count_answers(touched)

@@ -48,8 +48,8 @@ class Namespaces:
 
     def of(self, path: bytes) -> Usage | None:
         """Where a sampled request that succeeded counts. As in ZooKeeper, one for the root counts nowhere."""
-        end = path.find(b"/", 1)
-        return self._named(name, 1) if (name := path[1:end] if end > 0 else path[1:]) else None
+        name = path[1:].partition(b"/")[0]
+        return self._named(name, 1) if name else None
 
     def _named(self, name: bytes, samples: int) -> Usage:
         usage = self._by_name.get(name) or self._admit(name, samples)

@@ -96,7 +96,8 @@ class Load:
         """Its size is ZooKeeper's: the path, the Stat, and the value or the children's names."""
         tree, size_bytes = self._tree, len(path)
         node = tree.nodes.get(path) if op in _PATH_READS else None
-        if node is not None and tree.may_read(path, tree.acls.get(path), client.identities):
+        is_open = tree.tenants is None and path not in tree.acls
+        if node is not None and (is_open or tree.may_read(path, tree.acls.get(path), client.identities)):
             size_bytes += STAT_BYTES
             if op == GET_DATA:
                 size_bytes += data_bytes_of(node)
@@ -110,17 +111,21 @@ class Load:
     # ---- writes
 
     def command(self, command: bytes, client: Client | None) -> None:
-        """The command at which `commands` is due, while the tree has its events. `client` sent it to this process."""
+        """Observe the command at which `commands` is due, while the tree has its events.
+
+        `client` sent it to this process. Only a recording needs that.
+        """
         nodes, commands = self._tree.nodes, self.commands
         weight = commands.take()
-        if client is not None and self.recording.slices:
+        if client is not None:
             *_, op, identities_bytes = HEAD.unpack_from(command)
             if op in _WRITES:
                 self.writes(client, _operations(op, command[HEAD.size + identities_bytes :]), weight)
-        changes: Sequence[Event] = [each for each in self._tree.events if each[0] != _CHILDREN_CHANGED]
-        changes, weight = commands.parts_of(changes, weight)
-        for event_type, path, _ in changes:
-            if usage := self.namespaces.of(path):
+        events: Sequence[Event] = self._tree.events
+        if len(events) > 1:
+            events, weight = commands.parts_of([each for each in events if each[0] != _CHILDREN_CHANGED], weight)
+        for event_type, path, _ in events:
+            if event_type != _CHILDREN_CHANGED and (usage := self.namespaces.of(path)):
                 node = None if event_type == _DELETED else nodes.get(path)
                 usage.writes.observe(len(path) + (data_bytes_of(node) if node else 0), weight)
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from itertools import count, repeat
-from operator import itemgetter
 from typing import NamedTuple
 
 from znoded.zab_raft.core.configuration import Configuration
@@ -40,7 +39,7 @@ class Entry(NamedTuple):
     data: bytes
 
 
-_data_of = itemgetter(Entry._fields.index("data"))  # twice as fast as by name
+_CONFIGURATION = EntryKind.CONFIGURATION  # to look it up takes longer than all else that is done for an entry
 
 
 class HardState(NamedTuple):
@@ -224,10 +223,12 @@ def entries_from_rows(rows: Iterable[tuple[int, int, EntryKind, bytes]]) -> list
 
 def changes_among(entries: Iterable[Entry]) -> list[Entry]:
     """Those that change the configuration."""
-    kind = EntryKind.CONFIGURATION  # to look it up takes longer than all else that is done for an entry
-    return [entry for entry in entries if entry.kind is kind]
+    return [entry for entry in entries if entry.kind is _CONFIGURATION]
 
 
 def size_bytes(entries: Sequence[Entry]) -> int:
     """What the entries count for against a limit."""
-    return sum(map(len, map(_data_of, entries))) + len(entries) * ENTRY_OVERHEAD_BYTES
+    total_bytes = len(entries) * ENTRY_OVERHEAD_BYTES
+    for entry in entries:
+        total_bytes += len(entry.data)
+    return total_bytes

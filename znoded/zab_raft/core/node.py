@@ -396,7 +396,8 @@ class Node:
         if ready.entries:
             self.raft.log.stored.append(ready.entries)
         self.raft.stored(ready.hard_state.term, ready.hard_state.vote, *ready.log_end)
-        self._ahead.free_to(self.raft.log.stable_index)
+        if self._ahead.bytes:
+            self._ahead.free_to(self.raft.log.stable_index)
 
     @_unless_failed
     def applied(self, index: int) -> None:

@@ -48,7 +48,8 @@ def committed(voters: Collection[int], acknowledged: Mapping[int, int]) -> int:
 
 def joint_committed(voters: Collection[int], outgoing: Collection[int], acknowledged: Mapping[int, int]) -> int:
     """The greatest number that a majority of each half has acknowledged."""
-    return min(committed(voters, acknowledged), committed(outgoing, acknowledged))
+    number = committed(voters, acknowledged)
+    return min(number, committed(outgoing, acknowledged)) if outgoing else number
 
 
 def vote(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:

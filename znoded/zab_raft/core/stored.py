@@ -155,9 +155,10 @@ class StoredLog:
                 f"entries from {first} are stored, the log is applied up to {self._applied_index} and goes to"
                 f" {self.last_index}"
             )
-        replaced = slice(first - self._applied_index - 1, None)
-        self._unapplied_bytes += size_bytes(entries) - size_bytes(self._unapplied[replaced])
-        del self._unapplied[replaced]
+        if replaced := self._unapplied[first - self._applied_index - 1 :]:
+            self._unapplied_bytes -= size_bytes(replaced)
+            del self._unapplied[-len(replaced) :]
+        self._unapplied_bytes += size_bytes(entries)
         self._unapplied += entries
 
     def _cut_unread(self, index: int) -> None:
@@ -168,8 +169,9 @@ class StoredLog:
 
     def applied_to(self, index: int) -> None:
         """The entries up to `index`, which is there, are applied."""
-        if self.unread.first_index <= (last_unread := min(index, self.unread.end_index - 1)):
-            self.unsaved_bytes += self.unread.applied_to(last_unread)
+        unread = self.unread
+        if unread.first_index < unread.end_index and unread.first_index <= index:
+            self.unsaved_bytes += unread.applied_to(min(index, unread.end_index - 1))
         if index <= self._applied_index:
             return
         applied = slice(index - self._applied_index)

@@ -63,6 +63,7 @@ from znoded.zab_raft.peers.snapshot_send import SnapshotSource, SnapshotStream
 from znoded.zab_raft.peers.wire import (
     FRAME_BYTES_LIMIT,
     FRAME_LEVELS,
+    RAFT,
     FrameKind,
     FrameRecord,
     Required,
@@ -558,7 +559,7 @@ class Peers:
         if not payload:  # a filler on an idle connection
             return
         kind, record = decode_frame(payload)
-        if kind is FrameKind.RAFT:
+        if kind is RAFT:
             message: Message = record  # type: ignore[assignment]
             if (message.sender, message.to) != (raft_id, self._gate.identity.raft_id):
                 raise JuteError(f"a message from {message.sender} to {message.to} came from {raft_id}")

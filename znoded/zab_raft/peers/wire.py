@@ -149,7 +149,8 @@ _CONFIGURATION = Struct(">?Q")
 _CODE_BYTES = 2
 _APPEND_END = _CODE_BYTES + _APPEND.size
 _ENTRY_LEAST_BYTES = 13
-_RAFT = FrameKind.RAFT
+#: For code that every message passes: to look up the member of an enum takes several calls' time.
+RAFT = FrameKind.RAFT
 _KINDS = list(EntryKind)
 _kind_of = _KINDS.__getitem__  # that of a list takes half as long as that of a tuple
 
@@ -159,7 +160,7 @@ def encode_frame(kind: FrameKind, record: Any) -> bytes:
 
     Raises ValueError if it would be too long.
     """
-    encode = _MESSAGE_ENCODERS[type(record)] if kind is _RAFT else _ENCODERS[kind]
+    encode = _MESSAGE_ENCODERS[type(record)] if kind is RAFT else _ENCODERS[kind]
     body = b"".join(encode(record))
     size_bytes = 1 + len(body)
     if size_bytes > FRAME_BYTES_LIMIT:
@@ -171,7 +172,7 @@ def decode_frame(payload: bytes) -> tuple[FrameKind, FrameRecord]:
     """Kind and record of a frame without its length. Raises JuteError unless the bytes are exactly that."""
     decode = _MESSAGE_DECODERS.get(payload[:_CODE_BYTES])
     if decode is not None:
-        return _RAFT, decode(payload)
+        return RAFT, decode(payload)
     kind = _OTHER_KINDS.get(payload[:1])
     if kind is None:
         raise JuteError(f"no frame begins with {payload[:_CODE_BYTES].hex() or 'nothing'}")
@@ -189,6 +190,8 @@ def _decode_append(payload: bytes) -> AppendRequest:
     if rest_bytes < 0:
         raise JuteError(f"an append of {len(payload)} bytes")
     sender, to, term, previous_index, previous_term, commit, count = _APPEND.unpack_from(payload, _CODE_BYTES)
+    if not count and not rest_bytes:  # the notice of a commit
+        return AppendRequest(sender, to, term, previous_index, previous_term, (), commit)
     if count * _ENTRY_LEAST_BYTES > rest_bytes:  # before anything is allocated for them
         raise JuteError(f"{count} entries need at least {count * _ENTRY_LEAST_BYTES} bytes, {rest_bytes} are left")
     columns = columns_layout(count)
@@ -335,13 +338,13 @@ _MESSAGE_ENCODERS: dict[type[Any], Callable[[Any], list[bytes]]] = {
     InstallSnapshot: partial(_encode_install, _code(InstallSnapshot)),
 }
 _MESSAGE_DECODERS: dict[bytes, Callable[[bytes], Any]] = {
-    bytes([_RAFT]) + _code(AppendRequest): _decode_append,
-    bytes([_RAFT]) + _code(InstallSnapshot): _decode_install,
+    bytes([RAFT]) + _code(AppendRequest): _decode_append,
+    bytes([RAFT]) + _code(InstallSnapshot): _decode_install,
 }
 for _class, (_, _layout) in _MESSAGES.items():
     if _layout:
         _MESSAGE_ENCODERS[_class] = partial(_encode_fixed, Struct(_layout), _code(_class))
-        _MESSAGE_DECODERS[bytes([_RAFT]) + _code(_class)] = partial(_decode_fixed, Struct(_layout), _class)
+        _MESSAGE_DECODERS[bytes([RAFT]) + _code(_class)] = partial(_decode_fixed, Struct(_layout), _class)
 
 _ENCODERS: dict[FrameKind, Callable[[Any], list[bytes]]] = {
     FrameKind.FORWARD: _encode_forward,
@@ -363,6 +366,6 @@ for _kind, (_class, _layout) in _NUMBER_FRAMES.items():
     _OTHER_DECODERS[_kind] = partial(_decode_numbers, Struct(_layout), _class)
 # Every other kind carries plain bytes.
 for _kind in FrameKind:
-    if _kind is not _RAFT and _kind not in _ENCODERS:
+    if _kind is not RAFT and _kind not in _ENCODERS:
         _ENCODERS[_kind], _OTHER_DECODERS[_kind] = _encode_bytes, _decode_bytes
 _OTHER_KINDS = {bytes([kind]): kind for kind in _OTHER_DECODERS}

@@ -8,7 +8,7 @@ from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import ClusterAbandoned, Excluded
 from znoded.zab_raft.peers.bootstrap import Denied, SeedMark, Welcome
 from znoded.zab_raft.peers.identity import Identity
-from znoded.zab_raft.peers.wire import Change, Forward, FrameKind, FrameRecord
+from znoded.zab_raft.peers.wire import RAFT, Change, Forward, FrameKind, FrameRecord
 from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.running import RunningReplica
@@ -34,7 +34,7 @@ class PeerEvents:
         if to is None or self._driver.failed:
             return
         node = to.node
-        if kind is FrameKind.RAFT:
+        if kind is RAFT:
             if type(record) is AppendRequest and record.term == node.term and to.backpressure.refuses_entries:
                 return  # as if it were lost: the leader asks again with each heartbeat
             self._driver.guarded(node.step, record)

@@ -17,6 +17,7 @@ from znoded.zab_raft.storage.checkpointer import Checkpointer
 
 #: A command that costs no more is applied whatever the checkpoint does, so that sessions and reads go on.
 NEVER_HELD_BYTES = 64 << 10
+_COMMAND = EntryKind.COMMAND  # looked up once: every write comes by
 
 
 class Applier:
@@ -57,7 +58,7 @@ class Applier:
         for count, entry in enumerate(committed):
             if entry.index == self._held_index:
                 return count
-            cost_bytes = self._costs.of(entry.data) if entry.kind is EntryKind.COMMAND else 0
+            cost_bytes = self._costs.of(entry.data) if entry.kind is _COMMAND else 0
             room_bytes -= cost_bytes
             if room_bytes < 0 and cost_bytes > NEVER_HELD_BYTES:
                 self._held_index = entry.index
@@ -82,9 +83,8 @@ class Applier:
     def _apply(self, node: Node, entries: Sequence[Entry]) -> None:
         """Apply commands in runs: an entry that is none ends one."""
         first, run = entries[0].index, []
-        command_kind = EntryKind.COMMAND  # looked up once: every write comes by
         for entry in entries:
-            if entry.kind is command_kind:
+            if entry.kind is _COMMAND:
                 run.append(entry.data)
                 continue
             self._apply_commands(node, first, run)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from znoded.zab_raft.core.messages import AppendRequest, InstallSnapshot, Message
 from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.peers.peers import Peers
-from znoded.zab_raft.peers.wire import FrameKind
+from znoded.zab_raft.peers.wire import RAFT
 from znoded.zab_raft.replica.checkpoints.snapshot_transfer import SnapshotTransfer
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.leadership.elections import Elections
@@ -68,7 +68,7 @@ class ReadyLoop:
         proposals.turn(node)
         self._reads.ask(node)
         self._take_readies(node)
-        if node.applied_index < node.committed_index:
+        if node.raft.log.applied < node.raft.log.committed:
             self._log_reads.read_unapplied()
         if (leadership := node.raft.leadership) and leadership.entries_wanted:
             self._log_reads.read_for_followers(leadership)
@@ -109,7 +109,7 @@ class ReadyLoop:
         self._invariants.check_promise(message)
         if isinstance(message, InstallSnapshot):
             self._snapshots.send(message)
-        elif not self._peers.send(message.to, FrameKind.RAFT, message) and isinstance(message, AppendRequest):
+        elif not self._peers.send(message.to, RAFT, message) and isinstance(message, AppendRequest):
             self._node.unreachable(message.to)
 
     # ---- the log
