@@ -39,8 +39,8 @@ def check(tree: Tree, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
 
 
-#: A multi with no more calls the pulse once. Steps that can take long, such as the copy of a large znode, call it too.
-OPERATIONS_PER_PULSE = 16
+#: A short multi calls the pulse once, a longer one before each operation. Slow steps, like a large copy, call it too.
+SHORT_MULTI_OPERATIONS = 16
 
 _CREATE, _CREATE_CONTAINER, _CONTAINER_FLAGS = int(Op.CREATE), int(Op.CREATE_CONTAINER), int(CreateFlags.CONTAINER)
 _CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (
@@ -52,7 +52,7 @@ def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
     """op multi: the reply is a result of each op. Being refused as a whole is a success of the request itself."""
     operations = multi_ops(command, at)
     results: list[bytes] = []
-    is_long = len(operations) > OPERATIONS_PER_PULSE
+    is_long = len(operations) > SHORT_MULTI_OPERATIONS
     tree.pulse()
     try:
         with Undo(tree):

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
-from znoded import __version__
 from znoded.addresses import Address, is_ip_address
 from znoded.feature_level import build_id
 from znoded.word_client import answer_parts
@@ -18,7 +17,7 @@ from znoded.word_client import answer_parts
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]
 #: Those that may answer with a plain `srvr`: before 0.6 all did, and a later one does if the question arrives split.
-_RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", __version__)
+_RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
 _NO_HOSTS = ("", "0.0.0.0", "::")
 
 

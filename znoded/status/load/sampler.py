@@ -27,12 +27,11 @@ class Sampler:
     pattern of the items. A hot loop counts `gap` down by itself, and calls `take` when it reaches 0.
     """
 
-    __slots__ = ("_estimate", "_random", "_samples", "_spent", "_stride", "gap")
+    __slots__ = ("_estimate", "_random", "_spent", "_stride", "gap")
 
     def __init__(self, random: Random) -> None:
         self._random = random
         self._stride = self.gap = 1
-        self._samples = SAMPLES  # what it aims at in this period
         self._spent = self._estimate = 0
 
     def is_due(self) -> bool:
@@ -48,7 +47,7 @@ class Sampler:
         if weight == 1 and self._spent <= EXACT:
             self.gap = 1
             return 1
-        if weight == 1 or self._spent > 1.5 * self._samples:
+        if weight == 1 or self._spent > 1.5 * CLOSE_SAMPLES:
             self._stride *= STRIDE_GROWTH
             self._spent = 0
         self._draw()
@@ -77,15 +76,13 @@ class Sampler:
 
     def look_closely(self) -> None:
         """Aim at `CLOSE_SAMPLES` for the rest of a period that began without."""
-        self._samples = CLOSE_SAMPLES
         self._stride = ceil(self._stride * SAMPLES / CLOSE_SAMPLES)
         self._draw()
 
     def end_period(self, elapsed_s: float, is_close: bool = False) -> None:
         """Fit the stride to the period that has ended. A longer one than expected ended in silence."""
         count = self._estimate * PERIOD_S / elapsed_s if elapsed_s < 2 * PERIOD_S else 0
-        self._samples = CLOSE_SAMPLES if is_close else SAMPLES
-        self._stride = ceil(count / self._samples) if count > EXACT else 1
+        self._stride = ceil(count / (CLOSE_SAMPLES if is_close else SAMPLES)) if count > EXACT else 1
         self._spent = self._estimate = 0
         self._draw()
 
