@@ -36,7 +36,7 @@ COPY_BYTES = 4 << 20
 ROOM_PARTS = (2, 4, 8, 16)
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Batch:
     """Entries that become durable together, with their hard state.
 
@@ -50,7 +50,7 @@ class Batch:
     last_term: int = field(default=0, kw_only=True)
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Readies(Batch):
     """Readies that follow each other, as one record.
 
@@ -75,7 +75,7 @@ class Readies(Batch):
         return cls(first_index, log_end, state, encode_entries(first_index, state, entries), readies, last_term=term)
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Restart(Batch):
     """The log begins anew behind a snapshot, which is durable; everything before is forgotten."""
 
