@@ -18,7 +18,14 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from znoded.feature_level import CURRENT, Level, first_release
 
-COMMITS = {"0.1": "61ab0419b258", "0.2": "630f1d7", "0.3": "b76a829b2b84", "0.4": "c3eb245c52c0", "0.5": "39f1b1c7ecb2"}
+COMMITS = {
+    "0.1": "61ab0419b258",
+    "0.2": "630f1d7",
+    "0.3": "b76a829b2b84",
+    "0.4": "c3eb245c52c0",
+    "0.5": "39f1b1c7ecb2",
+    "0.6": "44bd9df4fb5d",
+}
 #: The releases that this version takes to a higher feature level.
 EARLIER = [version for version in COMMITS if version != first_release(CURRENT)]
 INSTALL_TIMEOUT_S = 600
