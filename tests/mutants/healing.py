@@ -20,7 +20,6 @@ MUTANTS = [
     Mutant("given-up-cluster-is-joined", "peers/join.py", "connection.other.cell == self.table.given_up", "False"),
     Mutant("meeting-is-forgotten", "peers/join.py", "self.table._replace(was_member=True)", "self.table"),
     Mutant("deposed-leader-raises-the-alarm", "core/raft.py", " and index <= leader_commit:", ":"),
-    Mutant("noted-conflict-rejoins", "replica/startup/decision.py", ": Action.REFUSE_CONFLICT", ": Action.REJOIN"),
     Mutant("callers-are-not-asked", "peers/join.py", "**self._dialler.gate.callers, ", ""),
     Mutant("predecessor-is-not-called", "peers/gate.py", '"" if is_predecessor else ', ""),
     Mutant("caller-is-forgotten", "peers/peers.py", "if self._gate.members and raft_id", "if raft_id"),

@@ -31,4 +31,5 @@ MUTANTS = [
     Mutant("lost-tail-is-forgotten", "replica/recovery/repair.py", "REJOINS = LostTail | ", "REJOINS = "),
     Mutant("stall-is-not-noticed", "replica/fitness/meter.py", "= is_stuck, committed", "= False, committed"),
     Mutant("stalled-follower-is-counted-on", "membership/changes.py", "if progress.is_stalled:", "if False:"),
+    Mutant("noted-conflict-rejoins", "replica/startup/decision.py", ": Action.REFUSE_CONFLICT", ": Action.REJOIN"),
 ]
