@@ -89,3 +89,11 @@ def test_the_admin_listener_is_no_way_around(tmp_path: Path) -> None:
         assert "is required" in admin.json("/znode?path=/", user=login)[1]["error"]
     assert admin.ask("/znode?path=/", user="app:a").status == 200
     assert [operators.allows(basic(login).encode()) for login in ("ops:o", "ops:a", "app:a")] == [True, False, False]
+
+
+def test_the_digest_superuser_needs_the_right_password() -> None:
+    house = House()
+    for login, is_super in (b"super:test", True), (b"super:wrong", False), (b"super:", False), (b"app:test", False):
+        client = house.client()
+        client.send(request(-4, Op.AUTH, i4(0), string(b"digest"), string(login)))
+        assert (SUPER in client.connection.identities) == is_super, login

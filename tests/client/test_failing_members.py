@@ -108,6 +108,18 @@ def test_a_slow_keep_alive_does_not_delay_the_next() -> None:
     assert following.at_s == pytest.approx(slow.at_s, abs=0.1)
 
 
+def test_the_session_timeout_counts_from_the_request_of_a_slow_keep_alive() -> None:
+    cell = FakeCell(1)
+    (member,) = cell.members
+    session = session_of(cell, cell.client())
+    del member.answers["session/keepalive"]
+    cell.let_pass(4)
+    (request,), (stream,) = member.asked_for("session/keepalive"), member.streams
+    stream.deliver(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
+    cell.let_pass(0.1)
+    assert session.lost_at_s == pytest.approx(request.at_s + 10, abs=0.1)
+
+
 def test_a_keep_alive_tries_each_member_while_other_tasks_turn_back_to_a_silent_one() -> None:
     cell = FakeCell(3)
     client = cell.client()

@@ -52,8 +52,10 @@ def test_the_operation_that_failed_is_told(client: KazooClient, path: str) -> No
 
 def test_a_block_that_fails_writes_nothing(client: KazooClient, path: str) -> None:
     with FencedLock(client, f"{path}/lock").acquire() as lease:
-        with pytest.raises(TypeError), lease.guarded() as writes:
-            writes.create(f"{path}/a", value=lease)  # type: ignore[arg-type]
+        writes = lease.guarded()
+        writes.create(f"{path}/a")
+        with pytest.raises(TypeError), writes:
+            writes.create(f"{path}/b", value=lease)  # type: ignore[arg-type]
         assert not client.exists(f"{path}/a")
 
 

@@ -11,6 +11,7 @@ from znoded.config import data_warnings, parse
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_snapshot, to_tree
 from znoded.migrate.files.data_dir import ZooKeeperDirectory
+from znoded.migrate.files.importer import Import, Source
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, parsed_stat
@@ -184,3 +185,13 @@ def test_the_logs_of_another_cluster_are_noticed(tmp_path):
     assert load(data, other, check_digest=False).transactions
     _, of_a_later_epoch, _ = files.unpack("3.4.6-ensemble", tmp_path / "later")
     assert "nothing shows that" in "".join(load(data, of_a_later_epoch).notes)
+
+
+def test_an_import_is_refused_if_zookeeper_writes_during_it(tmp_path):
+    def write_a_new_log(*_progress):
+        (tmp_path / "log.2").write_bytes(files.log([files.txn(2, *files.create(b"/b"))]))
+
+    (tmp_path / "log.1").write_bytes(files.log([files.txn(1, *files.create(b"/a"))]))
+    with pytest.raises(MigrationError, match="ZooKeeper is still writing"):
+        Import(Source(str(tmp_path)), progress=write_a_new_log)
+    assert b"/b" in Import(Source(str(tmp_path))).tree.nodes
