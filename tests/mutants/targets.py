@@ -6,16 +6,22 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.mutants import (
+    access,
     catch_up,
+    cli,
+    client,
     copies,
     core,
     costs,
     digests,
+    fencing,
     fitness,
     healing,
     leases,
     log,
     memory,
+    migrate,
+    recipes,
     repair,
     restores,
     timeouts,
@@ -146,4 +152,10 @@ TARGETS += [
             "tests/zab_raft/peers/test_snapshots.py",
         ],
     ),
+    Target("znoded/recipes", recipes.MUTANTS, recipes.TESTS),
+    Target("znoded/client", client.MUTANTS, client.TESTS),
+    Target("znoded/fencing", fencing.MUTANTS, fencing.TESTS),
+    Target("znoded/access", access.MUTANTS, access.TESTS),
+    Target("znoded/cli", cli.MUTANTS, cli.TESTS),
+    Target("znoded/migrate", migrate.MUTANTS, migrate.TESTS),
 ]

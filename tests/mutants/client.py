@@ -1,0 +1,24 @@
+"""Faults of the native client: a lost lock that seems held, and a write that is applied twice."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+MUTANTS = [
+    Mutant("guarded-txn-ignores-the-token", "locks.py", '.when_create_revision(self.key, "=", self.token)', ""),
+    Mutant(
+        "lock-check-passes-after-the-session-timeout",
+        "locks.py",
+        " or self._client.io.now_s() >= self.session.lost_at_s",
+        "",
+    ),
+    Mutant("deleted-lock-key-stays-held", "held_keys.py", "if key in missing:", "if False:"),
+    Mutant(
+        "session-timeout-counts-from-the-response",
+        "sessions.py",
+        "heard(asked_s, io.now_s())",
+        "heard(io.now_s(), io.now_s())",
+    ),
+    Mutant("interrupted-txn-is-sent-twice", "client.py", "if not is_repeatable:", "if False:"),
+]
+TESTS = ["tests/client/test_client.py", "tests/client/test_standing.py", "tests/client/test_failing_members.py"]

@@ -1,0 +1,21 @@
+"""Faults of the fencing guards that let a former holder write."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+MUTANTS = [
+    Mutant(
+        "in-process-guard-keeps-the-first-token",
+        "in_process.py",
+        "self._highest[object_name] = token",
+        "self._highest[object_name] = highest",
+    ),
+    Mutant("sql-guard-accepts-a-stale-token", "sql.py", "if highest > token:", "if False:"),
+    Mutant("stale-token-overwrites-the-stored-one", "dialects.py", " WHERE excluded.token >= known.token", ""),
+    Mutant(
+        "token-is-checked-outside-a-transaction", "dialects.py", "if not await self._is_in_transaction():", "if False:"
+    ),
+    Mutant("rounded-float-is-a-token", "tokens.py", " and token <= _EXACT_FLOAT_MAX", ""),
+]
+TESTS = ["tests/fencing/test_in_process.py", "tests/fencing/test_sql.py", "tests/fencing/test_tokens.py"]

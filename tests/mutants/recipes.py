@@ -1,0 +1,28 @@
+"""Faults of the Kazoo recipes: two holders of a lock, writes without the lock, and a corrupt configuration."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+MUTANTS = [
+    Mutant("exclusive-lock-is-shared", "names.py", "SHARED if is_shared else EXCLUSIVE", "SHARED"),
+    Mutant("token-is-the-session-id", "attempt.py", "stat.czxid,", "stat.ephemeralOwner,"),
+    Mutant(
+        "lease-outlives-its-znode-for-curator",
+        "holding.py",
+        "self._node_changed) for node in self.nodes]",
+        "self._node_changed) for node in self.nodes[:1]]",
+    ),
+    Mutant("guarded-write-ignores-the-lock", "guarded.py", "check(node, HELD_VERSION)", 'check("/", -1)'),
+    Mutant("failed-guarded-block-commits", "guarded.py", "if failed is None:", "if True:"),
+    Mutant(
+        "corrupt-cached-config-is-used", "config_file.py", ' and content["sha256"] == _checksum(content["znodes"])', ""
+    ),
+]
+TESTS = [
+    "tests/recipes/test_company.py",
+    "tests/recipes/test_lock.py",
+    "tests/recipes/test_many_leases.py",
+    "tests/recipes/test_guarded.py",
+    "tests/recipes/test_cached_config.py",
+]
