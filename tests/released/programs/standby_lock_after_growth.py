@@ -43,14 +43,27 @@ def grow(server, stack):
     shared = "limits.session_timeout_max_ms = 120000\ncluster.election_ms = 3000\n"
     for number, address in clients.items():
         shared += f'cluster.members.{number} = {{ peer = "{next(free)}", client = "{address}" }}\n'
-    for number, address in clients.items():
+
+    def serve(number, data, client, admin):
         Path(f"{number}.toml").write_text(f"member = {number}\n{shared}")
-        data = server.data_dir if number == 1 else f"data-{number}"
-        admin = server.admin_url.removeprefix("http://") if number == 1 else next(free)
-        options = ["--config", f"{number}.toml", "--data-dir", data, "--client", address, "--admin", admin]
-        stack.callback(stack.enter_context(subprocess.Popen(["znoded", "serve", *options])).kill)
-    while not is_ready(server.admin_url):
-        time.sleep(0.1)
+        options = ["--config", f"{number}.toml", "--data-dir", data, "--client", client, "--admin", admin]
+        member = stack.enter_context(subprocess.Popen(["znoded", "serve", *options]))
+        stack.callback(member.kill)
+        return member
+
+    def serve_first(client):
+        member = serve(1, server.data_dir, client, server.admin_url.removeprefix("http://"))
+        while not is_ready(server.admin_url):
+            assert member.poll() is None
+            time.sleep(0.1)
+        return member
+
+    for number in 2, 3:
+        serve(number, f"data-{number}", clients[number], next(free))
+    # The old port opens only after the bootstrap, so that the result does not depend on when the standby dials.
+    with serve_first(next(free)) as first:
+        first.terminate()
+    serve_first(server.hosts)
 
 
 with Server('api.listen = ""') as server, ExitStack() as members:
