@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 FOLDER = Path(__file__).parent / "programs"
 #: What a header may ask for. README.md says what the program then gets.
-NEEDS = {"server", "ports", "postgresql", "mariadb", "curl", "linux"}
+NEEDS = {"server", "ports", "postgresql", "mariadb", "curl", "linux", "network"}
 
 
 class Program(NamedTuple):

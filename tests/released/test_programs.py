@@ -96,6 +96,8 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator:
             parts.program("curl", "curl")
         installation = installed(release)
         interpreter = [parts.program("bash", "bash"), "-x"] if program.path.suffix == ".sh" else [installation.python]
+        if "network" in program.needs:
+            interpreter = [*own_network(parts), *interpreter]
         # A closed port: a command without --hosts must not reach a developer's server at the default address.
         variables = {**installation.variables, "ZNODED_HOSTS": f"127.0.0.1:{free_port()}"}
         for kind in program.needs & {"postgresql", "mariadb"}:
@@ -108,6 +110,16 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator:
 
     with ExitStack() as servers:
         yield run
+
+
+def own_network(parts: Parts) -> list[str]:
+    """Return the words that run a command in a new network namespace."""
+    ip = parts.program("ip", "iproute2", ["/sbin"])
+    user = ["--map-root-user"] if os.geteuid() else []
+    words = [parts.program("unshare", "util-linux"), *user, "--net", "sh", "-c", '"$0" link set lo up && exec "$@"', ip]
+    if subprocess.run([*words, "true"], check=False).returncode:
+        parts.missing("cannot make a network namespace: run this as root, or allow user namespaces")
+    return words
 
 
 def execute(command: list[str | Path], variables: dict[str, str], home: Path) -> tuple[int, str]:
