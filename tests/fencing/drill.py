@@ -13,11 +13,14 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from pathlib import Path
 
+import psutil
+
 from tests.drill import faults
 from tests.drill.cell import DrillCell
 from tests.fencing.resources import require
 from tests.fencing.worker import make_tables
 from tests.support.server_process import ROOT
+from tests.support.waiting import asyncio_until
 
 KINDS = ("fenced", "plain")
 WORKERS_OF_A_KIND = 3
@@ -46,6 +49,15 @@ class Worker:
 
     def signal(self, number: signal.Signals) -> None:
         self._process.send_signal(number)
+
+    async def pause(self) -> None:
+        """Return when it has stopped itself, with the lock and the number."""
+
+        async def is_stopped() -> bool:
+            return psutil.Process(self._process.pid).status() == psutil.STATUS_STOPPED
+
+        self.signal(signal.SIGUSR1)
+        await asyncio_until(is_stopped, "a holder stops", timeout_s=PATIENCE_S)
 
     async def kill(self) -> None:
         with contextlib.suppress(ProcessLookupError):
@@ -129,7 +141,7 @@ class Drill:
 
     async def _pause_holder(self, kind: str) -> None:
         holder = await self._holder(kind)
-        holder.signal(signal.SIGSTOP)
+        await holder.pause()
         others = [worker for worker in self.workers if worker.kind == kind and worker is not holder]
         try:
             written = [asyncio.create_task(worker.says("wrote", SLEPT_THROUGH)) for worker in others]
@@ -138,6 +150,7 @@ class Drill:
                 task.cancel()
         finally:
             holder.signal(signal.SIGCONT)
+        await holder.says("stale" if kind == "fenced" else "wrote")
 
     async def _kill_holders(self) -> str:
         for kind in KINDS:

@@ -1,11 +1,13 @@
 """A worker of the drill: SERVERS DATABASE NAME fenced|plain. It adds to a number, under a lock, again and again.
 
 It prints `holding` when it has the lock and the number, and `wrote` or `stale` when it has tried to write it back.
+After SIGUSR1 it stops itself between the two. A SIGSTOP from outside could come late, and hit a database transaction.
 """
 
 from __future__ import annotations
 
 import random
+import signal
 import sqlite3
 import sys
 import time
@@ -43,7 +45,7 @@ def work_fenced(client: KazooClient, database: sqlite3.Connection, name: str) ->
                     guard.check(database, "number", lease.token)
                     (value,) = database.execute(NUMBER, ("fenced",)).fetchone()
                 say(f"holding {lease.token}")
-                time.sleep(random.uniform(*THINKS_S))
+                think()
                 with database:
                     guard.check(database, "number", lease.token)
                     database.execute(WRITE, (value + 1, "fenced"))
@@ -58,11 +60,18 @@ def work_plain(client: KazooClient, database: sqlite3.Connection, name: str) -> 
         with client.Lock("/locks/plain", name):
             (value,) = database.execute(NUMBER, ("plain",)).fetchone()
             say("holding")
-            time.sleep(random.uniform(*THINKS_S))
+            think()
             with database:
                 database.execute(WRITE, (value + 1, "plain"))
                 database.execute(ACCEPT, ("plain", None))
             say("wrote")
+
+
+def think() -> None:
+    time.sleep(random.uniform(*THINKS_S))
+    if signal.SIGUSR1 in signal.sigpending():
+        signal.sigwait([signal.SIGUSR1])
+        signal.raise_signal(signal.SIGSTOP)
 
 
 def say(word: str) -> None:
@@ -70,6 +79,7 @@ def say(word: str) -> None:
 
 
 def main(servers: str, database_path: str, name: str, kind: str) -> None:
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
     client = KazooClient(servers, timeout=SESSION_TIMEOUT_S, connection_retry=RETRY, command_retry=RETRY)
     client.start(timeout=DATABASE_PATIENCE_S)
     work = {"fenced": work_fenced, "plain": work_plain}[kind]
