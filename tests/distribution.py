@@ -22,6 +22,7 @@ SDIST_NEEDS = (
     "NEWS.md",
     "README.md",
     "SECURITY.md",
+    "charts/znoded/Chart.yaml",
     "constraints.txt",
     "docs/operate/upgrades.md",
     "tests/conftest.py",
