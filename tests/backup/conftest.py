@@ -3,7 +3,9 @@
 import base64
 import hashlib
 import os
+import socket
 import threading
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, urlsplit
 
@@ -19,6 +21,18 @@ class Bucket(ThreadingHTTPServer):
         self.objects, self.unfinished, self.part_sizes = {}, {}, []
         self.answers_uploads = threading.Event()
         self.answers_uploads.set()
+        self._connections = []
+
+    def process_request(self, request, address):
+        self._connections.append(request)
+        super().process_request(request, address)
+
+    def server_close(self):
+        """Close the connections that clients keep alive too, so that their threads end."""
+        for connection in self._connections:
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+        super().server_close()
 
     def answer(self, method, key, query, body, checksum):
         if method == "PUT":

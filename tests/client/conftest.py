@@ -16,7 +16,7 @@ def api_table(port: int) -> str:
     return f'[api]\nlisten = "tcp:{port}:interface=127.0.0.1"\n'
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, int]]:
     """Where the API of a lone member is."""
     port = free_port()

@@ -21,7 +21,7 @@ QUICK_RETRY = {"max_tries": -1, "delay": 0.02, "backoff": 1, "max_delay": 0.05}
 Connect = Callable[..., KazooClient]
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
     with ServerProcess(tmp_path_factory.mktemp("recipes"), TOML) as server:
         yield server
