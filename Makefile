@@ -20,7 +20,7 @@ WIPES ?= 20
 SLOW_DISKS ?= 20
 DISK_PAUSES ?= 10
 SEEDS ?= 1000
-# The campaigns (sim, replay, fencing, drill, crash) try new seeds each time. CI fixes this one.
+# The campaigns (sim, replay, fencing, drill, crash) try new seeds each time.
 FIRST_SEED ?= $(shell date +%s)
 ROUNDS ?= 100
 LOGS ?= 200
@@ -29,18 +29,18 @@ MEMORY_MB ?= 700
 CONSUMERS ?= solr clickhouse spark zuul tooz
 # The newest Python that znoded supports, which `make replay` compares with.
 NEWEST := .cache/python-3.14
-# Many tests wait for servers, so there is one worker more than there are processors.
-PARALLEL ?= --numprocesses=$$(($$(getconf _NPROCESSORS_ONLN) + 1)) --dist=worksteal
+# Many tests wait for servers, so there are more workers than processors. A file's tests share a worker and its servers.
+PARALLEL ?= --numprocesses=$$(($$(getconf _NPROCESSORS_ONLN) + 2)) --maxprocesses=12 --dist=loadfile --no-loadscope-reorder
 PYTEST = $(BIN)/python -m pytest $(PARALLEL) --durations=15 --durations-min=5
+# For tests that only compute.
+BY_TEST := --numprocesses=logical --dist=worksteal
+# The parts of `make full`, and the sizes at which its campaigns take at most 30 minutes each on two cores.
+PARTS := units servers crash scenarios fixed-seeds planted rare-bugs planted-migration sim replay fencing mutants model \
+	drill zones partitions soak interop migration releases oldest bench-tests kubernetes containers consumers
+FULL_SIZES := SEEDS=100 LOGS=60 ROUNDS=30 KILLS=20 PAUSES=4 CUTS=4 PROXY_FAULTS=10 WIPES=4 SLOW_DISKS=2 DISK_PAUSES=2
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
 COVERED := jute tree watches
-# Tests that only compute, on a simulated clock. They and COVERED run last and under nice: .ci/run waits for that word
-# in the output, and then starts other steps beside them.
-SIMULATED := tests/simulation tests/zab_raft/core
-NICE_PYTEST = nice $(PYTEST) --timeout=3600
-SEARCHING := $(patsubst %,tests/simulation/test_%.py,backpressure features locks planted)
-QUICK := $(COVERED:%=tests/%) tests/zab_raft/core tests/zab_raft/replica tests/simulation/test_scenarios.py \
-	-k 'not very_many and not seeds_keep'
+SEARCHING := $(patsubst %,tests/simulation/test_%.py,backpressure features locks planted simulation streams)
 AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.py tests/cli tests/client tests/recipes/test_lock.py \
 	tests/api/test_operations.py tests/api/test_streams.py tests/net/tls/test_contexts.py tests/net/tls/test_sockets.py \
 	tests/migrate/files/test_data_dir.py tests/net/tls/test_transport.py tests/access/test_tls_tables.py \
@@ -54,26 +54,45 @@ ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run quick test oldest lint laptop bench interop tools helm control-plane minio zookeeper newest-python containers kubernetes consumers migration crash drill soak partitions sim seeds replay fencing mutants model docs news dist hooks
+.PHONY: help run test quick ci-tests coverage full $(PARTS) lint laptop bench helm control-plane minio zookeeper newest-python seeds docs news dist hooks
 
 help: ## list these targets
-	@grep -E '^[a-z]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
+	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
 
 run: $(VENV)/installed ## run one member: clients on 2181, admin on 127.0.0.1:8080, data in ./znoded-data
 	$(BIN)/twistd --nodaemon --pidfile= znoded $(ARGS)
 
-quick: $(VENV)/installed-test ## run the in-memory part of `make test`, in about a minute
-	$(PYTEST) $(QUICK)
+# tests/tiers/tiers.toml says which tests a --tier has.
+test: $(VENV)/installed-test ## run the tests for every change, in five minutes on two cores; they need only Python
+	$(PYTEST) --tier=test
 
-test: $(VENV)/installed-test ## run the tests that need only Python
-	$(PYTEST) $(COVERED:%=--ignore=tests/%) $(SIMULATED:%=--ignore=%)
-	$(NICE_PYTEST) $(COVERED:%=tests/%) $(COVERED:%=--cov=znoded/%) --cov-fail-under=100
-	$(NICE_PYTEST) $(SIMULATED)
+quick: test
+
+ci-tests: $(VENV)/installed-interop ## run the tests that .ci/run adds to `make test`
+	$(PYTEST) --tier=ci
+
+coverage: $(VENV)/installed-test ## check that the tests of the pure packages cover every line and branch
+	$(PYTEST) $(BY_TEST) --tier=test $(COVERED:%=tests/%) $(COVERED:%=--cov=znoded/%) --cov-fail-under=100
+
+full: ## run all that CI leaves out, which takes hours; PARTS="servers sim" chooses some, see CONTRIBUTING.md
+	$(MAKE) --jobs=1 --keep-going $(PARTS) $(FULL_SIZES)
+
+units scenarios fixed-seeds planted rare-bugs planted-migration: $(VENV)/installed-test
+	$(PYTEST) $(BY_TEST) --tier=$@
+
+servers bench-tests: $(VENV)/installed-test
+	$(PYTEST) --tier=$@
+
+releases: $(VENV)/installed-interop
+	$(PYTEST) --tier=$@
+
+zones:
+	$(MAKE) drill DEPLOYMENT=reference
 
 oldest: $(BIN)/python ## test the wheel with the oldest supported version of each library
 	$(PYTHON) -m venv --clear $(VENV)-oldest
 	$(BIN)/python -m tests.lower_bounds > $(VENV)-oldest/bounds.txt
-	$(VENV)-oldest/bin/pip install --quiet --constraint $(VENV)-oldest/bounds.txt '.[backup,client,recipes,sasl]' hypothesis pytest-timeout pytest-twisted pytest-xdist
+	$(VENV)-oldest/bin/pip install --quiet --constraint $(VENV)-oldest/bounds.txt '.[backup,client,recipes,sasl]' hypothesis psutil pytest-timeout pytest-twisted pytest-xdist
 	diff --recursive conf $(VENV)-oldest/share/znoded/conf
 	$(VENV)-oldest/bin/python -m pytest $(PARALLEL) -W ignore::DeprecationWarning $(AT_OLDEST)
 
@@ -88,10 +107,7 @@ laptop: $(VENV)/installed-test ## test the fixtures, the libraries and `znoded s
 	$(PYTEST) tests/testing tests/platforms tests/client
 
 interop: $(VENV)/installed-interop helm minio zookeeper $(NODE)/node_modules ## test with the third-party clients and tools that are installed; see tests/interop/README.md
-	$(PYTEST) --dist=loadfile --no-loadscope-reorder -m interop tests/interop tests/fencing
-
-# What the tests download beside Python packages.
-tools: helm control-plane minio zookeeper $(NODE)/node_modules newest-python
+	$(PYTEST) --tier=interop
 
 zookeeper: $(BIN)/python
 	if command -v java >/dev/null; then $(BIN)/python -m bench.fetch_zookeeper; fi
@@ -125,10 +141,10 @@ containers: $(VENV)/installed-test ## test the image, the compose file's command
 	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
 
 migration: $(VENV)/installed-interop ## test `znoded migrate run` with TLS, kills and failures; ZNODED_ENSEMBLE_JARS chooses the ZooKeeper version
-	$(BIN)/python -m pytest -s -m interop tests/interop/migration/test_in_place.py tests/interop/migration/variants.py
+	$(BIN)/python -m pytest -s tests/interop/migration/test_in_place.py tests/interop/migration/variants.py
 
 crash: $(VENV)/installed-test ## run the slow tests of power loss and corruption, then kill a server under load KILLS=200 times
-	$(PYTEST) -m 'crash or slow' $(SIMULATED:%=--ignore=%)
+	$(PYTEST) --tier=crash
 	$(BIN)/python -m tests.crash.kill_under_load --rounds $(KILLS) --seed $(FIRST_SEED)
 
 drill: $(VENV)/installed-test ## inject faults into three members and two proxies under load: KILLS=200 PAUSES=50 CUTS=50 of leaders, PROXY_FAULTS=100 WIPES=20 SLOW_DISKS=20 DISK_PAUSES=10; DEPLOYMENT=reference takes zones from five voters instead
@@ -146,16 +162,14 @@ partitions: $(VENV)/installed-test ## test packet loss, partitions and MTU fault
 	$(BIN)/python -m tests.partitions $(SCENARIOS)
 	$(BIN)/python -m tests.partitions --workers 1 --tls $(SCENARIOS)
 
-sim: $(VENV)/installed-test ## simulate the Raft core, whole clusters and migrations under random faults, with SEEDS=1000 new seeds and those that once failed
+sim: $(VENV)/installed-test ## simulate the Raft core, whole clusters and migrations under random faults, with SEEDS=1000 new seeds
 	$(BIN)/python -m tests.zab_raft.core.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation --seeds $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.simulation.migration --seeds $(FIRST_SEED) $(SEEDS)
-	$(PYTEST) -m slow $(SIMULATED)
-	$(PYTEST) -m hypothesis --hypothesis-seed=$(FIRST_SEED)
+	$(PYTEST) tests -m hypothesis --hypothesis-seed=$(FIRST_SEED)
 
 seeds: $(VENV)/installed-test ## save the seeds that the simulator's searches try first, when those tests have become slow
-	ZNODED_SAVE_FIRST_SEEDS=1 $(BIN)/python -m pytest --timeout=3600 $(SEARCHING) \
-		tests/simulation/test_simulation.py::test_a_hold_lasts_through_restores_recoveries_and_lost_disks
+	ZNODED_SAVE_FIRST_SEEDS=1 $(BIN)/python -m pytest $(SEARCHING) -k 'not failed_once'
 
 replay: $(VENV)/installed-test newest-python ## check that LOGS=200 generated logs give the same state in every process, in the last release and, with micromamba, on the newest Python
 	$(BIN)/python -m tests.replay --seeds $(FIRST_SEED) $(LOGS) $$([ ! -e $(NEWEST)/installed ] || echo --python $(NEWEST)/bin/python)

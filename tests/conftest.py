@@ -7,15 +7,21 @@ import random
 import signal
 import sys
 import tempfile
+import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from importlib.machinery import PathFinder
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.support.fork_server import ForkServer
+from tests.support.leftovers import Leftovers, mark_descendants
 from tests.support.server_process import ServerProcess
+from znoded.testing import process, reaper
+
+pytest_plugins = ["tests.tiers.plugin"]
 
 # A busy machine is no failure: time is not judged, and what fails prints how to repeat it.
 # The examples follow from `--hypothesis-seed`, fixed in pyproject.toml; `derandomize` would hash the source.
@@ -31,6 +37,9 @@ settings.load_profile("znoded")
 
 # A shell's background job ignores SIGINT, and so would every process that a test starts and interrupts.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+# Likewise SIGHUP under nohup. An exec resets a handler, but leaves an ignored signal ignored.
+if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 
 
 class PlainImports:
@@ -46,24 +55,15 @@ sys.meta_path.insert(0, PlainImports)
 #: What looks like a PEM file with a block of this label.
 PEM = "-----BEGIN {0}-----\nAAAA\n-----END {0}-----\n"
 
-#: The timeout of a test with one of these markers. pyproject.toml has that of the others.
-LONG_MARKERS, LONG_TIMEOUT_S = ("interop", "crash", "slow"), 3600
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """A timeout is a signal that fails the test, so that its fixtures still stop their servers.
-
-    A running reactor would log that failure and go on, so a test that runs in one has its process ended instead.
-    """
-    items.sort(key=lambda item: not item.get_closest_marker("first"))
-    for item in items:
-        options = {}
-        if any(item.get_closest_marker(name) for name in LONG_MARKERS):
-            options["timeout"] = LONG_TIMEOUT_S
-        if hasattr(getattr(item, "obj", None), "_pytest_twisted_mark"):
-            options["method"] = "thread"
-        if options:
-            item.add_marker(pytest.mark.timeout(**options))
+#: Where servers are not forked: these test a start itself, or need members whose hash seeds differ.
+STARTED_BY_EXEC = (
+    "tests/daemon/test_service.py",
+    "tests/platforms/",
+    "tests/process/",
+    "tests/released/",
+    "tests/testing/",
+    "tests/upgrade/",
+)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -84,6 +84,35 @@ def pytest_runtest_logfinish() -> None:
     """In-process clusters hold raw descriptors, which no garbage collection closes."""
     if harness := sys.modules.get("tests.zab_raft.replica.harness"):
         harness.close_members()
+
+
+@pytest.fixture(scope="session")
+def fork_server() -> Iterator[ForkServer]:
+    mark_descendants()
+    with closing(ForkServer()) as server:
+        yield server
+
+
+@pytest.fixture(scope="module", autouse=True)
+def processes_of_a_file(request: pytest.FixtureRequest, fork_server: ForkServer) -> Iterator[None]:
+    """Fork the servers of a test file, and fail it if a thread or a process outlives its fixtures."""
+
+    def shared() -> list[object]:
+        pool = getattr(sys.modules.get("twisted.internet.reactor"), "threadpool", None)
+        helpers = filter(None, [fork_server.process, *reaper._helpers.values()])
+        timeouts = [each for each in threading.enumerate() if each.name.startswith("pytest_timeout")]
+        return [*timeouts, *(pool.threads if pool else []), *(each.pid for each in helpers)]
+
+    if request.path.match("check_*.py"):  # they run other systems, whose processes serve several files
+        yield
+        return
+    leftovers = Leftovers(shared)
+    with pytest.MonkeyPatch.context() as patch:
+        if not request.node.nodeid.startswith(STARTED_BY_EXEC):
+            patch.setattr(process, "spawn", fork_server.spawn)
+        yield
+    if left := leftovers.end():
+        pytest.fail("\n".join([f"{request.node.nodeid} has left behind:", *left]), pytrace=False)
 
 
 @pytest.fixture

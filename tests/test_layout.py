@@ -29,10 +29,10 @@ MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 #: The folders of tests/ that belong to no single package.
 OTHER_TEST_FOLDERS = {
-    "support",  # shared helpers
+    "support", "tiers",  # shared helpers, and which command runs which test
     "budgets", "simulation", "model", "mutants", "replay",  # methods that cover several packages
     "contract", "crash", "damaged", "drill", "hostile", "partitions", "soak",  # faults and bad input
-    "consumers", "interop", "kubernetes", "platforms", "upgrade",  # other programs, systems and releases
+    "consumers", "interop", "kubernetes", "platforms", "released", "upgrade",  # other programs, systems and releases
     "bench", "docs", "examples",  # the repository's other folders
 }  # fmt: skip
 

@@ -1,4 +1,4 @@
-# Everything that is checked on Linux is in .ci/run. This file only provides a bare Debian machine, and a Mac.
+# What is checked on Linux for each change is in .ci/run. This file only provides a bare Debian machine, and a Mac.
 name: CI
 
 on:
@@ -17,27 +17,19 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
-    strategy:
-      fail-fast: false
-      matrix:
-        group: [test, interop, faults]
+    timeout-minutes: 60
     container:
       image: debian:bookworm
-      # The partition tests make network namespaces, and some tests keep their data in /dev/shm.
+      # Some tests trace processes, and some keep their data in /dev/shm.
       options: --init --privileged --shm-size=2g
     steps:
-      - name: Install what the checkout and micromamba need
-        run: apt-get update -q && apt-get install -q -y --no-install-recommends bzip2 ca-certificates git
+      - name: Install what the checkout needs
+        run: apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade tests install earlier releases from the history
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - run: .ci/run ${{ matrix.group }}
+      - run: .ci/run
 
   # What an application's developer runs on a laptop. It has not been run on macOS yet.
   macos:

@@ -18,8 +18,6 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.pki import PASSWORD, Pki
 from tests.support.server_process import ServerProcess, free_port
 
-pytestmark = pytest.mark.slow
-
 
 def test_one_port_for_plain_and_tls_and_certificates_over_http(tmp_path: Path) -> None:
     pki, api_port, metrics_port = Pki(tmp_path), free_port(), free_port()

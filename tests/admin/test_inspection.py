@@ -99,7 +99,6 @@ def test_refusals(server, method, path, status):
     assert status_of(server, path, method) == status
 
 
-@pytest.mark.slow
 def test_a_follower_expires_a_session_and_transfers_leadership(tmp_path):
     with CellProcesses(tmp_path, lambda _number: "") as cell, connected(cell.leader().address) as client:
         follower = next(member for member in cell if member is not cell.leader())

@@ -9,16 +9,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.request import urlopen
 
-import pytest
-
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.support.words import word
 from znoded.http.limits import ADMIN_CONNECTIONS, METRICS_CONNECTIONS
 from znoded.testing.process import START_TIMEOUT_S
-
-pytestmark = pytest.mark.slow
 
 
 def scrape(port: int) -> dict[str, float]:

@@ -102,7 +102,6 @@ def test_a_failure_of_the_last_read_is_not_hidden_by_the_encryption():
         content.read()
 
 
-@pytest.mark.slow
 def test_a_failed_backup_is_counted_and_retried(tmp_path, start_server):
     (tmp_path / "volume").write_text("not mounted yet")
     server = start_server(f'[backup]\ndestination = "{tmp_path}/volume/backups"\n')
@@ -113,7 +112,6 @@ def test_a_failed_backup_is_counted_and_retried(tmp_path, start_server):
     assert main(["backup", "--verify", str(tmp_path / "volume" / "backups")]) == 0
 
 
-@pytest.mark.slow
 def test_a_backup_dated_in_the_future_does_not_cause_one_backup_after_another(tmp_path, start_server):
     folder = tmp_path / "backups"
     server = start_server(f'[backup]\ndestination = "{folder}"\n')
@@ -127,7 +125,6 @@ def test_a_backup_dated_in_the_future_does_not_cause_one_backup_after_another(tm
     assert len(stored(folder)) == 2
 
 
-@pytest.mark.slow
 def test_one_member_takes_each_backup_and_a_failover_does_not_repeat_it(tmp_path):
     with CellProcesses(tmp_path, lambda _number: f'[backup]\ndestination = "{tmp_path}/backups"\n') as cell:
         wait_until(lambda: stored(tmp_path / "backups"))

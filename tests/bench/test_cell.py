@@ -64,7 +64,6 @@ def test_workloads_of_one_server_and_of_cells_have_names_of_their_own() -> None:
     assert all(needs_cell(workload.name) for workload in CELL_WORKLOADS)
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler (cc)")
 def test_a_cell_is_measured(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch

@@ -32,7 +32,6 @@ def test_it_says_that_no_rate_holds(result):
     assert verdict(search(lambda _rate: result, 5)).startswith("no rate")
 
 
-@pytest.mark.slow
 def test_writes_pass_through_the_proxy_and_the_delays(tmp_path, capsys):
     if not tls_driver_builds():
         pytest.skip("there is no C compiler, or there are no OpenSSL headers (libssl-dev)")

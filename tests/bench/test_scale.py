@@ -39,7 +39,6 @@ def test_a_fault_is_reported_with_its_run_and_phase() -> None:
     assert scale.faults([run]) == ["small, kill: missed_events: 2"]
 
 
-@pytest.mark.slow
 @needs_compiler
 def test_sessions_at_proxies_go_through_all_phases(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     size = ["--sessions", "100", "--proxies", "2", "--reads", "200", "--writes", "100", "--seconds", "0.7"]
@@ -52,7 +51,6 @@ def test_sessions_at_proxies_go_through_all_phases(tmp_path: Path, capsys: pytes
     assert "| kill: sessions expired " in capsys.readouterr().out
 
 
-@pytest.mark.slow
 @needs_compiler
 def test_costs_are_measured_for_each_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(costs, "ATTACHED_PROXIES", 2)
@@ -65,7 +63,6 @@ def test_costs_are_measured_for_each_process(tmp_path: Path, monkeypatch: pytest
     assert [list(row["microseconds"]) for row in rows] == [list(costs.ROLES)] * 5 + [["worker"]] * 3 + [["upstream"]]
 
 
-@pytest.mark.slow
 @needs_compiler
 def test_starts_are_measured_for_one_znode(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     size = ["--znodes", "2000", "--size", "10000"]

@@ -21,7 +21,6 @@ def test_an_operation_that_was_under_way_counts_with_its_whole_wait(operation, w
     assert p99_ms([Operation(10, 11), operation], 10, 20) == wait_s * 1000
 
 
-@pytest.mark.slow
 def test_a_client_resumes_its_session_and_counts_one_that_is_lost(tmp_path):
     async def run(server):
         client = PacedClient("write", [server.port])
@@ -41,7 +40,6 @@ def test_a_client_resumes_its_session_and_counts_one_that_is_lost(tmp_path):
         asyncio.run(run(server))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("case", "least_ms"), [("delay-leader", 50), ("all-slow", 250)])
 def test_the_fault_reaches_the_writes(tmp_path, capsys, case, least_ms):
     options = f"--server znoded --only {case} --seconds 1 --settle 0 --port {free_ports(21)[0]}"

@@ -151,12 +151,10 @@ def test_without_the_keys_it_says_what_to_do(port: int) -> None:
         steady(port, prefix="/nothing")
 
 
-@pytest.mark.slow
 def test_idle_sessions_ping(port: int) -> None:
     assert steady(port, sessions=3, reads=0, writes=0, seconds=7, session_timeout_ms=4000)["lost_connections"] == 0
 
 
-@pytest.mark.slow
 def test_the_benchmark_runs_an_open_loop_workload(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

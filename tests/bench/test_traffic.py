@@ -68,7 +68,6 @@ def test_keys_that_are_filled_after_a_login_need_it(port, client):
         client.get("/private/d0000/k0000000")
 
 
-@pytest.mark.slow
 def test_three_members_are_measured_over_mutual_tls(tmp_path, capsys, monkeypatch):
     if not tls_driver_builds():
         pytest.skip("there are no OpenSSL headers (libssl-dev)")

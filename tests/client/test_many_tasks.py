@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from contextlib import aclosing
 
-import pytest
 from pytest_twisted import ensureDeferred
 from twisted.internet import reactor
 
@@ -58,7 +57,6 @@ async def wait_through_a_failover(client: Client, api_cell: ApiCell, waiters: in
     assert not [item.key for item in (await client.all("/")).items if item.session]
 
 
-@pytest.mark.slow
 def test_with_asyncio(api_cell: ApiCell) -> None:
     async def main() -> None:
         async with asyncio_client(api_cell.addresses) as client:

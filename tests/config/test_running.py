@@ -22,8 +22,6 @@ from znoded.net.reloaded import CHECK_INTERVAL_S
 from znoded.service import Options
 from znoded.testing.process import START_TIMEOUT_S
 
-pytestmark = pytest.mark.slow
-
 LOGIN = {"mechanism": "DIGEST-MD5", "username": "app", "password": "secret"}
 
 

@@ -95,9 +95,10 @@ def test_damaged_last_record_that_is_not_noted_is_taken_for_a_torn_one(data_dir:
 
 
 def test_what_a_restart_repeated_is_refused_when_damaged_even_at_its_end(data_dir: Path) -> None:
-    JournalMember(data_dir).start()  # never stopped, as after a kill
+    member = JournalMember(data_dir).start()
     copy = data_dir.with_name("copy")
-    shutil.copytree(data_dir, copy)
+    shutil.copytree(data_dir, copy)  # as after a kill
+    member.stop()
     (path,) = segments(copy)
     content = bytearray(path.read_bytes())
     reader = SegmentReader(str(path))

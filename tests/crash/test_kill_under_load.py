@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.crash.kill_under_load import run
 
 #: `make crash KILLS=N` kills as often as is wanted, with a new seed.
 ROUNDS = 20
 
 
-@pytest.mark.crash
 def test_nothing_acknowledged_is_lost_by_kills_under_load(tmp_path: Path) -> None:
     assert run(tmp_path, rounds=ROUNDS, seed=0) > 0

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.cli.running import connected
 from tests.support import server_process
 from tests.support.cluster_processes import CellProcesses
 from tests.support.codec import create_body
@@ -19,8 +20,6 @@ from tests.support.waiting import wait_until
 from tests.zab_raft.damage import flip_text
 from znoded.jute.ops import Op
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
-
-pytestmark = pytest.mark.slow
 
 VALUE = b"a value that is written once"
 #: While there is a file `hang` in the working directory, no record of the log becomes durable.
@@ -39,6 +38,19 @@ Files.write_synced = write_or_hang
 def status_text(address):
     command = [sys.executable, "-m", "znoded", "status", *address]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
+def test_clients_write_and_read_at_a_follower_whose_disk_hangs(tmp_path, monkeypatch):
+    with CellProcesses(tmp_path, lambda _number: "") as cell:
+        leader = cell.leader()
+        follower = next(member for member in cell if member is not leader)
+        monkeypatch.setattr(server_process, "TWISTD", HANGING_DISK + server_process.TWISTD)
+        follower.restart()
+        with connected(follower.address) as client:
+            (follower.directory / "hang").touch()
+            client.create("/written", VALUE)
+            assert client.get("/written")[0] == VALUE
+            (follower.directory / "hang").unlink()
 
 
 def test_follower_whose_disk_hangs_serves_up_to_a_bound_and_then_disconnects_its_clients_until_it_is_well(

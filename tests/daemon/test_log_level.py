@@ -20,8 +20,6 @@ from znoded.service import Options
 from znoded.testing import Server
 from znoded.tree.acl import digest_id
 
-pytestmark = pytest.mark.slow
-
 
 def steps(server: Server, session_id: int) -> str:
     return "\n".join(line for line in server.log().splitlines() if f"session {session_id:#x} of 127.0.0.1" in line)

@@ -6,8 +6,6 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-import pytest
-
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_for_value
@@ -29,7 +27,6 @@ def probed(member: ServerProcess) -> tuple[int, str]:
         return error.code, error.read().decode()
 
 
-@pytest.mark.slow
 def test_a_member_is_ready_while_it_has_a_majority(tmp_path: Path) -> None:
     cell = CellProcesses(tmp_path, lambda _number: TOML)
     with cell:

@@ -16,8 +16,6 @@ from tests.support.server_process import ServerProcess
 
 TOML = '[auth]\nsuper_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="\n[cell]\nheartbeat_ms = 50\nelection_ms = 500\n'
 
-pytestmark = pytest.mark.slow
-
 
 def at(member: ServerProcess, backups: Path) -> dict[str, object]:
     return {

@@ -2,8 +2,6 @@
 
 import re
 
-import pytest
-
 from tests.support.bundles import PAGE, Operator
 from znoded.config import load_toml
 
@@ -14,7 +12,6 @@ def test_the_zones_are_usable(tmp_path):
     assert load_toml(str(tmp_path / "znoded.toml")).zone == "a"
 
 
-@pytest.mark.slow
 def test_a_trial_runs_in_place_and_takes_another_member_and_a_proxy(tmp_path):
     with Operator(tmp_path) as operator:
         audit = """sed -i '1a audit = {enabled = true, file = "audit.log"}' trial/*/znoded.toml\n"""

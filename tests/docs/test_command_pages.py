@@ -21,7 +21,6 @@ def cell(tmp_path):
         yield processes
 
 
-@pytest.mark.slow
 def test_command_line(cell, tmp_path, monkeypatch):
     page, znoded = ShellBlocks("reference/command-line.md"), Znoded(cell.addresses, cell[0].admin_port)
     for name, value in znoded.environment.items():
@@ -63,7 +62,6 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert not page.not_run
 
 
-@pytest.mark.slow
 def test_failover_drill(cell):
     page, znoded = ShellBlocks("operate/failover-drill.md"), Znoded(admin_port=cell[0].admin_port)
     places = {
@@ -86,7 +84,6 @@ def test_failover_drill(cell):
     assert not page.not_run
 
 
-@pytest.mark.slow
 def test_the_probe_outlives_an_outage_and_exports_it(start_server):
     server, address = start_server(), f"127.0.0.1:{free_port()}"
     with Znoded(server.address).process("drill", "--probe", "--json", "--interval", 0.1, "--listen", address) as probe:

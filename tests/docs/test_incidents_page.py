@@ -7,7 +7,6 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-import pytest
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.cli.running import Znoded, connected
@@ -46,7 +45,6 @@ def flooding(client, path):
         done.result()
 
 
-@pytest.mark.slow
 def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tmp_path, monkeypatch):
     groups = [
         [f"/app/orders/{group}", *(f"/app/orders/{group}/order-{number}" for number in range(ORDERS))]

@@ -7,8 +7,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.support.server_process import ROOT
 
 README = (ROOT / "README.md").read_text()
@@ -19,7 +17,6 @@ def without_numbers(text):
     return [re.sub(r"0x\w+|\d+", "N", line).split() for line in text.splitlines()]
 
 
-@pytest.mark.slow
 def test_the_failover_prints_what_the_readme_shows(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     serve = shlex.split(re.search(r"^znoded serve .*", README, re.MULTILINE)[0], comments=True)

@@ -18,8 +18,6 @@ from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.command import main
 
-pytestmark = pytest.mark.slow
-
 PAGE = (ROOT / "docs" / "operate/resizing.md").read_text()
 THREE, FIVE, REPLACED, MOVED = re.findall(r"```properties\n(.*?)```", PAGE, re.DOTALL)
 ADD, REMOVE, REPLACE = re.findall(r"^znoded members .*", PAGE, re.MULTILINE)

@@ -26,7 +26,6 @@ def test_the_example_policy_is_valid():
     assert parse_policy(b"billing", text.encode()).writes_per_second == 50
 
 
-@pytest.mark.slow
 def test_onboarding(server):
     page, here = ShellBlocks("operate/tenants.md"), {"127.0.0.1:2181": server.address, "super:PASSWORD": "super:pw"}
     assert page.run("--max-znodes", here).endswith("billing\t10000\t10485760\t65536\t100000\t5000\t50\trefuse\n")
@@ -38,7 +37,6 @@ def test_onboarding(server):
     assert not page.not_run
 
 
-@pytest.mark.slow
 def test_mistakes_get_one_line_and_change_nothing(server):
     znoded = Znoded(server.address)
     assert "permission denied" in znoded.fails("tenant", "set", "t")
@@ -62,7 +60,6 @@ def test_mistakes_get_one_line_and_change_nothing(server):
     assert znoded.json("tenant", "set", "u", "--file", "-", *SUPER, stdin=b'{"max_value_bytes": null}') == {}
 
 
-@pytest.mark.slow
 def test_kazoo_keeps_its_connection_while_a_write_waits_longer_than_its_session_timeout(start_server):
     server = start_server(f'tick_ms = 500\n[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n')
     with connected(server.address, auth_data=[("digest", "super:pw")]) as client:

@@ -137,7 +137,7 @@ def test_a_broken_atomic_block_of_django_is_refused(database):
 
 @pytest.mark.parametrize("kind", ["sqlite"])
 def test_an_async_view_of_django_checks_and_writes_in_one_blocking_function(database):
-    from asgiref.sync import sync_to_async
+    from asgiref.sync import ThreadSensitiveContext, sync_to_async
     from django.core.exceptions import SynchronousOnlyOperation
 
     def write():
@@ -148,7 +148,8 @@ def test_an_async_view_of_django_checks_and_writes_in_one_blocking_function(data
     async def view(handle):
         with pytest.raises(SynchronousOnlyOperation):
             await AsyncFencingGuard().check(handle, NAME, 5)
-        await sync_to_async(write)()
+        async with ThreadSensitiveContext():  # as around a request; it ends its thread
+            await sync_to_async(write)()
 
     with django(database, passes="connection") as (handle, _), closing(asyncio.new_event_loop()) as loop:
         loop.run_until_complete(view(handle))

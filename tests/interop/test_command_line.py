@@ -1,5 +1,6 @@
 """The tree commands of `znoded` against Debian's ZooKeeper."""
 
+import json
 import subprocess
 import time
 
@@ -56,4 +57,6 @@ def test_rm_offers_no_revert(zookeeper):
 
 
 def test_the_probe(zookeeper):
-    assert Znoded(zookeeper).json("drill", "--probe", "--count", 1, "--listen", f"127.0.0.1:{free_port()}")["ok"]
+    arguments = "drill", "--probe", "--count", 1, "--listen", f"127.0.0.1:{free_port()}", "--json"
+    with Znoded(zookeeper).process(*arguments) as probe:
+        assert (json.load(probe.stdout)["ok"], probe.wait()) == (True, 0)

@@ -1,6 +1,6 @@
 """python -m tests.kubernetes [--short] [ARGUMENTS OF PYTEST]
 
-Needs Linux with iproute2 and util-linux, root or user namespaces, and the programs that `make tools` installs.
+Needs Linux with iproute2 and util-linux, root or user namespaces, and the programs that `make kubernetes` installs.
 Everything runs in new namespaces, which have no route to any other network.
 """
 
@@ -19,7 +19,7 @@ from tests.upgrade.conftest import python_of
 def main() -> int:
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     if not (PROGRAMS / "kube-apiserver").exists():
-        sys.exit(f"{PROGRAMS} has no kube-apiserver: install micromamba, and run `make tools`")
+        sys.exit(f"{PROGRAMS} has no kube-apiserver: install micromamba, and run `make kubernetes`")
     if subprocess.run(isolated(["true"]), check=False).returncode:
         sys.exit("cannot make namespaces: run this as root, or allow user namespaces")
     arguments = sys.argv[1:]

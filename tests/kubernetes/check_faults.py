@@ -6,7 +6,7 @@ WAITS = "the stop waits: the quorum needs this member"
 
 
 def test_in_short(release):
-    """For CI: a first install is corrected, and with a member down an upgrade is refused and a stop waits."""
+    """For `--short`: a first install is corrected, and with a member down an upgrade is refused and a stop waits."""
     release.install("image.tag=missing")
     release.wait(lambda: len(release.uids()) == 3)
     release.upgrade("image.tag=")

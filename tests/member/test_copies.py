@@ -11,11 +11,9 @@ from contextlib import closing
 
 import pytest
 
-from tests.cli.running import Znoded
+from tests.cli.running import Znoded, connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.slow
 
 
 def cluster(path, more=lambda _number: ""):
@@ -41,6 +39,17 @@ def names(member):
 
 def znoded(*arguments):
     subprocess.run([sys.executable, "-m", "znoded", *map(str, arguments)], check=True)
+
+
+def test_a_copy_stops_and_the_clients_of_its_original_go_on(tmp_path):
+    with cluster(tmp_path / "production") as production, closing(cluster(tmp_path / "staging")) as staging:
+        copy(production[0], staging[0].data_dir)
+        with connected(production[0].address) as client:
+            client.Lock("/lock", "holder").acquire()
+            staging[0].launch()
+            wait_until(lambda: not staging[0].running)
+            assert f"its original answers at {production.peer_addresses[0]}" in staging[0].log()
+            assert client.retry(client.Lock("/lock").contenders) == ["holder"]
 
 
 def test_a_copied_cluster_says_what_it_is_and_its_command_makes_it_independent(tmp_path):

@@ -2,14 +2,12 @@
 
 import shutil
 
-import pytest
+from kazoo.exceptions import ConnectionLoss
 
-from tests.cli.running import Znoded
+from tests.cli.running import Znoded, connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 from znoded.volume import CATCHING_UP_FILE
-
-pytestmark = pytest.mark.slow
 
 FAST = "[cell]\nheartbeat_ms = 50\nelection_ms = 500\n"
 
@@ -23,6 +21,19 @@ def assert_back(member):
     assert member.mode() in ("leader", "follower")
     assert Znoded(member.address).ok("get", "/kept") == "value"
     wait_until(lambda: not (member.data_dir / CATCHING_UP_FILE).exists())
+
+
+def test_a_wiped_member_votes_again_and_a_lock_is_kept(tmp_path):
+    with CellProcesses(tmp_path, lambda _number: FAST) as cell, connected(cell[0].address) as client:
+        write(cell)
+        client.Lock("/lock", "holder").acquire()
+        cell[1].kill()
+        shutil.rmtree(cell[1].data_dir)
+        cell[1].launch()
+        assert_back(cell[1])
+        cell[2].kill()  # the quorum now needs the vote of the wiped member
+        wait_until(lambda: client.set("/kept", b"later"), ignoring=ConnectionLoss)
+        assert wait_until(client.Lock("/lock").contenders, ignoring=ConnectionLoss) == ["holder"]
 
 
 def test_a_volume_is_unmounted_while_the_others_are_wiped_and_returns_under_the_running_member(tmp_path):

@@ -4,6 +4,7 @@
     python -m tests.mutants NAME ..                  some
     python -m tests.mutants --simulate 300 [NAME ..] those of the core by its simulator alone, with so many seeds
 
+The test in killers.toml is tried first. If another one kills the mutant, it is recorded there.
 A mutant that lives shows a hole in the tests. Not every one can be found by the simulator.
 """
 
@@ -13,22 +14,26 @@ import argparse
 import os
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
 
+import pytest
+
+from tests.mutants.forked import run_module
+from tests.mutants.killers import read_killers, write_killers
 from tests.mutants.mutant import Mutant
 from tests.mutants.targets import CORE, ROOT, TARGETS, Target
+from tests.tiers.table import TEST, Tiers
 
 #: A mutant may make a test loop, which then fails by its own timeout. A run that is merely slow kills nothing.
-PYTEST = ["pytest", "-x", "-q", "-p", "no:cacheprovider", "--timeout=180"]
-RUN_TIMEOUT_S = 3600
+PYTEST = ["pytest", "-x", "-q", "--tb=line", "--assert=plain", "-p", "no:cacheprovider", "--timeout=180"]
+#: What the tests read.
+COPIED = ("bench", "conf", "docs", "examples", "tests", "twisted", "znoded")
 
 
 def main() -> None:
@@ -37,35 +42,45 @@ def main() -> None:
     parser.add_argument("--simulate", metavar="SEEDS", help="those of the core, by its simulator alone")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="so many mutants at a time")
     arguments = parser.parse_args()
-    simulate = ["tests.zab_raft.core.simulation", "--stop", "--seeds", "0", arguments.simulate]
-    tried = living = 0
+    simulate = arguments.simulate and ["tests.zab_raft.core.simulation", "--stop", "--seeds", "0", arguments.simulate]
+    mutants = {each.name: (target, each) for target in ([CORE] if simulate else TARGETS) for each in target.mutants}
+    if unknown := set(arguments.names) - mutants.keys():
+        parser.error(f"no such mutant: {', '.join(sorted(unknown))}")
+    names, recorded, killers = list(dict.fromkeys(arguments.names or mutants)), read_killers(), {}
     with ExitStack() as stack:
         copies: SimpleQueue[Path] = SimpleQueue()
         for _ in range(arguments.jobs):
             copies.put(copy_code(Path(stack.enter_context(tempfile.TemporaryDirectory()))))
         pool = ThreadPoolExecutor(arguments.jobs)
         stack.callback(pool.shutdown, cancel_futures=True)
-        for target in [CORE] if arguments.simulate else TARGETS:
-            chosen = [mutant for mutant in target.mutants if not arguments.names or mutant.name in arguments.names]
-            if not chosen:
-                continue
-            module = simulate if arguments.simulate else [*PYTEST, *target.tests]
-            with borrowed(copies) as copy:
-                if failed := failure(copy, module):
-                    sys.exit(f"{failed} fails with all guards in place, and so would seem to kill any mutant")
-            for mutant, killer in zip(
-                chosen, pool.map(partial(killer_of, copies, target, module), chosen), strict=True
-            ):
-                tried += 1
-                living += not killer
-                print(f"killed    {mutant.name} by {killer}" if killer else f"LIVES     {mutant.name}", flush=True)
-    print(f"{living} of {tried} live")
-    sys.exit(bool(living or not tried))
+
+        def kill(name: str) -> str:
+            target, mutant = mutants[name]
+            return killer_of(copies, target, mutant, [simulate] if simulate else attempts(target, recorded.get(name)))
+
+        for name, killer in zip(names, pool.map(kill, names), strict=True):
+            print(f"killed    {name} by {killer}" if killer else f"LIVES     {name}", flush=True)
+            if killer:
+                killers[name] = killer
+        unmutated = simulate or [*PYTEST, f"--numprocesses={arguments.jobs}", *sorted(set(killers.values()))]
+        if killers and (failed := failure(copies.get(), unmutated)):
+            sys.exit(f"{failed} fails with all guards in place, and so would seem to kill any mutant")
+    if not simulate:
+        write_killers({name: killer for name, killer in (recorded | killers).items() if name in mutants})
+        print(f"{list(map(Tiers.read().of, killers.values())).count(TEST)} were killed by a test of `make test`")
+    print(f"{len(names) - len(killers)} of {len(names)} live")
+    sys.exit(len(killers) < len(names))
+
+
+def attempts(target: Target, recorded: str | None) -> list[list[str]]:
+    """Return the runs that may kill a mutant: its recorded killer, its tests in `make test`, and all its tests."""
+    searches = [[*PYTEST, f"--tier={TEST}", *target.tests], [*PYTEST, *target.tests]]
+    return [[*PYTEST, recorded], *searches] if recorded else searches
 
 
 def copy_code(copy: Path) -> Path:
-    for package in ("znoded", "tests"):
-        shutil.copytree(ROOT / package, copy / package, ignore=shutil.ignore_patterns("__pycache__", "interop"))
+    for folder in COPIED:
+        shutil.copytree(ROOT / folder, copy / folder, ignore=shutil.ignore_patterns("__pycache__", "node_modules"))
     shutil.copy(ROOT / "pyproject.toml", copy)
     return copy
 
@@ -80,14 +95,14 @@ def borrowed(copies: SimpleQueue[Path]) -> Iterator[Path]:
         copies.put(copy)
 
 
-def killer_of(copies: SimpleQueue[Path], target: Target, module: list[str], mutant: Mutant) -> str:
-    """What fails when the module is run on the mutant; empty if nothing does."""
+def killer_of(copies: SimpleQueue[Path], target: Target, mutant: Mutant, modules: list[list[str]]) -> str:
+    """What fails first when the modules are run in turn on the mutant; empty if nothing does."""
     with borrowed(copies) as copy:
         path = copy / target.folder / mutant.file
         source = path.read_text()
         rewrite(path, mutant.made_of(source))
         try:
-            return failure(copy, module)
+            return next(filter(None, (failure(copy, module) for module in modules)), "")
         finally:
             rewrite(path, source)
 
@@ -101,18 +116,15 @@ def rewrite(path: Path, source: str) -> None:
 
 def failure(copy: Path, module: list[str]) -> str:
     """What fails first when the module is run on this copy of the code; empty if nothing does."""
-    environment = {**os.environ, "PYTHONPATH": str(copy), "PYTHONDONTWRITEBYTECODE": ""}
-    command = [sys.executable, "-m", *module]
-    ran = subprocess.run(
-        command, cwd=copy, env=environment, capture_output=True, text=True, timeout=RUN_TIMEOUT_S, check=False
-    )
-    if ran.returncode not in (0, 1):
-        raise RuntimeError(f"{module[0]} says {ran.stdout[-2000:]}")
-    if not ran.returncode:
+    status, output = run_module(copy, module)
+    is_renamed = status == pytest.ExitCode.USAGE_ERROR and "not found" in output
+    if is_renamed or status in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
         return ""
-    failed = [line for line in ran.stdout.splitlines() if line.startswith(("FAILED", "ERROR", "Violation"))]
-    killer = failed[0].split(" - ")[0].removeprefix("FAILED ") if failed else module[0]
-    return f"the timeout of {killer}" if re.search(r"Failed: Timeout|\+ Timeout \+", ran.stdout) else killer
+    if status not in (pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):  # xdist interrupts for -x
+        raise RuntimeError(f"{module[0]} says {output[-2000:]}")
+    if found := re.search(r"^(?:FAILED |ERROR |(?=Violation))(\S.*?)(?: - |$)", output, re.MULTILINE):
+        return found[1]
+    return module[-1]  # a test that times out in a reactor ends its process, with no summary
 
 
 if __name__ == "__main__":

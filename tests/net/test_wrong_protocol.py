@@ -51,7 +51,6 @@ def visit(port: int, greeting: bytes) -> str:
     return address
 
 
-@pytest.mark.slow
 def test_every_port_names_every_other_protocol(tmp_path: Path) -> None:
     tls, feed, metrics, files = free_port(), free_port(), free_port(), make_certificates(tmp_path)
     keys = {"certificate": str(files.server_certificate), "private_key": str(files.server_key)}

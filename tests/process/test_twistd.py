@@ -23,8 +23,6 @@ from tests.support.words import word
 from znoded.jute.frames import frame
 from znoded.testing.certificates import make_certificates
 
-pytestmark = pytest.mark.slow
-
 PING_REPLY_BYTES = 20
 MISSING = """
 import os, select, socket

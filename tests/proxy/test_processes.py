@@ -19,8 +19,6 @@ from tests.support.waiting import wait_until
 from tests.tenants.harness import identity, is_watch_refused
 from znoded.command import main
 
-pytestmark = pytest.mark.slow
-
 SUPER = f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
 
 

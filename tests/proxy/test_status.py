@@ -25,8 +25,6 @@ from tests.tenants.harness import identity
 from znoded.status.commands import COMMANDS
 from znoded.status.reports import NOT_SERVING
 
-pytestmark = pytest.mark.slow
-
 NAME = 'edge "1" <b>\\'
 SUPER = f'[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
 
@@ -203,7 +201,8 @@ def test_status_and_the_probe_work_against_proxies(tier):
     by_hosts = Znoded(f"{tier.edge.address},{tier.leaf.address}")
     assert by_hosts.ok("status").startswith("healthy: 2 of 2 proxies serve\n")
     for znoded in (by_admin, by_hosts):
-        assert znoded.json("drill", "--probe", "--count=1", f"--listen=127.0.0.1:{free_port()}")["ok"]
+        with znoded.process("drill", "--probe", "--count=1", f"--listen=127.0.0.1:{free_port()}", "--json") as probe:
+            assert (json.load(probe.stdout)["ok"], probe.wait()) == (True, 0)
     assert "names a proxy" in by_admin.fails("drill")
 
 

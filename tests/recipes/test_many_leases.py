@@ -41,7 +41,6 @@ def test_they_survive_a_frozen_server_and_a_failover_under_each_handler():
         assert after("\n") == {f"{WAITING} turns\n"}
 
 
-@pytest.mark.slow
 def test_5000_leases_survive_the_death_of_the_leader_at_default_limits():
     with Cluster() as cluster:
         leader = cluster.leader()

@@ -122,7 +122,6 @@ def test_api_connections_streams_and_lock_waits_are_drained():
     assert house.done("lock/info", {"lock": "/l"})["waiting"] == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("second_signal", [signal.SIGTERM, signal.SIGINT])
 def test_a_process_drains_at_sigterm_and_stops_at_a_second_signal(tmp_path, second_signal):
     with ServerProcess(tmp_path, "[client]\ndrain_ms = 3600000\n") as server:

@@ -12,7 +12,6 @@ from tests.support.server_process import ServerProcess
 from znoded.feature_level import CURRENT
 
 
-@pytest.mark.slow
 def test_a_full_standalone_server_refuses_growth_and_takes_deletes_and_sessions(tmp_path: Path) -> None:
     with ServerProcess(tmp_path, "[limits]\nkeyspace_bytes = 100000\n") as server:
         client = KazooClient(server.address)

@@ -10,8 +10,11 @@ from znoded.zab_raft.replica.loop import coalescing as crowd
 from znoded.zab_raft.replica.loop import group_commit as gathering
 from znoded.zab_raft.replica.loop import ready_loop
 
+SEEDS = (15, 18, 20, 21, 23, 25, 26)
 
-def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch) -> None:
+
+@pytest.fixture
+def waited(monkeypatch: pytest.MonkeyPatch) -> set[int]:
     has_come = crowd.BatchWindow.has_come
     waited: set[int] = set()  # writers and readers, told apart by how many are waited for at most
 
@@ -28,6 +31,18 @@ def test_waiting_for_crowds_breaks_no_invariant(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(gathering, "LARGE_BATCH_COMMANDS", 2)
     monkeypatch.setattr(ready_loop, "LARGE_BATCH_COMMANDS", 2)
     monkeypatch.setattr(read_gate, "BURST_CONNECTIONS", 2)
-    for seed in (15, 18, 20, 21, 23, 25, 26):
-        run(seed)
-    assert waited == {gathering.FULL_BATCH_COMMANDS, read_gate.FULL_ROUND_CONNECTIONS}
+    return waited
+
+
+@pytest.mark.usefixtures("waited")
+@pytest.mark.parametrize("seed", SEEDS)
+def test_waiting_for_crowds_breaks_no_invariant(seed: int) -> None:
+    run(seed)
+
+
+def test_the_seeds_wait_for_writers_and_for_readers(waited: set[int]) -> None:
+    wanted = {gathering.FULL_BATCH_COMMANDS, read_gate.FULL_ROUND_CONNECTIONS}
+    for seed in SEEDS:
+        if waited != wanted:
+            run(seed)
+    assert waited == wanted

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import re
+from collections import Counter
 from contextlib import nullcontext
+from functools import cache
 
 import pytest
 
@@ -20,17 +22,26 @@ FAILED_SEEDS = (1796185770, 1796187311, 1796205961, 8000236, 1796423431321)
 SEEDS = int(os.environ.get("ZNODED_LOCK_SEEDS", "12"))
 
 
-def test_the_guard_accepts_no_token_out_of_order_and_plain_locks_lose_writes() -> None:
-    reached = locks.run_seeds(0, SEEDS)
+@cache
+def reached_by(seed):
+    return +locks.run(seed).reached
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_the_guard_accepts_no_token_out_of_order(seed: int) -> None:
+    assert reached_by(seed)
+
+
+def test_the_guard_rejects_tokens_where_plain_locks_lose_writes() -> None:
+    reached = sum(map(reached_by, range(SEEDS)), Counter())
     # Plain locks lose in about one run of twelve.
     if rare := {"lost by plain locks", "rejected"} - (+reached).keys():
-        missing = unreached("plain-locks-lose", rare, lambda seed: +locks.run(seed).reached, range(SEEDS, SEEDS + 100))
+        missing = unreached("plain-locks-lose", rare, reached_by, range(SEEDS, SEEDS + 100))
         assert not missing, "the test would not see what fencing prevents"
     assert reached["accepted"] > reached["rejected"]
     assert reached["paused beyond a timeout"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", FAILED_SEEDS)
 def test_seeds_that_failed_once(seed: int) -> None:
     locks.run(seed)

@@ -27,7 +27,6 @@ def test_planted_bug_is_found(name: str) -> None:
         assert any_seed(name, partial(finds, name), seeds_for(name, SEEDS_MOST))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(PLANTED.keys() - set(QUICK)))
 def test_rarer_planted_bug_is_found(name: str) -> None:
     with planted(name):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -25,14 +26,22 @@ FAILED_ONCE = [int(line) for line in (Path(__file__).parent / "failed_seeds.txt"
 BEFORE_PROXIES = 18
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", FAILED_ONCE)
 def test_seeds_that_failed_once(seed: int) -> None:
     run(seed)
 
 
-@pytest.mark.first
-def test_the_seeds_keep_every_invariant_and_reach_every_situation() -> None:
+@cache
+def reached_by(seed):
+    return +run(seed).reached
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_a_seed_keeps_every_invariant(seed: int) -> None:
+    assert reached_by(seed)
+
+
+def test_the_seeds_reach_every_situation() -> None:
     wanted = {
         "kill", "power cut", "stop", "pause", "suspend", "full disk", "failing disk", "checkpoint", "reconfig",
         "attach", "read", "expired", "session ended", "snapshot", "Forward", "Change", "TimeoutNow", "ReadRequest",
@@ -46,17 +55,14 @@ def test_the_seeds_keep_every_invariant_and_reach_every_situation() -> None:
         "second process", "copied cluster", "copy stops", "rolled-back directory", "rolled-back majority",
         "member moved", "cluster moved",
     }  # fmt: skip
-    for seed in range(SEEDS + SPARE_SEEDS):
-        if seed < SEEDS or wanted:
-            wanted -= (+run(seed).reached).keys()
-    assert not wanted
+    assert not unreached("situations", wanted, reached_by, range(SEEDS + SPARE_SEEDS))
 
 
 def test_a_hold_lasts_through_restores_recoveries_and_lost_disks(tmp_path) -> None:
     seeds = filter(has_operations, range(FIRST_SEED_WITH_HOLD, FIRST_SEED_WITH_HOLD + 1000))
     holding = [seed for seed in seeds if Simulation(seed, tmp_path).versions._holds]
     wanted = {"hold removed", "restore", "recovery", "wipe", "standalone"}
-    assert not unreached("hold", wanted, lambda seed: +run(seed).reached, holding)
+    assert not unreached("hold", wanted, reached_by, holding)
 
 
 def test_the_seeds_that_failed_before_there_were_proxies_have_none() -> None:

@@ -15,9 +15,11 @@ The properties come from etcd's watch bugs:
 from __future__ import annotations
 
 import os
+from functools import cache
 
 import pytest
 
+from tests.simulation.search import unreached
 from tests.simulation.streams import run
 from tests.zab_raft.core.history import Violation
 from znoded.api.groups import Group
@@ -30,19 +32,25 @@ SPARE_SEEDS = 24
 FAILED_SEEDS = (139, 1130)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", FAILED_SEEDS)
 def test_seeds_that_failed_once(seed: int) -> None:
     run(seed)
 
 
-def test_streams_tell_everything_once_and_in_order() -> None:
+@cache
+def reached_by(seed):
+    return +run(seed).reached
+
+
+@pytest.mark.parametrize("seed", range(SEEDS, 2 * SEEDS))
+def test_streams_tell_everything_once_and_in_order(seed: int) -> None:
+    assert reached_by(seed)
+
+
+def test_the_seeds_reach_every_situation() -> None:
     wanted = {"stream", "stream broken", "event told", "kill", "power cut", "snapshot", "pause"}
     wanted |= {"past read", "past compacted", "future_revision", "API lock held", "proxy killed"}
-    for seed in range(SEEDS, 2 * SEEDS + SPARE_SEEDS):
-        if seed < 2 * SEEDS or wanted:
-            wanted -= (+run(seed).reached).keys()
-    assert not wanted
+    assert not unreached("streams", wanted, reached_by, range(SEEDS, 2 * SEEDS + SPARE_SEEDS))
 
 
 def skip_the_history(stream: WatchStream, group: Group) -> None:

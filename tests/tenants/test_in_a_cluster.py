@@ -13,8 +13,6 @@ from tests.support.waiting import wait_until
 from tests.tenants.harness import identity, is_watch_refused
 from tests.tree.tenants import PEM
 
-pytestmark = pytest.mark.slow
-
 APP = {"auth_data": [("digest", "app:pw")]}
 
 

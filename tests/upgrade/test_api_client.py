@@ -12,8 +12,6 @@ import pytest
 from tests.support.server_process import ServerProcess
 from tests.upgrade.conftest import python_of, toml
 
-pytestmark = pytest.mark.slow
-
 PROGRAM = """
 import asyncio, sys
 sys.path.append(sys.argv[3])  # for h11

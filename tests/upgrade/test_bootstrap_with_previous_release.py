@@ -9,8 +9,6 @@ import pytest
 from tests.support.server_process import ServerProcess, free_port
 from tests.upgrade.conftest import python_of
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("version", ["0.4", "0.5"])
 @pytest.mark.parametrize("old", [1, 3])

@@ -22,8 +22,6 @@ from tests.upgrade.workload import PATIENCE_S, Stored, Writer, check_session_goe
 from znoded.feature_level import CURRENT, Level
 from znoded.zab_raft.storage.directory import read_meta
 
-pytestmark = pytest.mark.slow
-
 
 def test_every_block_of_the_page_is_one_that_a_test_runs() -> None:
     assert set(page.blocks()) == {"Before you upgrade", "Standalone", "A cluster", "Stored formats"}

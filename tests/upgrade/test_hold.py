@@ -19,8 +19,6 @@ from tests.upgrade.workload import Stored, Writer, check_session_goes_on, connec
 from znoded.feature_level import CURRENT
 from znoded.service import HOLD_VARIABLE
 
-pytestmark = pytest.mark.slow
-
 
 def status(server):
     """The feature level and the phase of the upgrade."""

@@ -1,13 +1,9 @@
 """Certificates that do not name the members' hosts: an upgraded cluster warns, a new one refuses."""
 
-import pytest
-
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 from tests.upgrade.workload import connected
 from znoded.command import main
-
-pytestmark = pytest.mark.slow
 
 MISMATCH = "the certificate of member 3 is for billing.invalid, not for its host 127.0.0.1"
 

@@ -9,8 +9,6 @@ import pytest
 from tests.support.server_process import ROOT
 from tests.upgrade.conftest import COMMITS, check_out
 
-pytestmark = pytest.mark.slow
-
 
 def load(root):
     gc.disable()  # it would take half of the time

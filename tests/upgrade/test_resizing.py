@@ -7,12 +7,8 @@ import time
 import urllib.request
 from contextlib import ExitStack
 
-import pytest
-
 from tests.support.server_process import ServerProcess, free_port
 from znoded.testing.process import START_TIMEOUT_S
-
-pytestmark = pytest.mark.slow
 
 
 def voters(server):

@@ -1,11 +1,7 @@
 """A cluster whose secret file Windows has saved keeps connecting during an upgrade."""
 
-import pytest
-
 from tests.support.cluster_processes import CellProcesses
 from tests.upgrade.workload import connected
-
-pytestmark = pytest.mark.slow
 
 SECRET = "0123456789abcdef0123\r\n"
 

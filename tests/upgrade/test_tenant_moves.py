@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.cli.running import Znoded
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
@@ -12,8 +10,6 @@ from tests.tenants.moves.processes import AUTH, TOML, sides
 from tests.upgrade.conftest import python_of
 from tests.upgrade.members import have_one_digest, metric, restart
 from znoded.feature_level import CURRENT
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_move_waits_for_the_last_member(tmp_path):

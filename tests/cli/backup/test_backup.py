@@ -169,7 +169,6 @@ def test_no_member_starts_on_a_killed_restore_and_it_can_be_repeated(archive: Pa
     assert b"/large-0" in read_stopped(str(tmp_path / "killed")).nodes
 
 
-@pytest.mark.slow
 def test_a_rehearsed_restore_on_a_new_machine_does_not_replace_the_real_data(tmp_path: Path) -> None:
     cell = CellProcesses(tmp_path, lambda _number: "", size=2)
     for name in ("real", "rehearsal"):
@@ -200,7 +199,6 @@ def post_backup(server: ServerProcess) -> Path:
         return Path(json.load(answer)["path"])
 
 
-@pytest.mark.slow
 def test_tokens_grow_through_every_kind_of_restore(tmp_path: Path) -> None:
     server = ServerProcess(tmp_path)
     tokens: list[int] = []

@@ -73,7 +73,6 @@ def ended(member: ServerProcess) -> int:
     return member.stop()
 
 
-@pytest.mark.slow
 def test_a_cell_goes_on_from_one_member(tmp_path: Path, capsys: Captured) -> None:
     cell = CellProcesses(tmp_path, lambda _number: TOML)
     first, second, third = cell
@@ -144,7 +143,6 @@ def test_a_cell_goes_on_from_one_member(tmp_path: Path, capsys: Captured) -> Non
             assert cell.leader() in (first, second)
 
 
-@pytest.mark.slow
 def test_a_member_of_a_cell_that_has_its_majority_is_refused(tmp_path: Path, capsys: Captured) -> None:
     """Whoever looks at one member that is down must not end the cell that goes on without it."""
     cell = CellProcesses(tmp_path, lambda _number: TOML)

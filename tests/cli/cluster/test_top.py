@@ -23,8 +23,6 @@ from tests.support.waiting import wait_for_value, wait_until
 from tests.support.words import word
 from znoded.cli.cluster.top import NO_OPERATOR, PATH_HIDDEN
 
-pytestmark = pytest.mark.slow
-
 ODD = "/app/[bold]a\u202e b"
 
 

@@ -16,8 +16,6 @@ from znoded.admin.client_addresses import MAX_SESSIONS
 from znoded.cli.connection.admin_client import admin_client
 from znoded.status.survey_messages import ANSWER_BYTES, QUESTION_BYTES
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def servers(tmp_path_factory):

@@ -18,8 +18,6 @@ from znoded import command
 from znoded.cli.connection import zk_client
 from znoded.cli.connection.options import connection_of
 
-pytestmark = pytest.mark.slow
-
 #: They work on this machine's files and processes. `pre-stop` and `migrate run` talk only to its own member.
 LOCAL = {"alarms compare", "certs", "check-config", "import", "init", "migrate run", "pre-stop", "proxy", "recover",
          "restore", "serve"}  # fmt: skip
@@ -156,7 +154,7 @@ def test_a_command_talks_to_the_named_cluster_alone(cluster, second, way, name, 
             options += cluster.flags if way == "flags" else ["--profile", cluster.profile]
         arguments, pattern, expected = ROWS[name]
         words = [*name.split(), *options, *shlex.split(arguments.format_map(values))]
-        if name in ("lock", "watch"):
+        if name in ("drill", "lock", "watch"):  # the listener of `drill` ends only with its process
             with znoded.process(*words) as process:
                 out = process.stdout.readline()
                 client.set(f"/{tenant}/child", b"")

@@ -191,7 +191,6 @@ def test_only_the_given_ca_is_trusted(server, pki, tls_address, tmp_path, monkey
     assert "CERTIFICATE_VERIFY_FAILED" in znoded.fails("ls", *own, "--tls-ca", Pki(tmp_path, "other").ca)
 
 
-@pytest.mark.slow
 def test_a_mistake_with_tls_is_named(server, pki, tls_address):
     assert "requires TLS" in Znoded(tls_address).fails("ls", "--timeout", 2)
     assert "does not use TLS" in Znoded(server.address).fails("ls", "--timeout", 2, "--tls")
@@ -217,7 +216,6 @@ def test_an_average_is_never_above_the_maximum():
     assert _latency({"avg_latency": "0.4321", "max_latency": "0"}) == "0.4/1"
 
 
-@pytest.mark.slow
 def test_lost_redundancy_and_a_lost_quorum_are_named(tmp_path, monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
 
@@ -240,7 +238,6 @@ def test_lost_redundancy_and_a_lost_quorum_are_named(tmp_path, monkeypatch):
         assert "TLS" not in message
 
 
-@pytest.mark.slow
 def test_a_moved_tenant_is_named(tmp_path):
     for name in "ab":
         (tmp_path / name).mkdir()

@@ -676,7 +676,6 @@ def test_from_a_backup(server, znoded, client, tmp_path):
     assert client.create("/a/item-", sequence=True) == "/a/item-0000000002"
 
 
-@pytest.mark.slow
 def test_a_tenant_over_tls_and_a_worker(tmp_path):
     files, port = make_certificates(tmp_path), free_port()
     tls = f'certificate = "{files.server_certificate}", private_key = "{files.server_key}"'

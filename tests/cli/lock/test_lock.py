@@ -137,7 +137,6 @@ def shared_cluster():
         yield cluster
 
 
-@pytest.mark.slow
 class TestInACluster(LockFixtures):
     @pytest.fixture
     def znoded_cluster(self, shared_cluster):

@@ -38,7 +38,6 @@ def starts():
             server.kill()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "status", "key"),
     [

@@ -51,7 +51,6 @@ def test_it_leaves_no_process_when_it_is_killed(tmp_path):
     assert "data of a single server" in refused(directory / "member-1" / "data", *ANY_PORTS)
 
 
-@pytest.mark.slow
 def test_it_outlives_a_member_and_starts_again_on_its_data(tmp_path):
     # Peer ports that stay reserved between the two runs, so that no other test takes them.
     LocalCluster.on_ports(tmp_path, [Ports(free_port(), free_port(), free_port()) for _ in range(3)])

@@ -142,7 +142,6 @@ class TestOnZnoded(TreeCommands):
             assert process.wait(60) == 1
         assert client.exists("/e") is None
 
-    @pytest.mark.slow
     def test_termination_a_closed_pipe_and_completion(self, znoded, client):
         with znoded.process("create", "-e", "/e") as process:
             process.stdout.readline()
@@ -211,7 +210,6 @@ def test_a_server_that_is_down():
     assert "expected HOST:PORT" in Znoded(f"{address}x").fails("ls")
 
 
-@pytest.mark.slow
 def test_watch_goes_on_after_a_restart(start_server):
     server = start_server()
     znoded = Znoded(server.address)
@@ -225,7 +223,6 @@ def test_watch_goes_on_after_a_restart(start_server):
         assert process.wait(60) == 0
 
 
-@pytest.mark.slow
 def test_mutual_tls(start_server, tmp_path):
     files, port = make_certificates(tmp_path), free_port()
     start_server(
@@ -240,7 +237,6 @@ def test_mutual_tls(start_server, tmp_path):
     assert "cannot load" in znoded.fails("ls", "--tls-ca", tmp_path / "absent")
 
 
-@pytest.mark.slow
 def test_more_children_than_one_page(server):
     znoded, count = Znoded(server.address, server.admin_port), 10_500
     znodes = [{"path": f"/wide/{number}"} for number in range(count)]

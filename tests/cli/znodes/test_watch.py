@@ -102,7 +102,6 @@ def test_it_compares_on_a_server_that_does_not_know_the_request(server, writer, 
     assert "no recursive watches" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_it_misses_nothing_while_each_member_dies():
     with Cluster(3) as cluster, Znoded(cluster.hosts).process("watch", "-r", "/job", "--json") as watch:
         watch.stdout.readline()

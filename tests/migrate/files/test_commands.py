@@ -78,7 +78,6 @@ def test_a_refused_import_leaves_nothing(tmp_path, capsys):
     assert not (tmp_path / "new").exists()
 
 
-@pytest.mark.slow
 def test_the_first_start_imports_and_a_later_one_refuses_if_zookeeper_wrote_since(tmp_path):
     data, logs, truth = files.unpack("3.8.0-gz-torn-log", tmp_path)
     server = ServerProcess(tmp_path, f'[log]\ndir = "{logs}"\n')
@@ -98,7 +97,6 @@ def test_the_first_start_imports_and_a_later_one_refuses_if_zookeeper_wrote_sinc
         assert client.exists("/late") is None
 
 
-@pytest.mark.slow
 def test_nothing_is_imported_while_the_client_port_is_taken(tmp_path, start_server):
     files.unpack("3.9.5-plain", tmp_path / "old")
     server = ServerProcess(tmp_path / "old", port=start_server().port)
@@ -108,7 +106,6 @@ def test_nothing_is_imported_while_the_client_port_is_taken(tmp_path, start_serv
     assert not (server.data_dir / "meta").exists()
 
 
-@pytest.mark.slow
 def test_the_most_advanced_server_of_an_ensemble_seeds_the_cluster(tmp_path):
     cell = CellProcesses(tmp_path, lambda _number: "")
     for number in (1, 2, 3):
@@ -132,7 +129,6 @@ def test_an_export_says_when_zookeeper_needs_its_extended_types_off(tmp_path, ca
     assert "a session of server 255 owns ephemeral znodes" in printed
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_written", [False, True])
 def test_only_a_server_that_took_a_write_hides_zookeepers_data(tmp_path, is_written):
     data, logs, truth = files.unpack("3.8.0-gz-torn-log", tmp_path)
@@ -150,7 +146,6 @@ def test_only_a_server_that_took_a_write_hides_zookeepers_data(tmp_path, is_writ
             assert_serves(server.address, truth)
 
 
-@pytest.mark.slow
 def test_no_import_goes_directly_above_or_below_a_data_directory(tmp_path):
     data, _, _ = files.unpack("3.9.5-plain", tmp_path / "old")
     assert main(["import", str(data), "--data-dir", str(tmp_path / "new")]) == 0

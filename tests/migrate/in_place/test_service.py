@@ -104,7 +104,6 @@ def machines_of(tmp_path):
             os.kill(pid, signal.SIGKILL)
 
 
-@pytest.mark.slow
 def test_only_a_supervisors_sigterm_ends_the_member_with_the_command(machines_of):
     [machine] = machines_of(1)
     reader, writer = os.pipe()
@@ -162,7 +161,6 @@ def test_a_member_that_was_started_by_hand_is_handed_over_too(machines_of):
     assert "--undo" not in machine.output  # the migration is finished
 
 
-@pytest.mark.slow
 def test_all_machines_hand_over_at_once_and_keep_the_quorum(machines_of):
     first, _, last = everyone = machines_of(3)
     for machine in everyone:

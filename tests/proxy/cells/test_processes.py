@@ -23,8 +23,6 @@ from tests.support.waiting import wait_until
 from znoded.client import ApiError
 from znoded.client.asyncio_io import asyncio_client
 
-pytestmark = pytest.mark.slow
-
 SUPER = [("digest", "super:pw")]
 
 

@@ -37,8 +37,6 @@ from tests.support.server_process import ROOT, TWISTD, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.jute.ops import Op
 
-pytestmark = pytest.mark.slow
-
 SUPER = 'super_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="'
 
 

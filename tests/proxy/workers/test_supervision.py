@@ -25,8 +25,6 @@ from tests.proxy.workers.processes import (
 from tests.support.server_process import ROOT, TWISTD, free_port
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
-
 
 def twistd(tmp_path, options, znoded_options, **more):
     """The process, its client port and its admin port."""

@@ -26,7 +26,7 @@ SEEDS = (0, 2, 7, 14, 19, 27)
 FAILED_ONCE = (266, 364)
 
 
-@pytest.mark.parametrize("seed", [*SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in FAILED_ONCE)])
+@pytest.mark.parametrize("seed", [*SEEDS, *FAILED_ONCE])
 def test_a_simulated_migration_keeps_every_invariant(seed: int) -> None:
     run(seed)
 
@@ -36,7 +36,6 @@ def test_the_same_seed_is_the_same_run_to_the_byte(seed: int) -> None:
     assert run(seed).world.digest.digest() == run(seed).world.digest.digest()
 
 
-@pytest.mark.slow
 def test_the_seeds_try_what_they_are_meant_to_try() -> None:
     wanted = {
         "cutover", "finish", "abort", "go back", "second cutover", "alarm", "diverge", "force", "discard",
@@ -121,7 +120,6 @@ NEEDED = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", [*FAULTS, *FAULTS_IN_PLACE])
 def test_a_planted_fault_is_found(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*(FAULTS | FAULTS_IN_PLACE)[fault])

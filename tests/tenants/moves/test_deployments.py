@@ -19,8 +19,6 @@ from tests.support.pki import Pki
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
-
 #: What the balancer says that its clients' address is. Nothing connects to it.
 CLIENT_HOST = "192.0.2.7"
 

@@ -22,8 +22,6 @@ from znoded.cli.connection.options import connection_of
 from znoded.cli.tenants.move import AdminCluster
 from znoded.tenants.mover import Mover
 
-pytestmark = pytest.mark.slow
-
 LOGIN = [("digest", "super:pw")]
 
 

@@ -12,6 +12,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from itertools import count, permutations
 from queue import SimpleQueue
 from typing import Any
@@ -219,15 +220,20 @@ class Simulation:
         assert all(cell.tree.keyspace_bytes == keyspace.measure(cell.tree) for cell in self.cells)
 
 
-def test_one_writable_copy_with_all_writes_whatever_operators_do() -> None:
-    reached: Counter[str] = Counter()
-    for seed in range(SEEDS):
-        simulation = Simulation(seed)
-        try:
-            simulation.run()
-        except AssertionError as error:
-            raise AssertionError(f"seed {seed}: {error}") from error
-        reached += simulation.reached
+@cache
+def reached_by(seed):
+    simulation = Simulation(seed)
+    simulation.run()
+    return +simulation.reached
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_one_writable_copy_with_all_writes_whatever_operators_do(seed: int) -> None:
+    assert reached_by(seed)
+
+
+def test_the_seeds_reach_every_step() -> None:
+    reached = sum(map(reached_by, range(SEEDS)), Counter())
     assert {"freeze", "load", "release", "activate", "purge", "thaw", "refused"} <= set(reached), reached
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections import Counter
+from functools import cache
 
 import pytest
 
@@ -13,24 +13,30 @@ SEEDS = int(os.environ.get("ZNODED_SEEDS", "24"))
 FAILED_ONCE: tuple[int, ...] = (5302,)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", FAILED_ONCE)
 def test_seeds_that_failed_once(seed: int) -> None:
     Simulation(seed).run()
 
 
-def test_the_seeds_keep_every_invariant_and_reach_every_situation() -> None:
-    reached: Counter[str] = Counter()
-    for seed in range(SEEDS, 2 * SEEDS):
-        run = Simulation(seed)
-        run.run()
-        reached += run.reached
+@cache
+def reached_by(seed):
+    run = Simulation(seed)
+    run.run()
+    return +run.reached
+
+
+@pytest.mark.parametrize("seed", range(SEEDS, 2 * SEEDS))
+def test_a_seed_keeps_every_invariant(seed: int) -> None:
+    assert reached_by(seed)
+
+
+def test_the_seeds_reach_every_situation() -> None:
     wanted = {
         "crash", "lost write", "read", "failed read", "cut of the log", "snapshot", "change", "joint change",
         "removed leader", "TimeoutNow", "ReadRequest", "TRANSFERRING", "TAIL_FULL", "CHANGE_PENDING", "BAD_CHANGE",
         "eviction", "read from disk",
     }  # fmt: skip
-    assert wanted <= reached.keys()
+    assert not wanted.difference(*map(reached_by, range(SEEDS, 2 * SEEDS)))
 
 
 @pytest.mark.parametrize("seed", [3, 8])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 
-import pytest
 import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, gatherResults
@@ -77,7 +76,6 @@ class RunningMember:
         return set(commands) <= set(self.journal.effects)
 
 
-@pytest.mark.slow
 @pytest_twisted.inlineCallbacks
 def test_three_members_write_read_hand_over_and_come_back_by_a_snapshot(quick_path):
     ports = {number: free_port() for number in MEMBERS}

@@ -1,0 +1,1 @@
+"""Which command runs which test: `make test`, `.ci/run` or a part of `make full`."""
