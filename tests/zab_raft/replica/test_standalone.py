@@ -363,6 +363,7 @@ def test_backup_of_a_member_that_must_not_go_on_fails(tmp_path: Path) -> None:
     member.replica._driver.fail(OSError("the disk is gone"))
     with pytest.raises(CheckpointFailed):
         member.reactor.result_of(member.replica.backup(str(tmp_path / "backup")))
+    member.stop()
 
 
 def test_backup_that_failed_can_be_made_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
