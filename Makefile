@@ -30,7 +30,9 @@ CONSUMERS ?= solr clickhouse spark zuul tooz
 # The newest Python that znoded supports, which `make replay` compares with.
 NEWEST := .cache/python-3.14
 # Many tests wait for servers, so there are more workers than processors. A file's tests share a worker and its servers.
-PARALLEL ?= --numprocesses=$$(($$(getconf _NPROCESSORS_ONLN) + 2)) --maxprocesses=12 --dist=loadfile --no-loadscope-reorder
+SPARE_WORKERS := 1
+ci-tests servers interop releases: SPARE_WORKERS := 2
+PARALLEL ?= --numprocesses=$$(($$(getconf _NPROCESSORS_ONLN) + $(SPARE_WORKERS))) --maxprocesses=12 --dist=loadfile --no-loadscope-reorder
 PYTEST = $(BIN)/python -m pytest $(PARALLEL) --durations=15 --durations-min=5
 # For tests that only compute.
 BY_TEST := --numprocesses=logical --dist=worksteal
