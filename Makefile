@@ -65,7 +65,7 @@ run: $(VENV)/installed ## run one member: clients on 2181, admin on 127.0.0.1:80
 	$(BIN)/twistd --nodaemon --pidfile= znoded $(ARGS)
 
 # tests/tiers/tiers.toml says which tests a --tier has.
-test: $(VENV)/installed-test ## run the tests for every change, in five minutes on two cores; they need only Python
+test: $(VENV)/installed-test ## run the tests for every change; they need only Python
 	$(PYTEST) --tier=test
 
 quick: test
