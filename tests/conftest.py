@@ -103,8 +103,7 @@ def processes_of_a_file(request: pytest.FixtureRequest, fork_server: ForkServer)
         timeouts = [each for each in threading.enumerate() if each.name.startswith("pytest_timeout")]
         return [*timeouts, *(pool.threads if pool else []), *(each.pid for each in helpers)]
 
-    # In Kazoo's own suite and in the checks of other systems, processes serve several files.
-    if Path(__file__).parent not in request.path.parents or request.path.match("check_*.py"):
+    if request.path.match("check_*.py"):  # they run other systems, whose processes serve several files
         yield
         return
     leftovers = Leftovers(shared)

@@ -48,7 +48,7 @@ def test_kazoos_own_tests_pass(parts: Parts, tmp_path: Path, size: int, tls: boo
         sys.executable, "-m", "pytest", "-q", "-c", os.devnull, f"--rootdir={tmp_path}",
         "-pno:cacheprovider", "-pno:twisted", "-pno:schemathesis", "-ptests.interop.kazoo_suite.plugin",
         f"-n{WORKERS_PER_SIZE[size]}", "--dist=loadscope", f"--basetemp={tmp_path / 'temp'}", f"--junitxml={report}",
-        str(kazoo_tests()),
+        f"--confcutdir={kazoo_tests()}", str(kazoo_tests()),
     ]  # fmt: skip
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "TMPDIR": str(tmp_path), SIZE_VARIABLE: str(size)}
     environment[TLS_VARIABLE] = "yes" if tls else ""
