@@ -30,7 +30,7 @@ from tests.mutants.mutant import Mutant
 from tests.mutants.targets import CORE, ROOT, TARGETS, Target
 from tests.tiers.table import TEST, Tiers
 
-#: A mutant may make a test loop, which then fails by its own timeout. A run that is merely slow kills nothing.
+#: A mutant may make a test loop until its timeout. Without the mutant, it has to pass in that time.
 PYTEST = ["pytest", "-x", "-q", "--tb=line", "--assert=plain", "-p", "no:cacheprovider", "--timeout=180"]
 #: What the tests read.
 COPIED = ("bench", "conf", "docs", "examples", "tests", "twisted", "znoded")
@@ -67,7 +67,7 @@ def main() -> None:
             sys.exit(f"{failed} fails with all guards in place, and so would seem to kill any mutant")
     if not simulate:
         write_killers({name: killer for name, killer in (recorded | killers).items() if name in mutants})
-        print(f"{list(map(Tiers.read().of, killers.values())).count(TEST)} were killed by a test of `make test`")
+        print(f"`make test` kills at least {list(map(Tiers.read().of, killers.values())).count(TEST)}")
     print(f"{len(names) - len(killers)} of {len(names)} live")
     sys.exit(len(killers) < len(names))
 
@@ -102,7 +102,12 @@ def killer_of(copies: SimpleQueue[Path], target: Target, mutant: Mutant, modules
         source = path.read_text()
         rewrite(path, mutant.made_of(source))
         try:
-            return next(filter(None, (failure(copy, module) for module in modules)), "")
+            for module in modules:
+                killer = failure(copy, module)
+                is_new = module[0] == "pytest" and killer != module[-1]
+                if killer and (not is_new or failure(copy, [*PYTEST, killer])):  # it has to fail by itself too
+                    return killer
+            return ""
         finally:
             rewrite(path, source)
 
@@ -116,15 +121,21 @@ def rewrite(path: Path, source: str) -> None:
 
 def failure(copy: Path, module: list[str]) -> str:
     """What fails first when the module is run on this copy of the code; empty if nothing does."""
-    status, output = run_module(copy, module)
+    return failure_in(module, *run_module(copy, module))
+
+
+def failure_in(module: list[str], status: int, output: str) -> str:
+    """Name the failure in the output of a run. Raises RuntimeError if pytest failed but no test did."""
     is_renamed = status == pytest.ExitCode.USAGE_ERROR and "not found" in output
     if is_renamed or status in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
         return ""
-    if status not in (pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):  # xdist interrupts for -x
-        raise RuntimeError(f"{module[0]} says {output[-2000:]}")
-    if found := re.search(r"^(?:FAILED |ERROR |(?=Violation))(\S.*?)(?: - |$)", output, re.MULTILINE):
+    if found := re.search(r"^(?:(?:FAILED|ERROR) (?=\S+::)|(?=Violation))(.*?)(?: - |$)", output, re.MULTILINE):
         return found[1]
-    return module[-1]  # a test that times out in a reactor ends its process, with no summary
+    if module[0] != "pytest" and status == 1:
+        return "an exception"
+    if "+ Timeout +" in output and "::" in module[-1]:
+        return module[-1]  # a test that times out in a reactor ends its process, with no summary
+    raise RuntimeError(f"{module[0]} says {output[-2000:]}")
 
 
 if __name__ == "__main__":

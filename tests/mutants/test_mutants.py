@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.mutants.__main__ import failure_in
 from tests.mutants.killers import read_killers
 from tests.mutants.mutant import Mutant
 from tests.mutants.targets import ROOT, TARGETS
@@ -24,3 +25,14 @@ def test_each_mutant_has_a_recorded_killer() -> None:
 
 def test_mutants_have_names_of_their_own() -> None:
     assert len({each.id for each in MUTANTS}) == len(MUTANTS)
+
+
+@pytest.mark.parametrize("output", ["FAILED a.py::test[b c] - assert 0", "ERROR a.py::test[b c]", "+++ Timeout +++"])
+def test_a_test_that_fails_or_loops_is_a_killer(output):
+    assert failure_in(["pytest", "a.py::test[b c]"], 1, output) == "a.py::test[b c]"
+
+
+@pytest.mark.parametrize(("status", "output"), [(2, "ERROR a.py - NameError"), (2, "Interrupted"), (1, "Traceback")])
+def test_a_run_that_breaks_outside_a_test_kills_nothing(status, output):
+    with pytest.raises(RuntimeError, match=output):
+        failure_in(["pytest", "a.py::test"], status, output)
