@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.request import urlopen
 
+from tests.cli.running import connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
@@ -44,6 +45,8 @@ def test_a_cluster_s_life_shows_in_the_probes_and_the_metrics(tmp_path: Path) ->
         assert (cell[0].mode(), scrape(cell[0].admin_port)["znoded_serving"]) == ("", 0)
         cell.start()
         leader = cell.leader()
+        with connected(leader.address) as client:
+            client.create("/written")
         found = scrape(leader.admin_port)
         assert sum(name.startswith("znoded_follower_lag_entries{") for name in found) == 2
         assert found["znoded_commit_duration_seconds_count"] > 0

@@ -10,6 +10,7 @@ import urllib.request
 from pathlib import Path
 
 import pytest
+from kazoo.exceptions import ConnectionLoss
 
 from tests.cli.running import connected
 from tests.support import server_process
@@ -29,6 +30,7 @@ from znoded.zab_raft.storage.files import Files
 write_synced = Files.write_synced
 def write_or_hang(*arguments):
     while os.path.exists("hang"):
+        open("has-hung", "w").close()
         time.sleep(0.02)
     write_synced(*arguments)
 Files.write_synced = write_or_hang
@@ -48,8 +50,9 @@ def test_clients_write_and_read_at_a_follower_whose_disk_hangs(tmp_path, monkeyp
         follower.restart()
         with connected(follower.address) as client:
             (follower.directory / "hang").touch()
-            client.create("/written", VALUE)
-            assert client.get("/written")[0] == VALUE
+            wait_until(lambda: client.set("/", VALUE), ignoring=ConnectionLoss)
+            wait_until((follower.directory / "has-hung").exists)
+            assert wait_until(lambda: client.get("/"), ignoring=ConnectionLoss)[0] == VALUE
             (follower.directory / "hang").unlink()
 
 

@@ -6,15 +6,13 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+from kazoo.exceptions import ConnectionLoss
+
+from tests.cli.running import connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
-from tests.support.waiting import wait_for_value
+from tests.support.waiting import wait_for_value, wait_until
 
-TOML = """
-[cell]
-heartbeat_ms = 20
-election_ms = 200
-"""
 PROBE_TIMEOUT_S = 1.0  # that of Kubernetes, unless it is told otherwise
 
 
@@ -28,7 +26,7 @@ def probed(member: ServerProcess) -> tuple[int, str]:
 
 
 def test_a_member_is_ready_while_it_has_a_majority(tmp_path: Path) -> None:
-    cell = CellProcesses(tmp_path, lambda _number: TOML)
+    cell = CellProcesses(tmp_path, lambda _number: "")
     with cell:
         assert [probed(member) for member in cell] == [(200, "ready\n")] * 3
         leader = cell.leader()
@@ -42,3 +40,5 @@ def test_a_member_is_ready_while_it_has_a_majority(tmp_path: Path) -> None:
         assert f"a quorum needs 2 of 3 voters; reachable: member {number}\n" in answer[1]
         follower.start()
         wait_for_value(lambda: probed(left), lambda answer: answer == (200, "ready\n"))
+        with connected(left.address) as client:
+            wait_until(lambda: client.set("/", b"served"), ignoring=ConnectionLoss)

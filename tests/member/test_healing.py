@@ -24,7 +24,7 @@ def assert_back(member):
 
 
 def test_a_wiped_member_votes_again_and_a_lock_is_kept(tmp_path):
-    with CellProcesses(tmp_path, lambda _number: FAST) as cell, connected(cell[0].address) as client:
+    with CellProcesses(tmp_path, lambda _number: "") as cell, connected(cell[0].address) as client:
         write(cell)
         client.Lock("/lock", "holder").acquire()
         cell[1].kill()

@@ -102,7 +102,10 @@ def test_systemd_is_told_of_start_and_stop(tmp_path: Path, size: int, status: st
         environment = {**ENVIRONMENT, "NOTIFY_SOCKET": f"{short}/notify"}
         with running(argv, tmp_path, tmp_path / "out", env=environment) as process:
             assert systemd.recv(1024).decode() == f"READY=1\nSTATUS={status}"
-            assert size or word(port, "ruok") == "imok"
+            if not size:
+                assert word(port, "ruok") == "imok"
+                with client(port) as zk:
+                    assert zk.create("/ready") == "/ready"
             process.send_signal(signal.SIGHUP)
             wait_until(lambda: "received SIGHUP" in (tmp_path / "out").read_text(), ignoring=OSError)
             process.terminate()
