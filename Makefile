@@ -60,6 +60,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 help: ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
+	@echo 'Each part of `make full` is a target too: $(PARTS)'
 
 run: $(VENV)/installed ## run one member: clients on 2181, admin on 127.0.0.1:8080, data in ./znoded-data
 	$(BIN)/twistd --nodaemon --pidfile= znoded $(ARGS)
@@ -77,7 +78,7 @@ coverage: $(VENV)/installed-test ## check that the tests of the pure packages co
 	$(PYTEST) $(BY_TEST) --tier=test $(COVERED:%=tests/%) $(COVERED:%=--cov=znoded/%) --cov-fail-under=100
 
 full: ## run all that CI leaves out, which takes hours; PARTS="servers sim" chooses some, see CONTRIBUTING.md
-	$(MAKE) --jobs=1 --keep-going $(PARTS) $(FULL_SIZES)
+	$(MAKE) --jobs=1 --keep-going $(PARTS) $(FULL_SIZES) $(MAKEOVERRIDES)
 
 units scenarios fixed-seeds planted rare-bugs planted-migration: $(VENV)/installed-test
 	$(PYTEST) $(BY_TEST) --tier=$@
@@ -217,15 +218,12 @@ hooks: $(VENV)/installed-lint ## let git run ruff before each commit and mypy be
 $(BIN)/python:
 	$(PYTHON) -m venv $(VENV)
 
-# pip does not compile an editable install; where Python writes no bytecode, each start would compile it again.
-$(VENV)/installed: $(BIN)/python setup.cfg pyproject.toml constraints.txt
-	$(INSTALL) --editable .
-	$(BIN)/python -m compileall -q znoded
-	touch $@
-
-$(VENV)/installed-test: $(VENV)/installed
-	$(INSTALL) --editable '.[test]'
-	touch $@
+# Where Python writes no bytecode, each start would compile its imports again. pip would compile on one core, and not
+# an editable install. Like pip, this skips a library's files that are for another Python.
+$(VENV)/installed $(VENV)/installed-test: $(BIN)/python setup.cfg pyproject.toml constraints.txt
+	$(INSTALL) --no-compile --editable '.$(if $(filter %-test,$@),[test])'
+	$(BIN)/python -W ignore -m compileall -qq -j0 -x '/tests?/' znoded $(VENV)/lib || true
+	touch $(VENV)/installed $@
 
 $(VENV)/installed-lint: $(VENV)/installed-test
 	$(INSTALL) --editable '.[test,lint]'
