@@ -26,4 +26,4 @@ jobs:
       # pip only warns about the bounds of a package that is installed already.
       - run: .venv/bin/pip install --upgrade $(grep -o '^[a-z][^=]*' constraints.txt)
       - run: .venv/bin/pip list --outdated # what another library holds back
-      - run: make test
+      - run: make --keep-going test ci-tests units servers crash KILLS=20

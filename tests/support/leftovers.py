@@ -14,7 +14,7 @@ import psutil
 
 from tests.support.waiting import wait_until
 
-#: For those that were told to end, and have not yet.
+#: How long a thread or a process may take to exit.
 GRACE_S = 30.0
 #: Descendants inherit it, so that they are recognized after their parent has exited.
 OWNER_VARIABLE = "STARTED_BY_TEST_PROCESS"
@@ -65,7 +65,7 @@ class Leftovers:
 
 
 def _end_threads(threads):
-    """Make each thread exit as soon as it runs Python code again."""
+    """Make each thread exit as soon as it runs Python code again. That may be much later, so the hook stays."""
     report = threading.excepthook
     threading.excepthook = lambda failure: failure.thread in threads or report(failure)
     for thread in threads:
