@@ -349,3 +349,13 @@ def test_a_slice_has_what_fits_and_makes_few_entries_more(fitting: int) -> None:
     with patch.object(log.stored, "slice", wraps=log.stored.slice) as made:
         assert log.slice(1, len(entries) + 1, size_bytes(entries[:fitting])) == entries[: max(fitting, 1)]
     assert sum(end - first for (first, end), _ in made.call_args_list) <= fitting + PORTION_ENTRIES
+
+
+def test_a_change_of_the_configuration_is_not_applied_ahead_of_the_disk() -> None:
+    entries = [*entries_of([1]), Entry(2, 1, EntryKind.CONFIGURATION, b""), *entries_of([1], 3)]
+    log = log_of([])
+    log.append(entries)
+    log.commit_to(3)
+    assert log.take_committed(1000, ahead_of_disk=True) == entries[:1]
+    write(log)
+    assert log.take_committed(1000, ahead_of_disk=True) == entries[1:]

@@ -202,6 +202,16 @@ def test_an_answer_to_a_round_that_never_was_is_noticed() -> None:
         cell.step(HeartbeatResponse(2, 1, 1, 9))
 
 
+def test_a_heartbeat_response_of_an_earlier_term_confirms_no_read() -> None:
+    cell = Cell()
+    cell.elect(1)
+    read(cell, 1, 7)
+    for term, confirmed in [(0, []), (1, [7])]:
+        cell.step(HeartbeatResponse(2, 1, term, 1))
+        cell.settle(lambda _message: False)
+        assert cell.members[1].reads == confirmed
+
+
 def test_a_read_needs_a_quorum() -> None:
     cell = Cell([1, 2, 3, 4, 5])
     cell.elect(1)
