@@ -137,7 +137,7 @@ TARGETS += [
     Target(
         "znoded",
         memory.SIMULATED,
-        ["tests/simulation/test_features.py::test_some_seed_comes_to_each_situation[memory]"],
+        ["tests/simulation/test_sick_members.py::test_a_voters_memory_outlives_a_failover_and_follows_its_reports"],
     ),
     Target("znoded", leases.UNSERVED, ["tests/simulation/test_unserved.py"]),
     Target("znoded", leases.SIMULATED, ["tests/simulation/test_outages.py", "tests/simulation/test_connected.py"]),

@@ -307,3 +307,14 @@ def test_power_cuts_at_a_member_that_is_ahead_of_its_disk_lose_nothing(role):
             run._await("catch-up", lambda: machine.serves and machine.tree.zxid == run.reference.last)
             run.let_pass(0.3)
             run._await("leader", run._has_leader)
+
+
+def test_a_voters_memory_outlives_a_failover_and_follows_its_reports():
+    with cluster() as run:
+        down, memory = run.leader(), run.features.memory
+        run._await("memory in the log", memory._is_logged)
+        down.end()
+        run._await("leader", run.leader)
+        memory._rooms[run.leader().number] *= 2
+        run._await("more memory in the log", lambda: run.leader().tree.voter_memory == memory._rooms)
+        down.start()
