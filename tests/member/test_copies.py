@@ -58,9 +58,10 @@ def test_a_copied_cluster_says_what_it_is_and_its_command_makes_it_independent(t
         for original, member in zip(production, staging, strict=True):
             copy(original, member.data_dir)
         production[0].stop()
-        for member in staging:
+        for member in staging[1], staging[2]:
             member.launch()
         wait_until(lambda: not staging[1].running and not staging[2].running)
+        staging[0].launch()  # earlier, it could connect to the other copies
         assert f"its original answers at {production.peer_addresses[1]}" in staging[1].log()
         wait_until(lambda: "or this data directory is a copy" in staging[0].log())
         assert "connected to member" not in staging[0].log()
