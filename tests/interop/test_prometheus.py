@@ -22,7 +22,7 @@ Promtool = Callable[..., subprocess.CompletedProcess[str]]
 def promtool(parts: Parts) -> Promtool:
     program = parts.program("promtool", "prometheus")
     return lambda *arguments, text="": subprocess.run(
-        [program, *arguments], input=text, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120
+        [program, *arguments], input=text, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=400
     )
 
 

@@ -6,6 +6,7 @@ With `cluster.TLS_VARIABLE` set, every client speaks TLS; with `cluster.PROXIES_
 from __future__ import annotations
 
 import os
+import socket
 import sys
 import threading
 from functools import partialmethod
@@ -16,6 +17,7 @@ import pytest
 
 from tests.interop.kazoo_suite import cluster
 from tests.interop.kazoo_suite.fair_condition import FairCondition
+from tests.support.server_process import free_port
 
 SIZE_VARIABLE = "ZOOKEEPER_CLUSTER_SIZE"
 
@@ -91,6 +93,14 @@ def _time_for_a_restart(request, monkeypatch):
         from kazoo.client import KazooClient
 
         monkeypatch.setattr(KazooClient, "__init__", partialmethod(KazooClient.__init__, timeout=40))
+
+
+@pytest.fixture(autouse=True)
+def _closed_port(request, monkeypatch):
+    """Give this test a closed port. It takes 2181 for one, where `make run` may listen."""
+    if listed_name(request.node) == "test_utils.py::TestCreateTCPConnection::test_slow_connect":
+        connect, port = socket.create_connection, free_port()
+        monkeypatch.setattr(socket, "create_connection", lambda address, timeout: connect((address[0], port), timeout))
 
 
 def pytest_unconfigure() -> None:
