@@ -2,7 +2,6 @@
 
 #: The message of the assertion that fails. Any other failure fails the test, and so does a success.
 REGRESSIONS: dict[str, str] = {
-    "check_config_of_another_machine": "check-config refuses a file whose directories are on another machine",
     "client_keeps_lock_delay_after_outage": "the lost lock was freed without its lock-delay",
     "guard_own_tables_mariadb": "keys refused: uuid, short text, small number, enum, foreign key, constrained",
     "guard_threads_mariadb": "transactions of the only holder raise StaleSnapshot",

@@ -1,4 +1,4 @@
-"""`znoded check-config` fails for a path exactly when the start would, and warns of what would fail later."""
+"""`znoded check-config` warns of a path, and with `--strict` fails for it exactly when the start would."""
 
 import errno
 import socket
@@ -57,6 +57,8 @@ def starts():
 def test_paths(check, tmp_path, text, status, key):
     assert check(text, "--file-only") == (0, "")
     got, said = check(text)
+    assert (got, key in said, said.startswith("warning: ")) == (0, True, bool(key)), said
+    got, said = check(text, "--strict")
     assert (got, key in said, bool(said)) == (status, True, bool(key)), said
     assert [path.name for path in tmp_path.iterdir()] == ["z.toml"]
     assert starts() == (status == 0)
@@ -68,7 +70,7 @@ def test_a_full_disk_passes_and_a_read_only_one_does_not(check, monkeypatch, err
         raise OSError(error, "no")
 
     monkeypatch.setattr(machine_checks.tempfile, "TemporaryFile", fail)
-    status, said = check("")
+    status, said = check("", "--strict")
     assert (status, advice in said) == (bool(advice), True)
 
 
@@ -76,14 +78,20 @@ def test_a_backup_directory_that_hangs_does_not_hold_up_the_start(check, monkeyp
     ended = threading.Event()
     monkeypatch.setattr(machine_checks, "BACKUP_TIMEOUT_S", 0.01)
     monkeypatch.setattr(machine_checks, "_why_not_directory", lambda path: path == "/nfs" and ended.wait())
-    status, said = check("backup.destination = '/nfs'")
+    status, said = check("backup.destination = '/nfs'", "--strict")
     ended.set()
     assert (status, "/nfs does not answer" in said) == (0, True)
 
 
+@pytest.mark.parametrize("option", ["--file-only", "--to-toml"])
+def test_no_option_switches_strict_off(check, option):
+    assert check("data_dir = 'z.toml/data'", option) == (0, "")
+    assert check("data_dir = 'z.toml/data'", option, "--strict")[0] == 1
+
+
 def test_a_port_in_use_is_a_warning(check):
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        status, said = check(f"api.listen = '127.0.0.1:{taken.getsockname()[1]}'")
+        status, said = check(f"api.listen = '127.0.0.1:{taken.getsockname()[1]}'", "--strict")
     assert (status, said.startswith("warning: api.listen"), "in use" in said) == (0, True, True)
 
 

@@ -39,14 +39,23 @@ from znoded.units import counted
 @click.option("--upstream", metavar="ADDRESSES", multiple=True, help="As the option of twistd znoded-proxy.")
 @click.option("--to-toml", "convert", is_flag=True, help="Print the configuration as TOML, passwords included.")
 @click.option("--file-only", is_flag=True, help="FILE is for another machine or user: skip its directories and ports.")
+@click.option("--strict", is_flag=True, help="Fail if a path or port of this machine would fail the start.")
 def check_config(
-    file: str, zoo_cfg: bool, data_dir: str | None, upstream: tuple[str, ...], convert: bool, file_only: bool
+    file: str,
+    zoo_cfg: bool,
+    data_dir: str | None,
+    upstream: tuple[str, ...],
+    convert: bool,
+    file_only: bool,
+    strict: bool,
 ) -> None:
     """Say whether a configuration is usable, where it would listen and what protects each port. Starts nothing.
 
-    It also checks the certificates, and that this user can write every path. So run it as the server's user.
+    It warns of unsuitable certificates, and of paths and ports that this user cannot use on this machine.
     """
     overrides: dict[str, object] = {} if data_dir is None else {"data_dir": data_dir}
+    if strict and file_only:
+        raise click.ClickException("--strict cannot be used with --file-only, which skips what it checks")
     if upstream and zoo_cfg:
         raise click.ClickException("--upstream cannot be used with --zoo-cfg: a proxy reads only TOML")
     if upstream:
@@ -59,10 +68,9 @@ def check_config(
             make_contexts(settings)
         if config.backup and not config.is_proxy:
             check_backup_config(config.backup)
-        findings = [] if convert or file_only else machine_findings(config)
-        if errors := [Problem(each.key, each.message) for each in findings if each.is_error]:
-            advice = "For a file of another machine or user, give --file-only."
-            raise click.ClickException(_printable(f"{ConfigError(file, errors)}\n{advice}"))
+        findings = [] if file_only or (convert and not strict) else machine_findings(config)
+        if errors := [Problem(each.key, each.message) for each in findings if strict and each.is_error]:
+            raise ConfigError(file, errors)
     except (BackupError, ConfigError, TlsFilesError) as error:
         raise click.ClickException(_printable(str(error))) from error
     if convert and config.is_proxy:

@@ -1,6 +1,6 @@
 """Checks a configuration against this machine and this user: the paths that a server writes, and its ports.
 
-The systemd unit runs these checks before each start. So only what would fail that start is an error.
+Only what would fail the start is an error, which `check-config --strict` refuses.
 """
 
 from __future__ import annotations
