@@ -7,6 +7,7 @@ NAME=@NAME@
 PROGRAM=/opt/znoded/bin/znoded
 ETC=/etc/znoded
 STATE=/var/lib/znoded
+LOGS=/var/log/znoded
 BACKUPS=/var/backups/znoded
 UNIT=/etc/systemd/system/znoded.service
 
@@ -27,6 +28,16 @@ put() {
     chgrp znoded "$ETC/$1.new"
     sync "$ETC/$1.new"
     mv "$ETC/$1.new" "$ETC/$1"
+}
+
+# Fails for a path that would fail the start. The unit has no --strict, so that it also starts earlier releases.
+check_paths() {
+    [ ! -e "$UNIT.d" ] || return 0 # a drop-in may make further directories
+    mkdir -p "$LOGS"               # systemd gives it to the server's user
+    # Release 0.6 does not know the option, and exits with 2.
+    report=$("$PROGRAM" check-config --strict "$ETC/znoded.toml" 2>&1) || [ $? = 2 ] ||
+        fail "$report
+$NAME is installed, but not started. Correct the cause above, and run this again."
 }
 
 case "$*" in
@@ -69,7 +80,7 @@ sync --file-system "$ETC"
 if systemctl is-active --quiet znoded; then
     echo "$NAME is running, and uses these certificates for new connections."
     ! $replace || echo "To apply the configuration, run this on one machine at a time: systemctl restart znoded"
-elif systemctl start znoded; then
+elif check_paths && systemctl start znoded; then
     echo "$NAME is running, and starts at boot. Its log: journalctl -u znoded"
 else
     journalctl --no-pager --lines=20 --unit=znoded >&2

@@ -5,6 +5,7 @@ import stat
 
 import pytest
 
+from tests.support.bundles import Operator
 from znoded.command import main
 from znoded.config import load_toml
 
@@ -33,6 +34,18 @@ def test_each_bundle_has_only_its_own_key_and_is_usable_wherever_it_is(tmp_path,
         assert (out.count("certificate required"), err) == (out.count("every interface"), "")
         assert f"In zone {zone}" in out
         assert ("znoded proxy --config" in (bundle / "znoded.service").read_text()) == (name == "proxy-1")
+
+
+def test_the_installer_starts_a_server_only_once_its_paths_are_there(tmp_path):
+    install = "tar -c member-1 | ssh zk1.example 'tar -x && sudo sh member-1/install.sh'"
+    with Operator(tmp_path) as operator:
+        operator.run("znoded init c --hosts zk1.example")
+        file = tmp_path / "c/member-1/znoded.toml"
+        file.write_text(f'audit = {{enabled = true, file = "{tmp_path}/audit/log"}}\n{file.read_text()}')
+        assert "audit.file: cannot write" in operator.run(f"! {install}", "c")
+        assert not list(tmp_path.glob("machines/*/journal"))
+        (tmp_path / "audit").mkdir()
+        assert "is running" in operator.run(install, "c")
 
 
 def test_an_option_s_path_starts_at_the_working_directory(tmp_path, monkeypatch):
