@@ -13,7 +13,7 @@ import click
 
 from znoded.backup.store import BackupError
 from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
-from znoded.cli.output import print_json, printable
+from znoded.cli.output import print_json, printable, warn
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.feature_level import UpgradeNeeded
@@ -23,7 +23,7 @@ from znoded.units import counted
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, Header
-from znoded.zab_raft.replica.startup.neighbours import check_place
+from znoded.zab_raft.replica.startup.neighbours import neighbours
 from znoded.zab_raft.replica.startup.unused import erase_if_unused
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
 from znoded.zab_raft.storage.crash_probe import probe
@@ -54,7 +54,7 @@ def restore(
     """
     try:
         with interrupted_by_sigterm():
-            check_place(data_dir, OfflineTree)
+            warn_of_neighbours(data_dir)
             erase_if_unused(data_dir, OfflineTree())
             if is_data_directory(file):
                 seed_from_directory(file, data_dir, member, "restore", log_dir)
@@ -70,6 +70,12 @@ def restore(
     click.echo(f"restored {restored} into {data_dir}")
     click.echo("Start a standalone server on it, or all members of a cluster; the other data directories must be empty")
     click.echo("or restored too.")
+
+
+def warn_of_neighbours(data_dir: str) -> None:
+    """Name the data directories one level away, which the server's file may name instead of the new one."""
+    for path in neighbours(data_dir):
+        warn(f"warning: {path} is a data directory too; a server whose data_dir is that will not use {data_dir}")
 
 
 def _from_archive(source: BackupSource, data_dir: str, member: int | None) -> str:

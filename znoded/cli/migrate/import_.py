@@ -6,6 +6,7 @@ from contextlib import ExitStack
 
 import click
 
+from znoded.cli.backup.restore import warn_of_neighbours
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.config import Config, ConfigError, load_toml, parse
@@ -15,7 +16,6 @@ from znoded.migrate.files.findings import findings
 from znoded.migrate.files.importer import Import, Source, is_within
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
-from znoded.zab_raft.replica.startup.neighbours import check_place
 from znoded.zab_raft.replica.startup.unused import erase_if_unused, is_unused_at
 from znoded.zab_raft.storage.seed import check_unused
 
@@ -65,7 +65,7 @@ def _check_target(data_dir: str, *sources: str | None) -> None:
     for source in filter(None, sources):
         if is_within(data_dir, source):
             raise MigrationError(f"{data_dir} is inside ZooKeeper's directory {source}; name another --data-dir")
-    check_place(data_dir, OfflineTree)
+    warn_of_neighbours(data_dir)
     if not is_unused_at(data_dir, OfflineTree()):
         check_unused(data_dir)
 

@@ -38,7 +38,7 @@ def why_not_here(path: str, new_machine: Callable[[], OfflineMachine]) -> str:
 
 
 def check_place(path: str, new_machine: Callable[[], OfflineMachine]) -> None:
-    """Raise DirectoryError if a restore or an import would put a second tree directly above or below another."""
+    """Raise DirectoryError if the import at a start would put a second tree directly above or below another."""
     if why := why_not_here(path, new_machine):
         raise DirectoryError(why)
 
