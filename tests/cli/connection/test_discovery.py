@@ -2,6 +2,7 @@
 
 import shutil
 from contextlib import closing
+from functools import partial
 
 import click
 import pytest
@@ -69,10 +70,38 @@ def test_a_flag_names_the_cluster_also_when_that_is_down(production, trial):
 def test_a_forgotten_variable_does_not_redirect_a_change(production, trial, monkeypatch):
     znoded = Znoded(admin_port=production.admin_port)
     monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", trial.address)
-    assert "different clusters" in znoded.fails("rm", "/name")
+    for each in znoded, Znoded(admin_port=free_port()):
+        assert f"using the server at {trial.address}; ZNODED_ADMIN" in each("create", "/local").err
+        assert ["local" in Znoded(at.address).json("ls") for at in (trial, production)] == [True, False]
+        assert each.ok("get", "/name", "--data-dir", trial.data_dir) == "trial"
+        each.ok("rm", "--recursive", "/local")
+        each.fails("revert", "/name", "--to", 1, "--yes")
+    assert znoded.ok("get", "/name", "--data-dir", production.data_dir) == "production"
     assert znoded.ok("get", "/name", "--admin", production.admin_url) == "production"
     monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", f"127.0.0.1:{free_port()}")
     assert znoded.ok("get", "/name") == "production"
+
+
+def test_a_change_names_the_cluster_that_only_the_admin_variable_chose(production, monkeypatch):
+    monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", f"127.0.0.1:{free_port()}")
+    znoded, token = Znoded(admin_port=production.admin_port), ("--data-dir", production.data_dir)
+    notice = f"ZNODED_ADMIN selects cluster {znoded.json('whoami')['cluster_id']} at 127.0.0.1:{production.admin_port}"
+    for command in "create /n", "set /n v", "acl /n world:anyone:r", "rm /n", "tenant set n", "tenant remove n":
+        assert znoded(*command.split(), *token).err.count(notice) == 1, command
+    assert notice in znoded("alarms", "clear", *token).err
+    for command in "get /name", "acl /name", "alarms list", f"create /m --admin {production.admin_url}":
+        assert znoded(*command.split()).err == "", command
+
+
+def test_an_admin_command_prefers_its_own_variable(production, trial, tmp_path, monkeypatch):
+    backup = "backup", tmp_path / "b", "--data-dir", production.data_dir
+    monkeypatch.setattr(zk_client, "DEFAULT_URL", production.admin_url)
+    monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", production.address)
+    for znoded in Znoded(trial.address, production.admin_port), Znoded(trial.address):
+        done = znoded(*backup)
+        assert (done.status, "and not ZNODED_HOSTS" in done.err) == (0, True), done
+        assert "different clusters" in znoded.fails(*backup, "--hosts", trial.address)
+    assert "cannot connect" in Znoded(f"127.0.0.1:{free_port()}").fails("alarms", "list")
 
 
 def test_the_password_of_a_profile_stays_in_its_cluster(production, trial, tmp_path):
@@ -88,29 +117,43 @@ def test_the_password_of_a_profile_stays_in_its_cluster(production, trial, tmp_p
         assert (Znoded().ok(*command), b"unproven" in port.sent) == ("production", False)
 
 
-def test_an_address_that_changes_its_cluster_gets_no_login(production, trial):
+@pytest.mark.parametrize("waits", [False, True])
+def test_an_address_that_changes_its_cluster_gets_no_login(production, trial, waits):
     with Tap(production.port) as port, Tap(production.admin_port) as listener:
         connection = Connection(f"{port.address},{production.address}", LOGIN[1], admin_urls=listener.address)
         assert connection.admin.url.endswith(listener.address)
         port.target, listener.target = trial.port, trial.admin_port
         listener.sent.clear()
         assert connection.admin.json("GET", "/cluster/listeners")["cluster_id"] == connection.cluster.cluster_id
-        with connection.open(connection.addresses) as client:
+        with connection.open(connection.addresses, waits=waits) as client:
             assert client.get("/name")[0] == b"production"
     assert (b"secret" in port.sent, b"Authorization" in listener.sent) == (False, False)
 
 
-def test_only_an_observer_follows_a_cluster_that_was_replaced_as_a_whole(production, trial, capsys):
+def test_only_a_waiting_command_follows_a_cluster_that_was_replaced_as_a_whole(production, trial, capsys):
     with Tap(production.port) as port:
         connection, writer = Connection(port.address), Connection(port.address)
         assert connection.ask_cluster_id() == writer.ask_cluster_id()
-        connection.cluster.follows_replacement = True
         port.target = trial.port
-        with connection.open() as client:
+        with connection.open(waits=True) as client:
             assert client.get("/name")[0] == b"trial"
         assert "has replaced cluster" in capsys.readouterr().err
         with pytest.raises(click.ClickException, match="different clusters"), writer.open():
             pass
+
+
+def test_the_login_of_a_profile_follows_only_the_profile_to_a_new_cluster(production, trial, tmp_path):
+    with Tap(production.port) as own, Tap(production.port) as tunnel:
+        (profile := tmp_path / "p.toml").write_text(f"hosts = '{own.address}'\nauth = 'digest:ann:secret'")
+        connection = connection_of({"profile": str(profile), "hosts": tunnel.address})
+        connection.ask_cluster_id()
+        tunnel.target = trial.port
+        with pytest.raises(click.ClickException, match="different clusters"), connection.open(waits=True):
+            pass
+        assert b"secret" not in tunnel.sent
+        own.target = trial.port
+        with connection.open(waits=True) as client:
+            assert client.get("/name")[0] == b"trial"
 
 
 def test_hosts_that_are_down_are_not_called_healthy(trial):
@@ -143,9 +186,15 @@ def test_zookeeper_is_another_cluster_unless_it_is_being_migrated():
 
 
 def test_a_login_that_needs_tls_goes_only_to_a_listener_that_has_it_or_was_given():
-    listener = Connection(auth=LOGIN[1], tls=True)._listener
+    def judged(connection, url, option=""):
+        found = connection._listener(url, option)
+        connection.cluster.add(url, Server("01"))  # a known listener is not asked
+        connection._admin_discovery._drawbacks(found, Server("01"))
+        return found
+
+    listener = partial(judged, Connection(auth=LOGIN[1], tls=True))
     assert not listener("http://zk1.example").authorization
-    remote = connection_of({"auth": LOGIN[1], "admin_urls": "https://zk1.example"})._listener
+    remote = partial(judged, connection_of({"auth": LOGIN[1], "admin_urls": "https://zk1.example"}))
     assert [bool(each("http://127.0.0.1").authorization) for each in (listener, remote)] == [True, False]
     assert listener("https://zk1.example").authorization
     assert listener("http://zk1.example", "--admin").authorization

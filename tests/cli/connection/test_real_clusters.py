@@ -231,6 +231,13 @@ def test_lost_redundancy_and_a_lost_quorum_are_named(tmp_path, monkeypatch):
         wait_until(lambda: all("tolerates 1 more failure" in headline(each) for each in (by_admin, by_hosts)))
         first.kill()
         wait_until(lambda: all("no redundancy" in headline(each) for each in (by_admin, by_hosts)))
+        listed = Znoded(f"{leader.address},{second.address}")
+        assert [listed("status", *more).status for more in ([], ["--strict"], ["--admin", leader.admin_url])] == [
+            0,
+            1,
+            1,
+        ]
+        assert Znoded(f"{leader.address},localhost:{first.port}")("status").status == 1
         second.kill()
         wait_until(lambda: all("no quorum" in headline(each) for each in (by_admin, by_hosts)))
         message = by_hosts.fails("ls", "--timeout", 2)

@@ -24,6 +24,7 @@ from znoded.cli.cluster.cluster_view import ClusterView, MemberView, figures_of,
 from znoded.cli.cluster.probe import run_probe
 from znoded.cli.cluster.transfer_leader import TRANSFER_TIMEOUT_S
 from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import ERRORS, Connection, about, checked_path
 from znoded.cli.output import Coloured, json_option, print_json, print_line, print_table, session_text, warn
@@ -172,7 +173,8 @@ def drill(
     """
     path = checked_path(path)
     _refuse_unused(probe)
-    connection = replace(connection, is_admin_variable=bool(connection.hosts))  # it never uses the default hosts
+    if connection.named_by is NamedBy.BOTH:  # a probe must not depend on the admin listener
+        connection = replace(connection, is_admin_variable=True)
     if probe:
         return run_probe(connection, path, listen, interval_s, count, as_json)
     admin = connection.admin
@@ -224,7 +226,7 @@ def _require_redundancy(view: ClusterView) -> MemberView:
 def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
     """A running client at each host. Their sessions and znodes are removed afterwards, whatever happens."""
     hosts = connection.probed_addresses()
-    with connection.open(hosts) as client, about(root):
+    with connection.open(hosts, writes=True) as client, about(root):
         connection.require_same_cluster(client)
         connection.result(client.create_async(root))
         try:

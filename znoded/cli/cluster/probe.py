@@ -33,7 +33,7 @@ def take_lock(connection: Connection, lock: str) -> float:
     while it is disconnected.
     """
     result, hosts = connection.result, connection.probed_addresses()
-    with connection.open(random.sample(hosts, len(hosts))) as client, about(lock):
+    with connection.open(random.sample(hosts, len(hosts)), writes=True, waits=True) as client, about(lock):
         for tries_left in reversed(range(QUEUE_TRIES)):
             with suppress(NodeExistsError):
                 result(client.create_async(lock))
@@ -61,7 +61,6 @@ def run_probe(
 ) -> int:
     """Probe `count` times, or until interrupted. Returns 1 if a probe failed."""
     connection.check()
-    connection.cluster.follows_replacement = True
     registry = CollectorRegistry()
     up = Gauge("znoded_probe_up", "1 if the last probe succeeded", registry=registry)
     attempts = Counter("znoded_probe_attempts", "Probes", ["result"], registry=registry)

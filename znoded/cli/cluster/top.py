@@ -19,7 +19,7 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
-from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_listener import TIMEOUT_S
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import Connection, checked_path
@@ -43,29 +43,30 @@ NARROW_COLUMNS, NARROW_CELL = 120, 16
 class _Source:
     """Asks for reports. In a live view, `keep_asking` runs in a thread, so that keys and a resize need not wait."""
 
-    admin: AdminClient
+    connection: Connection
     query: dict[str, Any]
-    chroot: str
     report: Any = None
     error: str = ""
 
-    def ask(self) -> None:
+    def ask(self, connection: Connection) -> None:
+        admin = connection.admin
         timeout_s = self.query["interval_ms"] / 1000 + TIMEOUT_S
-        report = self.admin.json_if_found("GET", f"/load?{urlencode(self.query)}", timeout_s=timeout_s)
+        report = admin.json_if_found("GET", f"/load?{urlencode(self.query)}", timeout_s=timeout_s)
         if report is None:
-            raise AdminError(f"{self.admin.url} has no /load: top needs the admin listener of a znoded newer than 0.4")
+            raise AdminError(f"{admin.url} has no /load: top needs the admin listener of a znoded newer than 0.4")
         for named in (report, *report["paths"]):
-            named["path"] = named["path"].removeprefix(self.chroot) or "/"
-        self.report = report
+            named["path"] = named["path"].removeprefix(connection.chroot) or "/"
+        self.connection, self.report, self.error = connection, report, ""
 
     def keep_asking(self) -> None:
         while True:
             try:
-                self.ask()
-                self.error = ""
+                self.ask(self.connection)
             except click.ClickException as error:
                 self.error = error.message
                 time.sleep(1)
+                with suppress(click.ClickException):  # the cluster may have a new id, as after a recovery
+                    self.ask(self.connection.afresh())
 
 
 @click.command()
@@ -98,10 +99,9 @@ def top(
         "limit": limit or (100 if is_live else ROWS),
         "interval_ms": round(interval * 1000),
     }
-    listener = connection.admin
-    source = _Source(listener, query if depth is None else {**query, "depth": depth}, connection.chroot)
-    source.ask()
-    tree, path = PastTree(connection, listener, None), checked_path(path)
+    source = _Source(connection, query if depth is None else {**query, "depth": depth})
+    source.ask(connection)
+    tree, path = PastTree(connection, connection.admin, None), checked_path(path)
     is_idle = not any(source.report["total"].values())
     absent = f"{path}: no such znode{path_hint(tree, path)}" if is_idle and is_missing(tree, path) else ""
     if absent:

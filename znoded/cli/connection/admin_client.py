@@ -21,7 +21,10 @@ Listeners = Callable[[float, list[AdminError]], Iterable[tuple[Listener, str]]]
 class AdminClient:
     """Each request first checks the cluster's id, on the same connection. Methods raise AdminError or OtherCluster."""
 
-    def __init__(self, listeners: Listeners, timeout_s: float = TIMEOUT_S) -> None:
+    def __init__(
+        self, listeners: Listeners, timeout_s: float = TIMEOUT_S, on_change: Callable[[], None] = lambda: None
+    ) -> None:
+        self._on_change = on_change
         self._listeners = listeners
         self._timeout_s = timeout_s
         self._current: tuple[Listener, str] | None = None
@@ -81,6 +84,7 @@ class AdminClient:
     ) -> T:
         failures: list[AdminError] = []
         asked: set[object] = set()
+        is_change = method != "GET" and not path.startswith(REPEATABLE_POSTS)
         for (listener, cluster_id), connect_timeout_s in self._choices(min(timeout_s, self._timeout_s), failures):
             try:
                 connection, server = listener.connect(connect_timeout_s)
@@ -95,9 +99,12 @@ class AdminClient:
             asked.add(key)
             self._current = listener, cluster_id
             try:
-                return read(listener, listener.request(connection, method, path, body, timeout_s))
+                response = listener.request(connection, method, path, body, timeout_s)
+                if is_change:
+                    self._on_change()
+                return read(listener, response)
             except AdminError as error:
-                if not error.status and method != "GET" and not path.startswith(REPEATABLE_POSTS):
+                if not error.status and is_change:
                     raise AdminError(f"{error.message}; the change may have been made") from error
                 is_proxy = error.status == HTTPStatus.MISDIRECTED_REQUEST and not listener.is_given
                 if error.status in REFUSALS and listener.has_token and (failures or not listener.is_given):

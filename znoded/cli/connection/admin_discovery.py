@@ -6,20 +6,20 @@ import json
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, as_completed, wait
-from contextlib import AbstractContextManager, closing, suppress
+from contextlib import suppress
 from enum import Enum, auto
 from functools import partial
-from typing import Any
-from urllib.parse import urlsplit
 
 import click
 
-from znoded.addresses import Address, is_loopback
+from znoded.addresses import Address
 from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
-from znoded.cli.connection.discovery import Discovery, OtherCluster, in_background
-from znoded.cli.connection.servers import Server, parse_server
-from znoded.cli.output import session_text, warn
+from znoded.cli.connection.discovery import Discovery, in_background
+from znoded.cli.connection.old_releases import OpenSession, is_vouched_for, knows_session
+from znoded.cli.connection.servers import OtherCluster, Server, parse_server
+from znoded.cli.connection.trust import Origin, PlainHttp, Proof, Trust, trust
+from znoded.cli.output import warn
 
 
 class NamedBy(Enum):
@@ -29,11 +29,6 @@ class NamedBy(Enum):
     ADMIN = auto()
     BOTH = auto()
     DEFAULTS = auto()
-
-
-def session_route(client: Any) -> str:
-    """The route that shows a Kazoo client's session, and answers 404 at any other cluster."""
-    return f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}"
 
 
 class AdminDiscovery:
@@ -46,13 +41,15 @@ class AdminDiscovery:
         named_by: NamedBy,
         token_member: int | None,
         listener_at: Callable[[str], Listener],
-        open_session: Callable[[], AbstractContextManager[Any]],
+        plain_http: Callable[[Listener], PlainHttp | None],
+        open_session: OpenSession,
     ) -> None:
         self._cluster = cluster
         self._given = given
         self._named_by = named_by
         self._token_member = token_member
         self._listener_at = listener_at
+        self._plain_http = plain_http
         self._open_session = open_session
 
     def listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
@@ -109,6 +106,7 @@ class AdminDiscovery:
 
     def _drawbacks(self, listener: Listener, server: Server) -> tuple[bool, ...]:
         """What speaks for another listener, the gravest first. Raises AdminError if this one must not be used."""
+        cluster = self._cluster
         names_cluster = listener.is_given and self._named_by is not NamedBy.HOSTS
         try:
             is_proven = self._is_proven(listener, server, names_cluster)
@@ -119,10 +117,16 @@ class AdminDiscovery:
                 warn(f"not using {listener.url}: it belongs to another cluster than the hosts")
                 self._given = [each for each in self._given if each is not listener]
             raise AdminError(error.message) from error
-        if not is_proven and (self._cluster.pinned_id or not (names_cluster or self._is_vouched_for(listener, server))):
+        is_vouched = not server.cluster_id and is_vouched_for(listener, cluster.servers, self._token_member is not None)
+        origin = Origin.NAMED if names_cluster else Origin.GIVEN if listener.is_given else Origin.DISCOVERED
+        proof = Proof.CERTAIN if is_proven else Proof.VOUCHED if is_vouched else Proof.NONE
+        verdict = trust(origin, proof, bool(cluster.pinned_id), self._plain_http(listener))
+        if verdict is Trust.REFUSED:
             raise AdminError(f"{listener.url} cannot be shown to be of this cluster")
-        if is_proven and listener.url not in self._cluster.sources and not self._cluster.members:
-            self._cluster.add(listener.url, _describe(listener, server))
+        if verdict is Trust.ANONYMOUS and listener.authorization:
+            listener.authorization = ""
+        if is_proven and listener.url not in cluster.sources and not cluster.members:
+            cluster.add(listener.url, _describe(listener, server))
         if listener.is_given and (server.is_proxy or (self._named_by is NamedBy.ADMIN and len(self._given) == 1)):
             return ()  # the user wants this server's view
         return not is_proven, self._token_member not in (None, server.member), not server.has_leader
@@ -138,26 +142,8 @@ class AdminDiscovery:
             if self._named_by is NamedBy.BOTH and not cluster.sources:
                 warn(f"no host answers, so {listener.url} may be of a different cluster than the hosts")
             return names_cluster
-        if not any(each.has_leader for each in hosts.values()):
-            return False
-        try:  # znoded 0.5 shows no id, but only its own cluster knows a session
-            with self._open_session() as client:
-                route = session_route(client)
-                return route.partition("=")[2] in str(_get(listener, route, login=False))
-        except click.ClickException as error:
-            if isinstance(error, AdminError) and error.code == "no_session":
-                raise OtherCluster(str(next(iter(hosts))), listener.url) from error
-            return False
-
-    def _is_vouched_for(self, listener: Listener, server: Server) -> bool:
-        """Whether a znoded 0.5 names this listener at its own host, or on the machine that has a data directory."""
-        port = urlsplit(listener.url).port
-        for address, each in self._cluster.servers.items():
-            is_here = is_loopback(listener.host) and (is_loopback(address.host) or self._token_member is not None)
-            is_named = not each.cluster_id and any(at.port == port for at in each.listeners.values())
-            if is_named and (is_here or listener.host == address.host):
-                return not server.cluster_id
-        return False
+        is_serving = any(each.has_leader for each in hosts.values())
+        return is_serving and knows_session(listener, next(iter(hosts)), self._open_session)
 
 
 def _identity(listener: Listener, timeout_s: float) -> Server:
@@ -170,13 +156,8 @@ def _describe(listener: Listener, identity: Server) -> Server:
     """The server with its listeners and the other members, as far as it tells. Of 0.5 it has the client ports."""
     with suppress(AdminError, AttributeError, TypeError):
         if identity.is_znoded:
-            return parse_server(json.dumps(_get(listener, "/cluster/listeners")).encode(), listener.host) or identity
-        settings = _get(listener, "/commands/conf")
+            return parse_server(json.dumps(listener.get("/cluster/listeners")).encode(), listener.host) or identity
+        settings = listener.get("/commands/conf")
         ports = {"client": settings.get("client_port", -1), "client_tls": settings.get("secureClientPort", -1)}
         return Server(listeners={kind: Address(listener.host, port) for kind, port in ports.items() if port > 0})
     return identity
-
-
-def _get(listener: Listener, path: str, login: bool = True) -> Any:
-    with closing(listener.connect(DIAGNOSIS_TIMEOUT_S)[0]) as connection:
-        return listener.decode(listener.request(connection, "GET", path, None, DIAGNOSIS_TIMEOUT_S, login), path)

@@ -18,6 +18,7 @@ import click
 
 from znoded.addresses import Address
 from znoded.cli.connection.credentials import NEGOTIATE
+from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server, parse_server
 from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.cli.output import printable
@@ -110,6 +111,11 @@ class Listener:
             reason = f"it needs your login, but has no TLS; --admin {self.url} sends the login there in clear text"
         route = path.partition("?")[0]
         raise AdminError(f"{self.url}{route} answers {response.status}: {reason}", response.status, code)
+
+    def get(self, path: str, login: bool = True) -> Any:
+        """The JSON of a route that answers at once. Raises AdminError."""
+        with closing(self.connect(DIAGNOSIS_TIMEOUT_S)[0]) as connection:
+            return self.decode(self.request(connection, "GET", path, None, DIAGNOSIS_TIMEOUT_S, login), path)
 
     def _send(
         self, connection: HTTPConnection, method: str, path: str, body: str | None, headers: dict[str, str]

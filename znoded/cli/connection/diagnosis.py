@@ -60,7 +60,8 @@ def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | Non
     if "not in the whitelist" in answer:
         return f"{seen}, and does not allow srvr, which would tell why (see its log)"
     if "Mode: " in answer:
-        return f"{seen}, although it runs: no quorum, a connection limit, or a required login (see its log)"
+        causes = "no quorum, a connection limit, a required login, or older data than this client has seen"
+        return f"{seen}, although it runs: {causes} (see its log)"
     with suppress(OSError):
         if context and ask_word(address, b"srvr", DIAGNOSIS_TIMEOUT_S):
             return "this port does not use TLS; leave out the TLS options"

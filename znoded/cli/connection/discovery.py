@@ -11,24 +11,17 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
-import click
-
 from znoded.addresses import Address
-from znoded.cli.connection.servers import Dial, Server, ask_server, denies
-from znoded.cli.output import printable, warn
+from znoded.cli.connection.old_releases import check_by_probe
+from znoded.cli.connection.servers import Dial, OtherCluster, Server, ask_server
+from znoded.cli.connection.trust import Origin, Proof, Trust, trust
+from znoded.cli.output import warn
 from znoded.word_client import ASK_IDENTITY, ASK_MEMBERS, connect
 
 T = TypeVar("T")
 
 #: How long the other hosts are waited for after the first has answered.
 STRAGGLER_WAIT_S = 0.5
-
-
-class OtherCluster(click.ClickException):
-    """Two addresses or files that a command would join are of different clusters."""
-
-    def __init__(self, first: str, second: str) -> None:
-        super().__init__(printable(f"different clusters: {second} is not of the cluster of {first}"))
 
 
 def in_background(work: Callable[[], T]) -> Future[T]:
@@ -57,8 +50,10 @@ class Discovery:
         self.pinned_id = pinned_id
         #: The hosts, admin listeners and files that the user named and that were accepted, by their names in messages.
         self.sources: dict[str, Server] = {}
-        #: For a command that only observes: go on at a cluster that has taken this one's place.
-        self.follows_replacement = False
+        #: The client ports that `recognize` has seen in the cluster.
+        self.recognized: set[Address] = set()
+        #: What a new start has found, if the latest connection was allowed only for that.
+        self._successor: Discovery | None = None
         self._answers: dict[Address, Future[Server]] = {}
 
     @property
@@ -94,26 +89,17 @@ class Discovery:
         """Ask all hosts at once, unless one has answered before. Raises OtherCluster."""
         if not self.servers:
             if all(each.done() and each.exception() for each in self._answers.values()):
-                self._answers = self._ask_all()
-            self._wait(self._answers, wait_s)
-        for address, server in _answered(self._answers).items():
+                self._answers = {each: in_background(partial(self._ask, each, self._tls())) for each in self._hosts}
+            answers = self._answers.values()
+            with suppress(TimeoutError):
+                if any(not each.exception() for each in as_completed(answers, min(wait_s, self._timeout_s))):
+                    wait(answers, STRAGGLER_WAIT_S)
+        for address, server in without_remnants(_answered(self._answers), len(self._hosts)).items():
             self.add(str(address), server)
         for address, server in self.servers.items():
             with suppress(OSError):
-                self._confirm(address, server, partial(connect, address, self._timeout_s, self._tls(), address.host))
-
-    def _confirm(self, address: Address, server: Server, dial: Dial) -> None:
-        """Raise OtherCluster if a serving znoded 0.5, which shows no id, does not recognize the cluster's."""
-        if server.answers_probe and self.cluster_id and denies(dial, self.cluster_id):
-            raise OtherCluster(f"the other options (cluster {self.cluster_id})", str(address))
-
-    def _ask_all(self) -> dict[Address, Future[Server]]:
-        return {each: in_background(partial(self._ask, each, self._tls())) for each in self._hosts}
-
-    def _wait(self, answers: dict[Address, Future[Server]], wait_s: float) -> None:
-        with suppress(TimeoutError):
-            if any(not each.exception() for each in as_completed(answers.values(), min(wait_s, self._timeout_s))):
-                wait(answers.values(), STRAGGLER_WAIT_S)
+                dial = partial(connect, address, self._timeout_s, self._tls(), address.host)
+                check_by_probe(address, server, dial, self.cluster_id)
 
     def _ask(self, address: Address, tls: ssl.SSLContext | None) -> Server:
         """One name may stand for all members, so the first of its addresses to answer counts."""
@@ -122,37 +108,51 @@ class Discovery:
         answers = [in_background(partial(ask_server, dial, address.host, ASK_MEMBERS)) for dial in dials]
         return next((each for each in as_completed(answers) if not each.exception()), answers[0]).result()
 
+    def recognize(self, address: Address) -> None:
+        """Note a client port that a server has named, if it shows the cluster's id from here. Raises OSError."""
+        if address not in self.recognized and self._ask(address, self._tls()).cluster_id == self.cluster_id:
+            self.recognized.add(address)
+
     def failures(self) -> dict[Address, BaseException]:
         """Why each of the hosts that were asked has not answered."""
         silent = {address: each for address, each in self._answers.items() if address not in self.servers}
         return {address: (each.done() and each.exception()) or TimeoutError() for address, each in silent.items()}
 
-    def verify(self, address: Address, dial: Dial) -> None:
-        """Raise OSError unless a client port may get the login. Called before each connection of a session."""
+    def verify(self, address: Address, dial: Dial, rediscover: Callable[[Address], Discovery | None] | None) -> None:
+        """Raise OSError unless a client port may get the login. Called before each connection of a session.
+
+        A port of another cluster passes if `rediscover` finds that the command's options now lead to that cluster.
+        """
+        self._successor = None
         if not self.cluster_id:
             return
         server = ask_server(dial, address.host, ASK_IDENTITY)
         try:
             self.check(str(address), server)
-            self._confirm(address, server, dial)
+            check_by_probe(address, server, dial, self.cluster_id)
         except OtherCluster as error:
-            if not (server.cluster_id and self._follow_replacement(address, server)):
+            found = rediscover(address) if rediscover else None
+            if not (found and found.cluster_id == server.cluster_id and (found.cluster_id or address in found.servers)):
                 raise ConnectionRefusedError(0, f"refused: {error.message}") from error
-        if not server.cluster_id and (self.pinned_id or (address not in self._hosts and self.members)):
+            self._successor = found
+        origin = Origin.NAMED if address in self._hosts else Origin.DISCOVERED
+        proof = Proof.CERTAIN if server.cluster_id else Proof.NONE if self.members else Proof.VOUCHED
+        if trust(origin, proof, bool(self.pinned_id)) is not Trust.LOGIN:
             raise ConnectionRefusedError(0, "refused: it shows no cluster id")
 
-    def _follow_replacement(self, address: Address, server: Server) -> bool:
-        """Go on if most of the hosts, and all that answer, have one new id: after a restore or a tenant's move."""
-        if not self.follows_replacement or self.pinned_id or address not in self.servers:
-            return False
-        answers = self._ask_all()
-        self._wait(answers, self._timeout_s)
-        found = _answered(answers)
-        if 2 * len(found) <= len(self.servers) or any(map(server.differs_from, found.values())):
-            return False
-        warn(f"{_with_id(str(address), server)} has replaced cluster {self.cluster_id}")
-        self._answers, self.sources = answers, {str(each): new for each, new in found.items()}
-        return True
+    def on_connected(self) -> None:
+        """Change to the cluster that has accepted the session. Until one does, the old one may still return."""
+        if found := self._successor:
+            old_id = self.cluster_id
+            self.pinned_id, self.sources, self._answers = found.pinned_id, found.sources, found._answers
+            warn(f"cluster {self.cluster_id or 'without an id'} has replaced cluster {old_id}")
+
+
+def without_remnants(answers: dict[Address, Server], host_count: int) -> dict[Address, Server]:
+    """Leave out a leaderless minority of the hosts if another cluster serves, as after a recovery."""
+    serving = [each for each in answers.values() if each.has_leader]
+    kept = {at: each for at, each in answers.items() if each.has_leader or not any(map(each.differs_from, serving))}
+    return kept if 2 * (len(answers) - len(kept)) < host_count else answers
 
 
 def _answered(answers: dict[Address, Future[Server]]) -> dict[Address, Server]:

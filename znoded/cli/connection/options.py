@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
 from collections.abc import Callable, Mapping
+from contextlib import redirect_stderr, suppress
 from dataclasses import replace
 from functools import wraps
 from typing import Any
@@ -12,9 +14,12 @@ from typing import Any
 import click
 
 from znoded.cli.completion import safe_to_offer
+from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.admin_listener import DEFAULT_URL
 from znoded.cli.connection.profile import profile_names, read_profile
+from znoded.cli.connection.servers import OtherCluster
+from znoded.cli.connection.trust import Origin, Proof, Trust, trust
 from znoded.cli.connection.zk_client import DEFAULT_HOSTS, Command, Connection, checked_path
 from znoded.cli.output import stacked, warn
 from znoded.cli.seconds import Seconds
@@ -122,9 +127,11 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
         return connection
     rest = {key: value for key, value in stored.items() if key not in logins}
     anonymous = Connection(**_overlaid(rest, flags), named_by=connection.named_by)
-    cluster_id = Connection(**rest, named_by=_named_by(rest)).ask_cluster_id()
-    if cluster_id and cluster_id == anonymous.ask_cluster_id():
-        return replace(connection, cluster_id=cluster_id)
+    own = Connection(**rest, named_by=_named_by(rest))
+    cluster_id = own.ask_cluster_id()
+    proof = Proof.CERTAIN if cluster_id and cluster_id == anonymous.ask_cluster_id() else Proof.NONE
+    if trust(Origin.OUTSIDE_PROFILE, proof, is_pinned=False) is Trust.LOGIN:
+        return replace(connection, cluster_id=cluster_id, profile_cluster=own)
     warn(f"not sending the login of profile {name}: the flags may name a different cluster; --auth gives a login")
     return anonymous
 
@@ -145,6 +152,42 @@ def _named_by(*sources: Mapping[str, Any]) -> NamedBy:
     return NamedBy.DEFAULTS
 
 
+def by_hosts(connection: Connection) -> Connection:
+    """The connection of a command that needs only a session: hosts, also the default ones, go before ZNODED_ADMIN."""
+    if not (connection.is_admin_variable and connection.admin_urls):
+        return connection
+    hosts, is_found = connection.afresh(named_by=NamedBy.HOSTS), False
+    if not connection.is_named_by_admin_variable:
+        return hosts
+    with suppress(OtherCluster):  # than that of --data-dir or --cluster-id
+        hosts.ask_cluster_id()
+    if not hosts.cluster.servers:
+        return connection
+    with suppress(OtherCluster):
+        is_found = connection.admin_if_found() is not None
+    if is_found and connection.token_dir:
+        return connection  # it names the token's member
+    if not is_found or connection.cluster.cluster_id != hosts.cluster.cluster_id:
+        why = "names another cluster" if is_found else "cannot be used"
+        warn(f"using the server at {hosts.addresses[0]}; ZNODED_ADMIN ({connection.admin_urls}) {why}")
+    return hosts
+
+
+def by_admin(connection: Connection) -> Connection:
+    """The connection of a command that needs no session. ZNODED_ADMIN or `--data-dir` goes before ZNODED_HOSTS."""
+    is_hosts_variable = connection.hosts and connection.is_admin_variable and "hosts" not in given_flags()
+    if is_hosts_variable and (connection.admin_urls or connection.token_dir):
+        try:
+            connection.admin.find()
+        except (AdminError, OtherCluster) as error:
+            named_by = NamedBy.ADMIN if connection.admin_urls else NamedBy.DEFAULTS
+            connection = connection.afresh(hosts=None, named_by=named_by)
+            if not connection.admin_if_found():
+                raise
+            warn(f"using {connection.admin.url} and not ZNODED_HOSTS: {error.message}")
+    return connection
+
+
 def connection_options(command: Command) -> Command:
     """Give a click command the options. It gets a `Connection` as its parameter `connection`."""
 
@@ -156,13 +199,24 @@ def connection_options(command: Command) -> Command:
     return with_connection  # type: ignore[no-any-return]
 
 
+def session_options(command: Command) -> Command:
+    """As `connection_options`, for a command that can do without an admin listener."""
+
+    @connection_options
+    @wraps(command)
+    def with_hosts(connection: Connection, **others: Any) -> int | None:
+        return command(connection=by_hosts(connection), **others)
+
+    return with_hosts
+
+
 def admin_options(command: Command) -> Command:
     """As `connection_options`, for a command that needs only the `AdminClient`, as its parameter `admin`."""
 
     @connection_options
     @wraps(command)
     def with_client(connection: Connection, **others: Any) -> int | None:
-        return command(admin=connection.admin, **others)
+        return command(admin=by_admin(connection).admin, **others)
 
     return with_client
 
@@ -174,7 +228,8 @@ def _complete_profile(typed: str) -> list[str]:
 def _complete_path(context: click.Context, _parameter: click.Parameter, typed: str) -> list[str]:
     parent, _, start = typed.rpartition("/")
     try:
-        connection = connection_of(given_flags(context) | {"timeout_s": 2.0})
+        with redirect_stderr(io.StringIO()):  # a warning would garble the line being typed
+            connection = by_hosts(connection_of(given_flags(context) | {"timeout_s": 2.0}))
         with connection.open() as client:
             names = connection.result(client.get_children_async(checked_path(parent or "/")))
     except click.ClickException:

@@ -7,18 +7,30 @@ import socket
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Any
 from urllib.parse import urlsplit
 
+import click
+
+from znoded import __version__
 from znoded.addresses import Address, is_ip_address
+from znoded.cli.output import printable
 from znoded.feature_level import build_id
 from znoded.word_client import answer_parts
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]
-#: Those that may answer with a plain `srvr`: before 0.6 all did, and a later one does if the question arrives split.
-_RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
+#: `srvr` has only a hash of the version, so the minor and patch numbers below this are tried.
+_VERSION_PART_LIMIT = 50
 _NO_HOSTS = ("", "0.0.0.0", "::")
+
+
+class OtherCluster(click.ClickException):
+    """Two addresses or files that a command would join are of different clusters."""
+
+    def __init__(self, first: str, second: str) -> None:
+        super().__init__(printable(f"different clusters: {second} is not of the cluster of {first}"))
 
 
 @dataclass(frozen=True)
@@ -30,8 +42,8 @@ class Server:
     is_zookeeper: bool = False
     is_proxy: bool = False
     is_migrating: bool = False
-    #: A release that shows no id, but confirms its own.
-    answers_probe: bool = False
+    #: The version of a znoded that gave a plain `srvr`: before 0.6, or if the question arrived split.
+    release: tuple[int, ...] = ()
     member: int | None = None
     has_leader: bool = True
     history_limit_bytes: int | None = None
@@ -89,14 +101,14 @@ def _from_entry(entry: Any, host: str) -> Server:
 
 def ask_server(dial: Dial, host: str, question: bytes) -> Server:
     """Ask at a client port. ZooKeeper and znoded 0.5 take the question for a plain `srvr`. Raises OSError."""
-    answer = _ask(dial, question)
+    answer = ask_port(dial, question)
     if server := parse_server(answer, host):
         return server
     has_leader = b"\nMode: " in answer
-    release = next((each for each in _RELEASES if build_id(each).encode() in answer), "")
+    release = release_in(answer)
     if has_leader and not release:
         return Server(is_zookeeper=True)
-    lines = _ask(dial, b"envi").decode(errors="replace").splitlines()
+    lines = ask_port(dial, b"envi").decode(errors="replace").splitlines()
     if not answer and not lines:
         raise ConnectionResetError(0, "connection broken")
     environment = dict(line.partition("=")[::2] for line in lines)
@@ -107,7 +119,7 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
     is_znoded = has_leader or "znoded.version" in environment
     return Server(
         is_znoded=is_znoded,
-        answers_probe=release >= "0.4.0",
+        release=release,
         has_leader=has_leader,
         names=(host,),
         listeners=listeners,
@@ -115,15 +127,15 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
     )
 
 
-def denies(dial: Dial, cluster_id: str) -> bool:
-    """Whether a server answers the probe for this cluster as a stranger does. Raises OSError."""
-    from znoded.server.cluster_probe import question_for
+def release_in(srvr: bytes) -> tuple[int, ...]:
+    """The version of znoded in an answer to `srvr`; empty for any other server."""
+    majors, parts = range(int(__version__.partition(".")[0]) + 1), range(_VERSION_PART_LIMIT)
+    versions = product(majors, parts, parts)
+    return next((each for each in versions if build_id(".".join(map(str, each))).encode() in srvr), ())
 
-    return b"\nMode: " in _ask(dial, question_for(cluster_id))
 
-
-def _ask(dial: Dial, question: bytes) -> bytes:
-    """ZooKeeper resets a connection of which it has not read everything."""
+def ask_port(dial: Dial, question: bytes) -> bytes:
+    """A client port's answer, up to its end or a reset: ZooKeeper resets a connection with unread bytes."""
     answer = bytearray()
     with dial() as stream, suppress(ConnectionError):
         for part in answer_parts(stream, question, stream.gettimeout() or 0):

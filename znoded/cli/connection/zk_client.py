@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from typing import Any, TypeVar
 
 import click
@@ -20,17 +20,21 @@ from kazoo import exceptions
 from kazoo.client import KazooClient
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.hosts import collect_hosts
+from kazoo.protocol.states import KazooState
 
 from znoded.addresses import Address, is_loopback
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy, session_route
+from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy
 from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listener
 from znoded.cli.connection.credentials import authorization_of, operator_token, token_owner
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes, failure_causes
-from znoded.cli.connection.discovery import Discovery, OtherCluster
+from znoded.cli.connection.discovery import Discovery, in_background
 from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, Handler, Problems
+from znoded.cli.connection.old_releases import session_route
+from znoded.cli.connection.servers import OtherCluster
 from znoded.cli.connection.tls_settings import Store, TlsSettings
-from znoded.cli.output import printable
+from znoded.cli.connection.trust import PlainHttp
+from znoded.cli.output import printable, warn
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.login_schemes import DIGEST, OPERATOR, SASL
 from znoded.tree.moves.state import NOTICES, Phase
@@ -43,6 +47,8 @@ Command = Callable[..., int | None]
 DEFAULT_HOSTS = "127.0.0.1:2181"
 CLOSE_TIMEOUT_S = 3.0
 WORD_TIMEOUT_S = 3.0
+#: A waiting command without a connection looks for the cause at this interval.
+OUTAGE_NOTICE_S = 10.0
 #: Connecting is given up early after so many refusals per host.
 REFUSALS_PER_HOST = 4
 #: Requests in flight at once.
@@ -129,8 +135,10 @@ class Connection:
     admin_key: str | None = None
     cluster_id: str = ""
     profile: str | None = None
+    #: The profile's own addresses, if flags replace them and `cluster_id` was learned there.
+    profile_cluster: Connection | None = None
     named_by: NamedBy = NamedBy.HOSTS
-    #: Whether only ZNODED_ADMIN gives `admin_urls`. Then a server at the default hosts must be of that cluster too.
+    #: Whether only ZNODED_ADMIN gives `admin_urls`.
     is_admin_variable: bool = False
     #: The option that gives `admin_urls`, and the fields that were given by options with that prefix.
     admin_option: str = "--admin"
@@ -194,17 +202,45 @@ class Connection:
             self.admin_if_found()
         return self.cluster.cluster_id
 
-    def by_hosts(self) -> Connection:
-        """The connection of a command that needs no admin listener, and so passes over one of another cluster."""
-        is_optional = self.named_by is NamedBy.BOTH and self.is_admin_variable
-        return replace(self, named_by=NamedBy.HOSTS) if is_optional else self
+    def afresh(self, **changes: Any) -> Connection:
+        """A copy that has to find its cluster, as at a new start of the command. Raises ClickException."""
+        profile_id = self.profile_cluster and self.profile_cluster.afresh().ask_cluster_id()
+        copy = replace(self, cluster_id=profile_id or self.cluster_id, **changes)
+        vars(copy).update(_tls=self._tls)  # its files may be pipes, which are read once
+        return copy
+
+    def _rediscover(self, everywhere: list[Address], dialled: Address) -> Discovery | None:
+        """The cluster that the options name now, which a recovery, a restore or a growth changes; None if several."""
+        with suppress(click.ClickException):
+            fresh = self.afresh()
+            if not fresh.ask_cluster_id() and dialled in self.cluster.recognized:  # the named members were lost
+                fresh = self.afresh(hosts=",".join(map(str, everywhere)), named_by=NamedBy.HOSTS)
+                fresh.ask_cluster_id()
+            return fresh.cluster
+        return None
+
+    @property
+    def is_named_by_admin_variable(self) -> bool:
+        """Whether ZNODED_ADMIN has the only address."""
+        return self.named_by is NamedBy.ADMIN and self.is_admin_variable
+
+    @cached_property
+    def announce_change(self) -> Callable[[], None]:
+        """Call it for a change: once, it names a cluster that only ZNODED_ADMIN chose, which is easily forgotten."""
+
+        def announce() -> None:
+            if self.is_named_by_admin_variable:
+                name = f"cluster {self.cluster.cluster_id}" if self.cluster.cluster_id else "the cluster"
+                warn(f"ZNODED_ADMIN selects {name} at {self.admin_urls}")
+
+        return cache(announce)
 
     # ---- the admin listeners
 
     @cached_property
     def admin(self) -> AdminClient:
         """The client of the cluster's admin listeners. It connects when it is first used."""
-        return AdminClient(self._admin_listeners, self.timeout_s)
+        return AdminClient(self._admin_listeners, self.timeout_s, self.announce_change)
 
     def admin_if_found(self) -> AdminClient | None:
         """`admin` if a listener answers soon, for a command that can do without. Raises OtherCluster."""
@@ -227,23 +263,22 @@ class Connection:
     def _admin_discovery(self) -> AdminDiscovery:
         urls = DEFAULT_URL if self.named_by is NamedBy.DEFAULTS else self.admin_urls
         given = [] if urls is None else [self._listener(each.strip(), self.admin_option) for each in urls.split(",")]
-        member = token_owner(self.token_dir).member
-        return AdminDiscovery(
-            self.cluster, given, self.named_by, member, self._listener, partial(self.open, self.addresses)
-        )
+        member, session = token_owner(self.token_dir).member, partial(self.open, self.addresses)
+        return AdminDiscovery(self.cluster, given, self.named_by, member, self._listener, self._plain_http, session)
 
     def _listener(self, url: str, option: str = "") -> Listener:
-        """A listener that the user did not choose gets no credentials that the client port keeps off the wire."""
         tls = self._admin_tls if option or not self.tls_ca else [each for each in self._admin_tls if each.ca.path]
-        listener = Listener(url, authorization_of(self.auth, self.token_dir), tls, option, self.timeout_s)
-        is_secured = self.uses_tls or "https:" in (self.admin_urls or "")
+        return Listener(url, authorization_of(self.auth, self.token_dir), tls, option, self.timeout_s)
+
+    def _plain_http(self, listener: Listener) -> PlainHttp | None:
+        if listener.has_tls:
+            return None
         has_local_hosts = self.named_by is not NamedBy.ADMIN and all(is_loopback(at) for at, _ in self.addresses)
-        is_local = is_loopback(listener.host) and (self.token_dir or has_local_hosts)
-        is_plain_secret = self.token_dir or (self.auth or "").startswith("digest:")
-        is_safe = listener.has_tls or (is_plain_secret and (is_local or not is_secured))
-        if listener.authorization and not (option or is_safe):
-            listener.authorization = ""
-        return listener
+        return PlainHttp(
+            is_plain_secret=bool(self.token_dir) or (self.auth or "").startswith("digest:"),
+            is_on_this_machine=is_loopback(listener.host) and (bool(self.token_dir) or has_local_hosts),
+            user_chose_tls=self.uses_tls or "https:" in (self.admin_urls or ""),
+        )
 
     @cached_property
     def _admin_tls(self) -> list[TlsSettings]:
@@ -271,14 +306,15 @@ class Connection:
 
     # ---- the client ports
 
-    def session_addresses(self) -> list[Address]:
+    def session_addresses(self, tries_default_hosts: bool = True) -> list[Address]:
         """Where to open a session: at the hosts, or at the server of the admin listener. Raises ClickException."""
         cluster = self.cluster
         if self.named_by is NamedBy.ADMIN:
             self.admin.find()
         elif self.named_by is NamedBy.BOTH and not self.is_admin_variable:
             self.admin_if_found()  # which compares the two
-        if self.named_by is not NamedBy.ADMIN or self.hosts or (self.is_admin_variable and not self.token_dir):
+        tries_default_hosts = tries_default_hosts and self.is_admin_variable and not self.token_dir
+        if self.named_by is not NamedBy.ADMIN or self.hosts or tries_default_hosts:
             cluster.ask_hosts(FIRST_CONNECT_TIMEOUT_S)
         if self.named_by is not NamedBy.ADMIN or self.hosts or cluster.servers:
             return self.addresses
@@ -291,7 +327,7 @@ class Connection:
 
     def probed_addresses(self) -> list[Address]:
         """Where a drill connects: at the hosts, and without any at all members."""
-        return [*self.session_addresses(), *(() if self.hosts else self._other_addresses())]
+        return [*self.session_addresses(tries_default_hosts=False), *(() if self.hosts else self._other_addresses())]
 
     def _other_addresses(self) -> list[Address]:
         """The client ports of the other members. A user of a proxy, a tunnel or a load balancer stays with that."""
@@ -334,11 +370,16 @@ class Connection:
         return options
 
     @contextmanager
-    def open(self, at: Sequence[Address] = (), *, any_member: bool = True) -> Iterator[Any]:
+    def open(
+        self, at: Sequence[Address] = (), *, any_member: bool = True, writes: bool = False, waits: bool = False
+    ) -> Iterator[Any]:
         """A connected `KazooClient` for the block. Its session is closed afterwards, also on Ctrl-C and SIGTERM.
 
         With `any_member` it may also go on at a member that is not among the hosts. With `at` it tries just these, in
         their order, and without the operator token. Raises ClickException, also for Kazoo's errors in the block.
+
+        A command that `waits` reports outages, and goes on at a cluster that replaces this one. Any other fails there,
+        since what it has read or written may be lost.
         """
         self.check()
         with interrupted_by_sigterm():
@@ -346,19 +387,21 @@ class Connection:
             others = self._other_addresses() if any_member and not at else []
             everywhere = list(dict.fromkeys([*addresses, *others]))
             if self.token_dir is None or at:
-                session = self._session(addresses, everywhere, in_order=bool(at))
+                session = self._session(addresses, everywhere, in_order=bool(at), waits=waits)
             else:
-                session = self._as_operator(everywhere)
+                session = self._as_operator(everywhere, waits)
             with session as client:
                 if not at and addresses == self.addresses and not self.cluster.servers:  # they were slow, or down
                     self.cluster.ask_hosts(DIAGNOSIS_TIMEOUT_S)
                 if self.named_by is NamedBy.ADMIN and self.cluster.servers:
                     with suppress(AdminError):
                         self.require_same_cluster(client)
+                if writes:
+                    self.announce_change()
                 yield client
 
     @contextmanager
-    def _as_operator(self, addresses: list[Address]) -> Iterator[Any]:
+    def _as_operator(self, addresses: list[Address], waits: bool) -> Iterator[Any]:
         """Each member has a token of its own, so the hosts are tried until one accepts it."""
         assert self.token_dir is not None
         token, causes = operator_token(self.token_dir), []
@@ -366,7 +409,7 @@ class Connection:
         for address in sorted(addresses, key=lambda each: each in servers and servers[each].member != member):
             with ExitStack() as held:
                 try:
-                    client = held.enter_context(self._session([address], [address], in_order=True))
+                    client = held.enter_context(self._session([address], [address], in_order=True, waits=waits))
                 except click.ClickException as error:
                     causes.append(error.message)
                     continue
@@ -383,12 +426,15 @@ class Connection:
         raise click.ClickException("; ".join(dict.fromkeys(causes)))
 
     @contextmanager
-    def _session(self, addresses: list[Address], everywhere: list[Address], in_order: bool) -> Iterator[Any]:
+    def _session(
+        self, addresses: list[Address], everywhere: list[Address], in_order: bool, waits: bool
+    ) -> Iterator[Any]:
         logins = self._auth_options()
         is_kerberos = logins.get("sasl_options", {}).get("mechanism") == "GSSAPI"
         if is_kerberos and not all(map(importlib.util.find_spec, ("puresasl", "kerberos"))):
             raise click.ClickException("a Kerberos login needs libraries: pip install 'znoded[kerberos]'")
-        handler = Handler(lambda: self.tls_context, self.cluster.verify, len(everywhere), self.timeout_s)
+        verify = partial(self.cluster.verify, rediscover=partial(self._rediscover, everywhere) if waits else None)
+        handler = Handler(lambda: self.tls_context, verify, len(everywhere), self.timeout_s)
         problems = Problems(handler)
         logger = logging.Logger("kazoo", logging.WARNING)
         logger.addHandler(problems)
@@ -402,12 +448,18 @@ class Connection:
             logger=logger,
             **logins,
         )
+        client.add_listener(lambda state: self.cluster.on_connected() if state == KazooState.CONNECTED else None)
+        is_over = threading.Event()
         if not any(each.has_leader for each in self.cluster.sources.values()):
             client.hosts = everywhere
         try:
             with about(hosts):
                 self._connect(client, addresses, problems)
                 client.hosts = everywhere
+                if waits:
+                    in_background(partial(self._report_outages, client, problems, is_over))
+                    for address in set(everywhere) - self.cluster.servers.keys():
+                        in_background(partial(self.cluster.recognize, address))
                 yield client
         except click.ClickException as error:
             if problems.has_login_failed:  # Kazoo logs in after it is connected, and then only says "closed"
@@ -422,6 +474,7 @@ class Connection:
                 raise self._with_cause(client, addresses, problems, error) from error.error
             raise
         finally:
+            is_over.set()
             closing = threading.Thread(target=_close, args=(client,), daemon=True)
             closing.start()
             closing.join(CLOSE_TIMEOUT_S if client.connected else 0)
@@ -436,6 +489,18 @@ class Connection:
             is_hopeless = has_all_failed and not {CLOSED, "no answer"} & {*problems.causes.copy().values()}
             if (is_hopeless and problems.refusals >= REFUSALS_PER_HOST) or time.monotonic() >= deadline_s:
                 raise click.ClickException(f"cannot connect to {connect_causes(addresses, problems, self.tls_context)}")
+
+    def _report_outages(self, client: Any, problems: Problems, is_over: threading.Event) -> None:
+        """Say why a connection stays lost, and again when the cause changes."""
+        reported, due_s = "", time.monotonic() + OUTAGE_NOTICE_S
+        while not is_over.wait(1):
+            if client.connected:
+                reported, due_s = "", time.monotonic() + OUTAGE_NOTICE_S
+            elif time.monotonic() >= due_s:
+                causes = connect_causes(client.hosts, problems, self.tls_context)
+                if causes != reported and not client.connected:
+                    warn(f"still trying to reconnect to {causes}")
+                reported, due_s = causes, time.monotonic() + OUTAGE_NOTICE_S
 
     def _with_cause(
         self, client: Any, addresses: list[Address], problems: Problems, failed: RequestFailed

@@ -112,7 +112,7 @@ def revert(
             *(["--s3-endpoint", s3_endpoint] if s3_endpoint else []),
         ]
     undo, has_begun = None, False
-    with _lost_member(connection, lambda: has_begun), connection.open() as client, about(path):
+    with _lost_member(connection, lambda: has_begun), connection.open(writes=True) as client, about(path):
         live = LiveTree(connection, client)
         with _before_the_first_write(history):
             when_available(connection, partial(connection.require_same_cluster, client))

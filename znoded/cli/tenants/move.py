@@ -14,7 +14,7 @@ import click
 
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_listener import TIMEOUT_S
-from znoded.cli.connection.options import connection_flags, connection_of, connection_options, given_flags
+from znoded.cli.connection.options import by_admin, connection_flags, connection_of, connection_options, given_flags
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import failing_on, json_option, print_json, print_line, stacked, warn
 from znoded.cli.progress import count_progress
@@ -231,11 +231,13 @@ def _abort(aborter: Aborter, name: str, has_target: bool, as_json: bool) -> int:
 @failing_on(MoveFailed)
 def forget(connection: Connection, name: str, as_json: bool) -> None:
     """Free the name of a tenant that moved away, so that its path can be used in this cluster again."""
+    connection = by_admin(connection)
     cluster = AdminCluster(connection, ABORT_TARGET_TIMEOUT_S)
     placement = view_of(cluster, name).placement
     if placement.phase is not Phase.AWAY:
         why = "its move is unfinished" if placement.is_unfinished else "its name is not blocked"
         raise click.ClickException(f"{name} has not moved away from {cluster.url}: {why}")
+    connection.announce_change()
     take_step(cluster, "forget", name, placement)
     if as_json:
         print_json({"tenant": name, "result": "forgotten"})

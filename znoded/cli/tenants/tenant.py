@@ -5,14 +5,13 @@ from __future__ import annotations
 import json
 import re
 from contextlib import suppress
-from dataclasses import replace
 from functools import wraps
 from typing import IO, Any
 
 import click
 from kazoo import exceptions
 
-from znoded.cli.connection.options import connection_options
+from znoded.cli.connection.options import session_options
 from znoded.cli.connection.zk_client import NOTICES_ROOT, Command, Connection, about, is_notice, notice_text, pipelined
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.tenants.move import forget, move, name_argument
@@ -48,11 +47,11 @@ tenant.add_command(forget)
 def _cluster_options(command: Command) -> Command:
     """The connection options without a chroot."""
 
-    @connection_options
+    @session_options
     @wraps(command)
     def with_cluster(connection: Connection, **others: Any) -> int | None:
         hosts = connection.hosts and ",".join(map(str, connection.addresses))
-        return command(connection=replace(connection, hosts=hosts), **others)
+        return command(connection=connection.afresh(hosts=hosts), **others)
 
     return with_cluster
 
@@ -175,7 +174,7 @@ def set_(
         raise click.UsageError("--prefix needs --grant or --revoke")
     given = None if file is None else _read_policy(name, file)
     path = f"{ROOT}/{name}"
-    with connection.open() as client, about(path):
+    with connection.open(writes=True) as client, about(path):
         _require_here(name, _moves(connection, client, name).get(name))
         _require_support(connection, client)
         try:
@@ -296,7 +295,7 @@ def _create(connection: Connection, client: Any, name: str, text: bytes, with_to
 @_cluster_options
 def remove(connection: Connection, name: str, as_json: bool) -> None:
     """Remove a tenant's policy. Its znodes stay, protected by their ACLs alone."""
-    with connection.open() as client, about_typed(LiveTree(connection, client), f"{ROOT}/{name}"):
+    with connection.open(writes=True) as client, about_typed(LiveTree(connection, client), f"{ROOT}/{name}"):
         _require_here(name, _moves(connection, client, name).get(name))
         connection.result(client.delete_async(f"{ROOT}/{name}"))
     if as_json:

@@ -13,7 +13,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_listener import MAX_ANSWER_BYTES
-from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.options import by_hosts, connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection, RequestFailed, failure
 from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
@@ -64,7 +64,7 @@ def du(
     """Show znodes, bytes and ephemerals per child, largest first."""
     query = Query(path, depth, count or (TERMINAL_ROWS if is_terminal() and not as_json else ROWS_MOST), order)
     if at is None:
-        report = _present(connection.by_hosts(), query)
+        report = _present(connection, query)
     else:
         history = connection.admin
         with revision_at(history, at) as revision:
@@ -85,6 +85,7 @@ def _present(connection: Connection, query: Query) -> Report:
     if connection.admin_urls and not connection.hosts:
         with about_typed(PastTree(connection, connection.admin, None), query.path):
             return measured_by_server(connection, connection.admin, query)
+    connection = by_hosts(connection)
     with connection.open() as client:
         tree = LiveTree(connection, client)
         try:

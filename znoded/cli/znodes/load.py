@@ -12,7 +12,7 @@ import click
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
-from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated, repeated_result
 from znoded.cli.connection.zk_client import Connection, about
 from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
@@ -45,7 +45,7 @@ USER = "znoded-load"
 )
 @click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
 @json_option
-@connection_options
+@session_options
 def load(
     connection: Connection,
     path: str,
@@ -67,7 +67,7 @@ def load(
     entries = [each._replace(path=path.rstrip("/") + each.path or "/") for each in dumped if not each.is_ephemeral]
     if any(server_path(connection, each.path) == SYSTEM for each in entries):
         raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
-    with connection.open() as client, about(path):
+    with connection.open(writes=True) as client, about(path):
         tree = LiveTree(connection, client)
         existing = {znode.path for znode in tree.read(each.path for each in entries)}
         if not (overwrite or skip_existing) and (conflicts := existing - {"/"}):

@@ -15,7 +15,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import ACL, Id
 
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.options import connection_options
+from znoded.cli.connection.options import by_hosts, connection_options
 from znoded.cli.connection.repeats import repeated, repeated_result, when_available
 from znoded.cli.connection.zk_client import ERRORS, Command, Connection, RequestFailed, about, failure
 from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_at
@@ -314,6 +314,7 @@ def reader_options(command: Command) -> Command:
                 past = PastTree(connection, history, revision)
                 with about_typed(past, others["path"]):
                     return command(tree=past, **others)
+        connection = by_hosts(connection)
         with connection.open() as client, about_typed(live := LiveTree(connection, client), others["path"]):
             return command(tree=live, **others)
 

@@ -15,7 +15,7 @@ import click
 from kazoo.exceptions import ConnectionLoss, NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from kazoo.protocol.states import KazooState
 
-from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result, wait_for_reconnect
 from znoded.cli.connection.zk_client import Command, Connection, RequestFailed, about, checked_path, failure, pipelined
 from znoded.cli.history.deletion_notice import deletion_notice
@@ -77,7 +77,7 @@ def _value(value: str | None, file: BinaryIO | None, is_null: bool) -> bytes | N
 @click.option("-e", "--ephemeral", is_flag=True, help="Keep running; the znode is deleted when this command ends.")
 @click.option("--acl", "entries", metavar="SCHEME:ID:PERMISSIONS", multiple=True, help="An ACL entry; repeatable.")
 @json_option
-@connection_options
+@session_options
 def create(
     connection: Connection,
     path: str,
@@ -94,7 +94,7 @@ def create(
     path = checked_path(path + "0")[:-1] if sequential and path else checked_path(path)
     content, acl = _value(value, file, is_null), parse_arguments(entries)
     parent = path.rpartition("/")[0]
-    with connection.open() as client, about(path):
+    with connection.open(writes=True) as client, about(path):
         is_lost = threading.Event()
         client.add_listener(lambda state: is_lost.set() if state == KazooState.LOST else None)
         if parents:
@@ -143,7 +143,7 @@ def create_path(connection: Connection, client: Any, path: str) -> None:
 @_value_options
 @_version_option
 @json_option
-@connection_options
+@session_options
 def set_(
     connection: Connection,
     path: str,
@@ -157,7 +157,7 @@ def set_(
     if value is None and file is None and not is_null:
         raise click.ClickException("give a VALUE, - for standard input, --file or --null")
     content = _value(value, file, is_null)
-    with connection.open() as client, about_typed(LiveTree(connection, client), path):
+    with connection.open(writes=True) as client, about_typed(LiveTree(connection, client), path):
         stat = connection.result(client.set_async(path, content, version))
     if as_json:
         print_json({"path": path, "stat": stat_fields(Stat(*stat))})
@@ -171,7 +171,7 @@ def set_(
 @click.option("-n", "--dry-run", is_flag=True, help="Only print what would be deleted.")
 @_version_option
 @json_option
-@connection_options
+@session_options
 def rm(
     connection: Connection,
     path: str,
@@ -189,8 +189,11 @@ def rm(
         raise click.ClickException(f"refusing to delete {SYSTEM}: it belongs to the server")
     if recursive and version != -1:
         raise click.ClickException("--version cannot be used with --recursive")
-    connection = connection.by_hosts()
-    with connection.open() as client, about_typed(tree := LiveTree(connection, client), path), ExitStack() as stack:
+    with (
+        connection.open(writes=True) as client,
+        about_typed(tree := LiveTree(connection, client), path),
+        ExitStack() as stack,
+    ):
         paths = [] if force and not list(tree.read([path])) else [path]
         if not paths and (hint := path_hint(tree, path)):
             warn(f"{path}: no such znode{hint}")

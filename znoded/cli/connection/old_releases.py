@@ -1,0 +1,55 @@
+"""The proofs of a server's cluster for znoded 0.5 and earlier, which show no id."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
+from typing import Any
+from urllib.parse import urlsplit
+
+import click
+
+from znoded.addresses import Address, is_loopback
+from znoded.cli.connection.admin_listener import AdminError, Listener
+from znoded.cli.connection.servers import Dial, OtherCluster, Server, ask_port
+from znoded.cli.output import session_text
+
+OpenSession = Callable[[], AbstractContextManager[Any]]
+FIRST_WITH_PROBE = (0, 4, 0)
+
+
+def check_by_probe(address: Address, server: Server, dial: Dial, cluster_id: str) -> None:
+    """Raise OtherCluster if a client port answers the probe for this cluster as a stranger does. Raises OSError."""
+    if cluster_id and server.release >= FIRST_WITH_PROBE:
+        from znoded.server.cluster_probe import question_for
+
+        if b"\nMode: " in ask_port(dial, question_for(cluster_id)):
+            raise OtherCluster(f"the other options (cluster {cluster_id})", str(address))
+
+
+def session_route(client: Any) -> str:
+    """The route that shows a Kazoo client's session, and answers 404 at any other cluster."""
+    return f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}"
+
+
+def knows_session(listener: Listener, host: Address, open_session: OpenSession) -> bool:
+    """Whether a listener shows a new session of the hosts. Raises OtherCluster if it denies that."""
+    try:
+        with open_session() as client:
+            route = session_route(client)
+            return route.partition("=")[2] in str(listener.get(route, login=False))
+    except click.ClickException as error:
+        if isinstance(error, AdminError) and error.code == "no_session":
+            raise OtherCluster(str(host), listener.url) from error
+        return False
+
+
+def is_vouched_for(listener: Listener, hosts: Mapping[Address, Server], has_data_dir: bool) -> bool:
+    """Whether a host without an id names this listener at its own address, or on the machine of the data directory."""
+    port = urlsplit(listener.url).port
+    for address, each in hosts.items():
+        is_here = is_loopback(listener.host) and (is_loopback(address.host) or has_data_dir)
+        is_named = not each.cluster_id and any(at.port == port for at in each.listeners.values())
+        if is_named and (is_here or listener.host == address.host):
+            return True
+    return False
