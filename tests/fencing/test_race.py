@@ -211,6 +211,15 @@ def add_one(connection, token):
     return connection
 
 
+def add_one_in_place(connection):
+    """Add with token 6, without reading from the snapshot."""
+    FencingGuard().check(connection, NAME, 6)
+    if not MYSQLD:
+        execute(connection, "SET innodb_snapshot_isolation = OFF")
+    execute(connection, "UPDATE account SET balance = balance + 1")
+    connection.commit()
+
+
 def add_one_as_advised(connection):
     """Add with token 6, and retry once if the error says so. Returns whether that was needed."""
     try:
@@ -225,15 +234,23 @@ def add_one_as_advised(connection):
     return False
 
 
+def is_own_race(settings, rival):
+    """Whether both have one token under InnoDB's REPEATABLE READ. The guard leaves that race to the application."""
+    return rival == 6 and settings[0].endswith("LEVEL REPEATABLE READ")
+
+
 @every_level
 @every_history
-def test_no_update_is_lost_after_an_earlier_read(database, begin, has_snapshot, earlier, rival):
+def test_no_update_is_lost_after_an_earlier_read(database, begin, settings, has_snapshot, earlier, rival):
     if earlier:
         add_one(begin(), earlier).commit()
     late = begin()
     execute(late, "SELECT * FROM users")
     add_one(begin(), rival).commit()
-    assert add_one_as_advised(late) == has_snapshot
+    if is_own_race(settings, rival):
+        add_one_in_place(late)
+    else:
+        assert add_one_as_advised(late) == has_snapshot
     assert state(database) == (3 if earlier else 2, 6)
 
 
@@ -257,6 +274,8 @@ def test_no_update_is_lost_by_a_check_that_waits(
     def wait_and_add():
         for name in checked_before:
             FencingGuard().check(late, name, 1)
+        if checked_before and is_own_race(settings, rival):
+            return add_one_in_place(late)
         return add_one_as_advised(late)
 
     if earlier:
@@ -298,7 +317,7 @@ def test_every_client_refuses_an_old_snapshot_and_accepts_the_retry(kind, old, d
             old.wait(old.guard.highest(handle, NAME))  # takes the snapshot
             if is_overtaken:
                 new_holder_writes(database)
-            old.wait(old.guard.check(handle, NAME, 6))
+            old.wait(old.guard.check(handle, NAME, 7))
 
     new_holder_writes(database)
     with closing(database.connect_plain()) as admin, ExitStack() as stack:
@@ -308,6 +327,15 @@ def test_every_client_refuses_an_old_snapshot_and_accepts_the_retry(kind, old, d
         with pytest.raises(StaleSnapshot if kind == "mariadb" else Exception, match=ADVICE):
             check(is_overtaken=True)
         check(is_overtaken=False)
+
+
+@table(lambda client: client.holds and client.kind == "mariadb" and not client.name.endswith((*LEVELS, "begin_nested")))
+@pytest.mark.skipif(bool(MYSQLD), reason="MySQL needs the counter")
+def test_every_client_does_so_in_a_table_that_refuses_the_counter(kind, old, database):
+    """The server rolls back as for a deadlock, so SQLAlchemy's `begin_nested` would report its lost savepoint."""
+    with closing(database.connect_plain()) as admin:
+        execute(admin, "ALTER TABLE fencing_tokens ADD CHECK (object NOT LIKE '#%')")
+    test_every_client_refuses_an_old_snapshot_and_accepts_the_retry(kind, old, database)
 
 
 @only("mariadb")

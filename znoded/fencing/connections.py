@@ -43,13 +43,15 @@ class Statements:
         """Returns what the driver does."""
         return await self._resolve(self._run(statement, *arguments))
 
+    async def rows(self, query: str, *arguments: Any) -> list[tuple[Any, ...]]:
+        """The rows of a query whose columns have different names."""
+        rows = await self._resolve(self._rows(await self.run(query, *arguments)))
+        return [tuple(row.values() if isinstance(row, Mapping) else row) for row in rows or ()]
+
     async def value(self, query: str, *arguments: Any) -> Any:
         """The value that a query of one column and at most one row returns; None if there is no row."""
-        rows = await self._resolve(self._rows(await self.run(query, *arguments)))
-        if not rows:
-            return None
-        (value,) = rows[0].values() if isinstance(rows[0], Mapping) else rows[0]
-        return value
+        rows = await self.rows(query, *arguments)
+        return rows[0][0] if rows else None
 
 
 @asynccontextmanager

@@ -9,11 +9,12 @@ A name of another type than `str` is stored as the driver would store it as a pa
 
 from __future__ import annotations
 
+import hashlib
 import math
 import re
 import sys
 from contextlib import suppress
-from typing import Protocol
+from typing import NamedTuple, NoReturn, Protocol
 from uuid import UUID
 
 from znoded.fencing.connections import Statements
@@ -25,6 +26,15 @@ _COLUMNS = "(object VARCHAR(1024) NOT NULL PRIMARY KEY, token BIGINT NOT NULL)" 
 _NO_TRANSACTION = "begin a transaction first: the token check and the write must be atomic"
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_./-]*")
 _Binary = bytes | bytearray | memoryview
+
+_OLD_SNAPSHOT = f"the transaction's snapshot is older than the last accepted write: {SNAPSHOT_ADVICE}"
+#: Error numbers of MariaDB and MySQL: a row is newer than the snapshot; a partition, trigger or CHECK refuses a row.
+_RECORD_CHANGED = 1020
+_ROW_REFUSED = (1526, 1644, 3819, 4025)
+#: The characters or digits of a counter's key. Text is cut to fit its column, but not so far that keys collide.
+_COUNTER_KEY_WIDTH, _MIN_COUNTER_KEY_WIDTH = 10, 8
+#: For so many checks, a counter shows which value it started from. Another start matches with odds of 2 ** -40.
+_RECENT_CHECKS = 1 << 20
 
 
 class Dialect(Protocol):
@@ -40,7 +50,7 @@ class Dialect(Protocol):
         """Lock the object's row until the transaction ends, raise its token to this one, and return its token.
 
         Raises OutsideTransaction, and stores nothing, if the lock would not outlast the statement.
-        Raises StaleSnapshot, or the database's own error, if the transaction does not see the last accepted one.
+        Raises StaleSnapshot, or the database's own error, if the transaction misses a write of another holder.
         """
 
     async def read(self, name: str) -> int | None:
@@ -138,16 +148,34 @@ class _PostgreSQL:
         return _number(await self._sql.value(_select(self._table, name)))
 
 
+class _Counter(NamedTuple):
+    """The row that changes with each check of an object. `sign` is that of its starts; 0 if they would not fit."""
+
+    key: str
+    value: int
+    sign: int
+
+    def start(self, last_token: int, last_value: int, token: int) -> int:
+        """The value at a token's first check: a hash of the state that the previous holder left."""
+        digest = hashlib.sha256(b"%d %d %d" % (last_token, last_value, token)).digest()
+        return self.sign * (int.from_bytes(digest[:8]) >> 4)
+
+
 class _MariaDB:
     """MariaDB and MySQL, where a transaction may lock and write a row that is newer than its snapshot.
 
-    Such a snapshot shows in a plain read that differs from a locking one. A token stays the same while its holder
-    writes, so a second row counts the object's checks. Unlike a column, it needs no change to an existing table.
+    A snapshot has all writes of other holders if it has the caller's token, or the state that the previous holder
+    left. A token stays the same while its holder writes, so that state includes a counter in a second row. Where the
+    table admits no such row, each check rewrites the object's own, and MariaDB is asked whether the snapshot has it.
     """
 
     def __init__(self, sql: Statements, table: str) -> None:
         self._sql = sql
         self._table = table
+        schema, _, name = table.rpartition(".")
+        self._in_catalog = f"table_schema = {repr(schema) if schema else 'DATABASE()'} AND table_name = '{name}'"
+        #: Turns innodb_snapshot_isolation off for a statement, if it is on. It would refuse the holder's own checks.
+        self._lenient = ""
 
     async def literal(self, object_name: object) -> str:
         """It is compared as bytes, whatever the column's collation."""
@@ -169,55 +197,152 @@ class _MariaDB:
             if not _is_about_savepoint(error):
                 raise
             raise OutsideTransaction(_NO_TRANSACTION) from None
-        await self._lock(name)  # before any read: in MySQL, even one of information_schema takes the snapshot
+        isolation = await self._variable("innodb_snapshot_isolation")
+        if isolation == "ON" and await self._is_repeatable_read():
+            self._lenient = "SET STATEMENT innodb_snapshot_isolation = OFF FOR "
+        # Before any read: in MySQL, even one of information_schema takes the snapshot.
+        if not await self._try(self._locking(name, 0)):
+            await self._run(self._locking(name, token))
         if not await self._is_innodb():
             raise OutsideTransaction(
                 f"{self._table} must be an InnoDB table to take part in the transaction:"
                 f" ALTER TABLE {self._table} ENGINE=InnoDB"
             )
-        counter = await self._counter_of(name)
-        await self._lock(counter)
-        highest, checks = await self._read_latest(name), await self._read_latest(counter)
-        if highest is None or checks is None:
-            return None
-        if highest > token:
+        highest = await self._read_latest(name)
+        if highest is None or highest > token:
             return highest
-        if await self.read(counter) != checks or await self.read(name) != highest:  # release 0.5 counts no checks
-            raise StaleSnapshot(f"the transaction's snapshot is older than the last accepted write: {SNAPSHOT_ADVICE}")
-        await self._sql.run(f"UPDATE {self._table} SET token = token + 1 WHERE object = {counter}")
-        if highest == token:
-            return highest
-        await self._sql.run(f"UPDATE {self._table} SET token = {token} WHERE object = {name}")
-        return await self.read(name)
+        if counter := await self._lock_counter(name):
+            await self._advance_with_counter(name, token, highest, counter)
+        else:
+            await self._advance_without_counter(name, token, highest, can_ask=isolation is not None)
+        return highest if highest == token else await self.read(name)
 
-    async def _lock(self, name: str) -> None:
-        """Create or lock a row without changing it: a transaction always sees the rows that it changed."""
-        await self._sql.run(
-            f"INSERT INTO {self._table} (object, token) VALUES ({name}, 0) ON DUPLICATE KEY UPDATE token = token"
+    async def _advance_with_counter(self, name: str, token: int, highest: int, counter: _Counter) -> None:
+        seen = await self.read(name)
+        if highest < token:
+            if seen != highest or await self.read(counter.key) != counter.value:  # release 0.5 counts no checks
+                await self._refuse_snapshot(name, counter.key)
+            await self._run(self._setting(name, token))
+            start = counter.start(highest, counter.value, token)
+            if start and await self._try(self._setting(counter.key, start)):
+                return
+        elif seen != token:  # another transaction of this holder came first
+            start = counter.start(seen or 0, await self.read(counter.key) or 0, token)
+            if not start or not 0 <= counter.value - start < _RECENT_CHECKS:
+                await self._refuse_snapshot(name)
+            await self._rewrite(name, token)  # for further checks in this transaction
+        await self._run(self._setting(counter.key, counter.value + 1))
+
+    async def _advance_without_counter(self, name: str, token: int, highest: int, can_ask: bool) -> None:
+        if not can_ask and await self._is_repeatable_read():
+            raise ValueError(
+                f"{self._table} admits no counter row, so this server could lose an update under REPEATABLE READ:"
+                " set the session to READ COMMITTED, or make `object` a VARBINARY(255) without constraints"
+            )
+        if await self.read(name) != highest:
+            await self._refuse_snapshot(name)
+        if can_ask and highest < token:
+            query = f"SET STATEMENT innodb_snapshot_isolation = ON FOR {_select(self._table, name)} FOR UPDATE"
+            try:
+                await self._sql.value(query)
+            except Exception as error:
+                if self._lenient or _error_number(error) != _RECORD_CHANGED:
+                    raise
+                raise StaleSnapshot(_OLD_SNAPSHOT) from None
+        await self._rewrite(name, token)
+
+    async def _refuse_snapshot(self, *keys: str) -> NoReturn:
+        """Raise StaleSnapshot, or with innodb_snapshot_isolation the server's error, which retry loops catch there."""
+        for key in keys:
+            await self._sql.value(f"{_select(self._table, key)} FOR UPDATE")
+        raise StaleSnapshot(_OLD_SNAPSHOT)
+
+    async def _lock_counter(self, name: str) -> _Counter | None:
+        """Create or lock the object's counter; None if the table admits none.
+
+        Types and foreign keys are looked up, since a row that is tried in vain would leave gap locks.
+        """
+        rows = await self._sql.rows(
+            "SELECT column_type, COALESCE(character_maximum_length, numeric_precision - COALESCE(numeric_scale, 0), 0),"
+            f" (SELECT COUNT(referenced_table_name) FROM information_schema.key_column_usage WHERE {self._in_catalog}"
+            " AND column_name IN ('object', 'token')) AS foreign_keys FROM information_schema.columns"
+            f" WHERE {self._in_catalog} AND column_name IN ('object', 'token') ORDER BY LOWER(column_name)"
         )
+        (key_type, width, foreign_keys), (token_type, _, _) = (map(_text, row) for row in rows)
+        key = None if int(foreign_keys) else _counter_key(name, key_type, int(width))
+        if key is None or not await self._try(self._locking(key, 0)) or (value := await self._read_latest(key)) is None:
+            return None
+        sign = 1 if "unsigned" in token_type else -1  # a negative value is not mistaken for a token
+        return _Counter(key, value, sign if token_type.startswith("bigint") else 0)
 
-    async def _counter_of(self, name: str) -> str:
-        """The key of the row that counts an object's checks. A table that a user made may have numbers as keys."""
-        query = f"SELECT object = CONCAT('0', object) AS is_number FROM {self._table} WHERE object = {name} FOR UPDATE"
-        if _number(await self._sql.value(query)):
-            return f"(2147483647 - CRC32({name}) MOD 1000000)"
-        return f"CAST(CONCAT('#', LEFT(TO_BASE64(UNHEX(SHA2({name}, 256))), 9)) AS BINARY)"
+    def _locking(self, key: str, initial: int) -> str:
+        """SQL that creates or locks a row without changing it: a transaction always sees the rows that it changed."""
+        insert = f"INSERT INTO {self._table} (object, token) VALUES ({key}, {initial})"
+        return f"{insert} ON DUPLICATE KEY UPDATE token = token"
+
+    def _setting(self, key: str, value: int) -> str:
+        return f"UPDATE {self._table} SET token = {value} WHERE object = {key}"
+
+    async def _rewrite(self, name: str, token: int) -> None:
+        """Store the token in a new version of the row. The server skips an update that changes nothing."""
+        await self._run(self._setting(name, token - 1 if token > 1 else token + 1))
+        await self._run(self._setting(name, token))
+
+    async def _run(self, statement: str) -> None:
+        await self._sql.run(self._lenient + statement)
+
+    async def _try(self, statement: str) -> bool:
+        """Run a write, and return whether the table's constraints allowed it."""
+        try:
+            await self._run(statement)
+        except Exception as error:
+            if _error_number(error) not in _ROW_REFUSED:
+                raise
+            return False
+        return True
 
     async def _read_latest(self, name: str) -> int | None:
         """The row's value, whatever the transaction's snapshot."""
-        return _number(await self._sql.value(f"{_select(self._table, name)} FOR UPDATE"))
+        return _number(await self._sql.value(f"{self._lenient}{_select(self._table, name)} FOR UPDATE"))
 
     async def read(self, name: str) -> int | None:
-        return _number(await self._sql.value(_select(self._table, name)))
+        return _number(await self._sql.value(self._lenient + _select(self._table, name)))
+
+    async def _is_repeatable_read(self) -> bool:
+        return await self._variable("transaction_isolation", "tx_isolation") == "REPEATABLE-READ"
+
+    async def _variable(self, *names: str) -> str | None:
+        """The session's value of the first of these variables that the server has."""
+        for name in names:
+            if rows := await self._sql.rows(f"SHOW VARIABLES LIKE '{name}'"):
+                return _text(rows[0][1])
+        return None
 
     async def _is_innodb(self) -> int | None:
         """None if there is no such table."""
-        schema, _, table = self._table.rpartition(".")
-        query = (
-            "SELECT engine = 'InnoDB' AS is_innodb FROM information_schema.tables"
-            f" WHERE table_schema = {repr(schema) if schema else 'DATABASE()'} AND table_name = '{table}'"
-        )
+        query = f"SELECT engine = 'InnoDB' AS is_innodb FROM information_schema.tables WHERE {self._in_catalog}"
         return _number(await self._sql.value(query))
+
+
+def _counter_key(name: str, column_type: str, width: int) -> str | None:
+    """The key of an object's counter in such a column, if one fits. Release 0.6 uses the same rows."""
+    if re.match("int|bigint|decimal|double", column_type) and width >= _COUNTER_KEY_WIDTH:
+        return f"(2147483647 - CRC32({name}) MOD 1000000)"
+    if not re.match("[a-z]*(char|binary|text|blob)", column_type) or width < _MIN_COUNTER_KEY_WIDTH:
+        return None
+    length = width if column_type.startswith("binary") else min(width, _COUNTER_KEY_WIDTH)
+    return f"CAST(RPAD(CONCAT('#', TO_BASE64(UNHEX(SHA2({name}, 256)))), {length}, '#') AS BINARY)"
+
+
+def _error_number(error: BaseException) -> object:
+    """The number of an error of MariaDB or MySQL, from any driver, also behind Django or SQLAlchemy."""
+    error = getattr(error, "orig", error)
+    return getattr(error, "errno", None) or next(iter(error.args), None)
+
+
+def _text(value: object) -> str:
+    """A value as text. A driver may be configured to return bytes."""
+    return bytes(value).decode() if isinstance(value, _Binary) else str(value)
 
 
 def _has_own_text(object_name: object) -> bool:

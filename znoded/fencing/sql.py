@@ -45,7 +45,7 @@ class FencingGuard:
         Raises StaleToken if a higher one has been here: roll back. Raises OutsideTransaction if the database has no
         open transaction, where the check would guard nothing. Raises TypeError or ValueError if the token is neither a
         whole number nor its decimal text. Raises StaleSnapshot, or the database's serialization error, if the
-        transaction's snapshot lacks a write that was accepted before: roll back and retry.
+        transaction's snapshot lacks a write of an earlier holder: roll back and retry.
         """
         _complete(self._table.check(connection, object_name, token))
 
