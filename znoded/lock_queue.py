@@ -16,6 +16,11 @@ from typing import NamedTuple
 HOLDS, WAITS, DELAYED = "holds", "waits", "delayed"
 #: In front of the name of what a lock-delay keeps of a holder whose session expired.
 KEPT = b"kept-"
+#: Followed by a lock's path, the znode that has its lock-delay.
+DELAY_ROOT = b"/zookeeper/lock_delay"
+#: The longest delay, as in Chubby and Consul; a longer one is cut to it.
+MAX_DELAY_MS = 60_000
+_MAX_DELAY_DIGITS = len(str(MAX_DELAY_MS))
 #: In the names of the further znodes that a contender of `znoded.recipes` has, for Curator to order.
 _SECOND = b"__lock-"
 #: Below 0 once its parent has counted beyond 2147483647. A single `-` in front of it ends the name, as in `lock-`.
@@ -38,6 +43,14 @@ _RECIPES = tuple(
         (rb"lock-", "Curator lock or leader selector"),
     )
 )
+
+
+def parse_delay_ms(text: bytes) -> int:
+    """The lock-delay that a znode's data asks for; 0 for text that is no number. Replicated state depends on it."""
+    if not text.isdigit():
+        return 0
+    digits = text.lstrip(b"0")  # Python reads no number of thousands of digits
+    return min(int(digits or b"0"), MAX_DELAY_MS) if len(digits) <= _MAX_DELAY_DIGITS else MAX_DELAY_MS
 
 
 def sequence_of(path: bytes) -> int | None:

@@ -54,6 +54,24 @@ class PlainLock:
         self._lock.release()
 
 
+def test_a_waiter_waits_for_the_lock_delay_of_a_lost_lease(member, kazoo) -> None:
+    path = f"/{uuid4().hex}"
+    kazoo.create(f"/zookeeper/lock_delay{path}", b"60000", makepath=True)
+
+    async def main() -> None:
+        async with asyncio_client([member[1]]) as client:
+            with FencedLock(kazoo, path) as lease:
+                waiting = asyncio.create_task(client.lock(await client.session(), path))
+                await asyncio.to_thread(wait_until, lambda: len(kazoo.get_children(path)) == 3)
+                lease.abandon()
+                assert not await client.check_fence(path, lease.token)
+                assert (await client.call("lock/info", {"lock": path}))["holder"] is None
+                assert not waiting.done()
+            assert (await waiting).token > lease.token
+
+    asyncio.run(main())
+
+
 @pytest.mark.parametrize("recipe", [FencedLock, PlainLock])
 def test_there_is_one_holder(member: tuple[str, tuple[str, int]], kazoo: KazooClient, recipe: Any) -> None:
     path = f"/{uuid4().hex}"

@@ -14,6 +14,7 @@ ANSWERS = {
     "session/close": (200, {}),
     "lock/acquire": (200, {"key": "/lock/1", "token": 5}),
     "lock/release": (200, {"released": True}),
+    "get": (404, {"error": {"code": "no_such_key", "message": "no lock-delay", "action": "None."}}),
 }
 
 
@@ -139,6 +140,33 @@ def test_closing_a_lost_session_does_not_wait_for_the_outage_to_end():
     holder.answer()
     holder.let_pass(2)
     assert len(holder.requests("session/close")) == 1
+
+
+def lose_with_unreadable_delay(holder):
+    holder.outage(11)
+    holder.answer({"get": refused(403, "no_auth")})
+    holder.let_pass(2)
+
+
+def test_a_lost_session_is_left_to_expire_and_closed_only_after_the_lock_delay():
+    holder = Holder()
+    lose_with_unreadable_delay(holder)
+    holder.let_pass(67)
+    assert {asked.path for asked in holder.members[0].asked} == {"get"}
+    holder.let_pass(3)
+    assert len(holder.requests("session/close")) == 1
+
+
+def test_a_lost_session_is_closed_when_the_application_has_left_its_last_lock():
+    holder = Holder()
+    other = Held(holder.api, holder.session, "/other", "/other/1", 7)
+    lose_with_unreadable_delay(holder)
+    for held in (other, holder.held):
+        assert not holder.requests("session/close")
+        holder.result(held.release())
+    holder.let_pass(2)
+    assert len(holder.requests("session/close")) == 1
+    assert not holder.clock.getDelayedCalls()
 
 
 @pytest.mark.parametrize("grace_s", [-1, float("nan")])

@@ -175,6 +175,8 @@ class Twisted(Asyncio):
 class PlainHttp(Holder):
     """Follows the steps of docs/reference/locks.md, with one connection for each request."""
 
+    #: Its work goes on after a loss.
+    is_at_work = False
     uses_api = True
     marker = b"/v1/lock/"
 
@@ -210,7 +212,8 @@ class PlainHttp(Holder):
                 break
             self.tenure.heard(sent_s, time.monotonic())
         self.tenure.end()
-        self._post("session/close", self.session)
+        if not self.is_at_work:
+            self._post("session/close", self.session)
 
     def _is_lost(self):
         return self.tenure.standing(time.monotonic()) is Standing.LOST

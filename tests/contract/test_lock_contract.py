@@ -19,7 +19,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl
 
-from tests.contract.holders import WAYS
+from tests.contract.holders import WAYS, LockCommand, PlainHttp
 from tests.recipes.proxy import Proxy
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.recipes import FencedLock, Standing
@@ -267,7 +267,7 @@ def test_a_holder_keeps_its_token_through_a_lost_reply_a_failover_and_refusals(s
 
 def test_an_outage_of_more_than_a_timeout_costs_only_the_locks_whose_grace_is_over(stack):
     world = World(stack, SHORT_S)
-    patient, impatient = holders(world), holders(world, grace_s=6) + holders(world, grace_s=None)
+    patient, impatient = holders(world), holders(world, 6, b"0") + holders(world, None, b"0")
     with outage(world, []):
         let_a_timeout_pass()
         for case in impatient:
@@ -275,6 +275,29 @@ def test_an_outage_of_more_than_a_timeout_costs_only_the_locks_whose_grace_is_ov
         assert [case.path for case in patient if case.holder.standing() is not Standing.JEOPARDY] == []
     check_lost(impatient)
     check_kept(patient)
+
+
+@pytest.mark.parametrize("grace_s", [None, 6])
+def test_a_lock_that_is_lost_in_an_outage_keeps_its_delay_until_it_is_released(stack, grace_s):
+    world = World(stack, SHORT_S)
+    cases = holders(world, grace_s)
+    with outage(world, []):
+        for case in cases:
+            case.holder.is_at_work = True
+        for case in cases:
+            case.wait_for(Standing.LOST)
+    for case in cases:
+        case.wait("it is delayed", lambda case=case: all("/kept-" in path for path in case.znodes()))
+    for case in cases:
+        assert case.znodes(), case.path
+        assert not case.rival.is_done, case.path
+        if not isinstance(case.holder, PlainHttp | LockCommand):  # these wait for the whole delay
+            case.holder.release()
+            case.holder.call.result()
+            world.ask("sync", case.path)
+            assert not case.znodes(), case.path
+    for case in cases:
+        case.rival.result()
 
 
 def test_a_holder_that_is_cut_off_pauses_before_the_next_begins_and_never_resumes(stack):

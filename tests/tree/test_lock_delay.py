@@ -21,7 +21,8 @@ from tests.tree.world import (
 )
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Perm
-from znoded.tree.lock_delay import MAX_DELAY_MS, Delays, delay_ms
+from znoded.lock_queue import MAX_DELAY_MS
+from znoded.tree.lock_delay import Delays, delay_ms
 
 DELAY_MS = 5000
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
 
 KEYS_PER_KEEP_ALIVE = 250
@@ -19,6 +19,9 @@ class HeldKeys:
 
     def __contains__(self, key: str) -> bool:
         return key in self._reports
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._reports)
 
     def add(self, key: str, report: Callable[[], None]) -> None:
         self._reports[key] = report

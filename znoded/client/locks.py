@@ -100,8 +100,9 @@ class Held:
             return False
         fields = {"session": self.session.secret, "lock": self.lock, "token": self.token}
         self.on_standing = None
-        self.session.held_keys.remove(self.key)
-        release = _clean_up(self._client, self.session, partial(self._client.call, "lock/release", fields))
+        self.session.leave(self.key)
+        request = partial(self.session.lock_delays.free, "lock/release", fields, [self.key])
+        release = _clean_up(self._client, self.session, request)
         try:
             return bool((await release.result())["released"])
         except ApiError as error:
@@ -148,6 +149,8 @@ async def acquire(
         if not await held.wait_until_safe():  # the answer may be older than the session's end
             raise ApiError(410, MAY_HAVE_EXPIRED) if session.is_lost else ApiError(409, KEY_DELETED)
     except BaseException as error:
+        if answer:
+            session.leave(answer["key"])
         has_left = answer is None and _has_left(error, sent)
         if sent and not has_left and not session.origin.is_inherited:
             _clean_up(client, session, partial(_withdraw, client, session, fields, sent))
@@ -164,8 +167,8 @@ def _has_left(error: BaseException, sent: list[Call]) -> bool:
 
 
 def _clean_up(client: Client, session: Session, request: Callable[[], Awaitable[Fields]]) -> Cleanup:
-    """Repeat a request while the session lasts. A session that is lost is closed, which frees all that it had."""
-    return Cleanup(client.io, session.origin, request, lambda: not session.is_lost)
+    """Repeat a request until the session is closed, which frees all that it had."""
+    return Cleanup(client.io, session.origin, request, lambda: not session.is_closing)
 
 
 async def _ask(client: Client, session: Session, fields: Fields, deadline_s: float, sent: list[Call]) -> Fields:

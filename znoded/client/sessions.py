@@ -12,6 +12,7 @@ from znoded.client.cleanup import Cleanup
 from znoded.client.errors import ApiError, Unavailable
 from znoded.client.held_keys import HeldKeys
 from znoded.client.keep_alives import KeepAlives
+from znoded.client.lock_delays import LockDelays
 from znoded.client.values import Fields
 from znoded.forks import ForkError, Origin
 from znoded.tenure import GRACE_S, Standing, Tenure
@@ -61,6 +62,8 @@ class Session:
         self._tenure = Tenure(asked_s, timeout_ms / 1000, grace_s, survive_outage)
         self._closing: Cleanup | None = None
         self.held_keys = HeldKeys()
+        self.lock_delays = LockDelays(client)
+        self._stop_delaying: Callable[[], object] | None = None
         self.origin = Origin()
         #: Called once if the session is lost: whatever was held in it may be held by another.
         self.on_lost: list[Callable[[], None]] = []
@@ -77,6 +80,17 @@ class Session:
         """Whether it has ended, or this client has given it up. That is final."""
         return self.standing is Standing.LOST
 
+    @property
+    def is_closing(self) -> bool:
+        """Whether the cluster is being told to end it, or has been."""
+        return self._closing is not None
+
+    def leave(self, key: str) -> None:
+        """Note that the application has left the lock with this key. A lost session is closed after the last one."""
+        self.held_keys.remove(key)
+        if self._stop_delaying and not any(self.held_keys):
+            self._close()
+
     def require_own(self) -> None:
         """Raises ForkError in a forked child."""
         self.origin.check(f"the session {self.id}", "open a session in this process")
@@ -91,12 +105,13 @@ class Session:
         self._stop()
         self.on_lost = []
         was_lost = self.is_lost
-        closed = self._end().result()
+        self._end()
+        closed = self._close().result()
         with suppress(ApiError, Unavailable, TimeoutError):
             await (self._client.io.within(CLOSE_LOST_TIMEOUT_S, closed) if was_lost else closed)
 
-    def _end(self) -> Cleanup:
-        """Tell the application, and then the cluster, which may have kept the session through an outage."""
+    def _end(self) -> None:
+        """Tell the application."""
         self._tenure.end()
         self._stop_watching()
         callbacks, self.on_lost = self.on_lost, []
@@ -106,11 +121,27 @@ class Session:
             except Exception:
                 log.exception("on_lost failed for the session %s", self.id)
         self.held_keys.doubt_all()
+
+    def _close(self) -> Cleanup:
+        """Tell the cluster, which may have kept the session through an outage."""
+        stop_delaying, self._stop_delaying = self._stop_delaying, None
+        if stop_delaying:
+            stop_delaying()
         self._closing = self._closing or Cleanup(self._client.io, self.origin, self._send_close)
         return self._closing
 
     async def _send_close(self) -> Fields:
-        return await self._client.call("session/close", {"session": self.secret})
+        return await self.lock_delays.free("session/close", {"session": self.secret}, list(self.lock_delays.keys))
+
+    async def _close_after_delays(self) -> None:
+        """Let the session expire if a lock has a delay. Close it later even so: any request in it keeps it alive."""
+        with suppress(ForkError):
+            delays_ms = [await self.lock_delays.find_ms(key) for key in list(self.held_keys)]
+            if any(delays_ms):
+                await self._client.io.sleep((self.timeout_ms + max(delays_ms)) / 1000)
+        self.lock_delays.keys.clear()
+        self._stop_delaying = None
+        self._close()
 
     async def _report_jeopardy(self) -> None:
         io = self._client.io
@@ -125,6 +156,8 @@ class Session:
         finally:
             self._keep_alives.session_count -= 1
         self._end()
+        if not self.is_closing:
+            self._stop_delaying = self._client.io.spawn(self._close_after_delays())
 
     async def _until_lost(self) -> None:
         io, timeout_s = self._client.io, self.timeout_ms / 1000

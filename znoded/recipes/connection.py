@@ -130,11 +130,11 @@ class Connection:
             if time.monotonic() >= deadline_s:
                 raise ConnectionError(f"cannot connect to {hosts_of(self.client)} within {CONNECT_TIMEOUT_S:g} s")
 
-    def close(self) -> None:
+    def close(self, waits: bool = True) -> None:
         """End a new client's session once its contenders are removed. Without a connection this does not wait."""
         if not self.is_own or self.origin.is_inherited:
             return
-        timeout_s = CLOSE_TIMEOUT_S if self.client.connected else 0.0
+        timeout_s = CLOSE_TIMEOUT_S if waits and self.client.connected else 0.0
         if self._closing.acquire(blocking=False):
             self.client.handler.spawn(self._close)
         self._is_closed.wait(timeout_s)

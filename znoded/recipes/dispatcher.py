@@ -10,7 +10,7 @@ import logging
 import threading
 import time
 from collections import OrderedDict, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from enum import Enum, auto
 from typing import Any
@@ -86,6 +86,10 @@ class Reply:
                 callback(self)
             except Exception:
                 log.exception("a reply could not be handled")
+
+
+#: Yields requests to send or replies to wait for, and gets the replies.
+Steps = Generator[Send | Reply, Reply, None]
 
 
 class Dispatcher:

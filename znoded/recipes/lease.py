@@ -14,6 +14,7 @@ from znoded.recipes.errors import LeaseLost
 from znoded.recipes.guarded import GuardedTransaction, check_process
 from znoded.recipes.holding import Holding
 from znoded.recipes.keeper import Keeper
+from znoded.recipes.lock_delay import LockDelay
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.workers import Workers
 from znoded.tenure import Standing, Tenure
@@ -72,6 +73,9 @@ class Lease:
         self._is_over: Event = client.handler.event_object()
         #: One for each thread in `wait_until_safe`.
         self._paused: set[Event] = set()
+        self._delay = LockDelay(client, path, nodes, clock)
+        self._removal: Event | None = None
+        self._removing = client.handler.lock_object()
         keeper = per_client(client, Keeper, clock)
         self._holding = Holding(client, nodes, session, tenure, clock, keeper.review)
         keeper.add(self._holding, self._report, confirm_every_s)
@@ -129,10 +133,16 @@ class Lease:
             return
         self._is_released = True
         self._holding.end()
-        gone = self._remove()
+        self._delay.end()
+        self._remove()
         self._is_over.set()
-        self._clock.wait(gone, RELEASE_PATIENCE_S if self._client.connected else 0.0)
-        self._recipe_connection.close()
+        self._await_removal()
+
+    def abandon(self) -> None:
+        """End the lease as a loss, for work that was interrupted: the lock is free only after its lock-delay."""
+        if not self._origin.is_inherited:
+            self._holding.end()
+            self._await_removal()
 
     def __enter__(self) -> Self:
         return self
@@ -160,7 +170,7 @@ class Lease:
         per_client(self._client, Workers).run(self._tell_all)
 
     def _tell_all(self) -> None:
-        """After LOST, and only then, the remaining znodes are deleted: they keep others out until it has returned."""
+        """After LOST, and only then, the remaining znodes are given up: they keep others out until it returns."""
         try:
             while (standing := self._next_to_tell()) is not None:
                 self._tell(standing)
@@ -195,10 +205,23 @@ class Lease:
         if self._origin.is_inherited:
             return
         self._holding.end()
-        if not self._is_released:
-            self._remove()
-            self._recipe_connection.close()
+        self._remove()
+        if self._recipe_connection.is_own:  # the program may exit next, and nothing else closes that session
+            self._await_removal()
         self._is_over.set()
 
     def _remove(self) -> Event:
-        return remove_in_background(self._client, self.path, self._own_id, self._holding.nodes)
+        """Begin the removal, once. Until a release, it waits for the lock-delay: the application may be at work."""
+        with self._removing:
+            if self._removal is None:
+                nodes = self._holding.nodes
+                self._removal = remove_in_background(self._client, self.path, self._own_id, nodes, self._delay)
+            return self._removal
+
+    def _await_removal(self) -> None:
+        """Wait until the znodes are gone and an own session is closed, but not for a connection or a lock-delay."""
+        is_gone, timeout_s = self._remove(), RELEASE_PATIENCE_S if self._client.connected else 0.0
+        self._clock.wait(self._delay.is_decided, timeout_s)
+        if self._delay.is_over:
+            self._clock.wait(is_gone, timeout_s)
+        self._recipe_connection.close(waits=self._delay.is_over)

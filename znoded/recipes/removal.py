@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Generator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -13,37 +13,46 @@ from kazoo.exceptions import NoNodeError
 from znoded.lock_queue import KEPT
 from znoded.recipes.clock import Event
 from znoded.recipes.connection import Removals, per_client
-from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, Send
+from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, Send, Steps
 from znoded.recipes.guarded import HELD_VERSION
+from znoded.recipes.lock_delay import LockDelay
 from znoded.recipes.names import own
 from znoded.recipes.session import ENDED, UNANSWERED
 
 log = logging.getLogger("znoded.recipes")
-#: Yields requests, and gets their replies.
-Steps = Generator[Send, Reply, None]
 
 
-def remove_in_background(client: Any, path: str, own_id: str, nodes: Sequence[str] = ()) -> Event:
+def remove_in_background(
+    client: Any, path: str, own_id: str, nodes: Sequence[str] = (), delay: LockDelay | None = None
+) -> Event:
     """Begin to take the contender with this id out of the queue at `path`; the event is set by a server's answer.
 
     It is repeated after lost connections and refusals, until the contender or its session is gone.
-    `nodes` are its znodes if they are known. The request that made them must have been sent.
+    `nodes` are its znodes if they are known. The request that made them must have been sent. They stay for `delay`.
     """
     dispatcher, unanswered = per_client(client, Dispatcher), per_client(client, Removals).unanswered
     is_answered: Event = client.handler.event_object()
     refused_session: int | None = None
 
+    def remove() -> Steps:
+        if delay:
+            yield from delay.wait()
+        yield from _delete(client, nodes) if nodes else _find_and_delete(client, path, own_id)
+        if delay and delay.kept:
+            yield from _delete(client, delay.kept)
+
     def begin() -> None:
-        steps = _delete(client, nodes) if nodes else _find_and_delete(client, path, own_id)
+        steps = remove()
         submit(steps, next(steps))
 
-    def submit(steps: Steps, send: Send) -> None:
-        dispatcher.submit(send, Priority.UPKEEP).then(partial(answered, steps, send))
+    def submit(steps: Steps, step: Send | Reply) -> None:
+        reply = step if isinstance(step, Reply) else dispatcher.submit(step, Priority.UPKEEP)
+        reply.then(partial(answered, steps, step))
 
-    def answered(steps: Steps, send: Send, reply: Reply) -> None:
+    def answered(steps: Steps, step: Send | Reply, reply: Reply) -> None:
         nonlocal refused_session
         try:
-            submit(steps, send if isinstance(reply.error, UNANSWERED) else steps.send(reply))
+            submit(steps, step if isinstance(reply.error, UNANSWERED) else steps.send(reply))
             return
         except (StopIteration, *ENDED):
             pass

@@ -16,7 +16,8 @@ import math
 from typing import TYPE_CHECKING
 
 from znoded.jute.ops import EventType
-from znoded.lock_queue import KEPT, distance, is_shared, sequence_of
+from znoded.lock_queue import DELAY_ROOT as ROOT
+from znoded.lock_queue import KEPT, distance, is_shared, parse_delay_ms, sequence_of
 from znoded.tree import quota
 from znoded.tree.delete import remove_node
 from znoded.tree.moves.state import Phase
@@ -38,22 +39,13 @@ if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
 
-ROOT = b"/zookeeper/lock_delay"
-#: The longest delay, as in Chubby and Consul; a longer one is cut to it.
-MAX_DELAY_MS = 60_000
-
-_MAX_DELAY_DIGITS = len(str(MAX_DELAY_MS))
 _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_CHILDREN_CHANGED)
 
 
 def delay_ms(tree: Tree, parent: bytes) -> int:
     """The lock-delay of the lock whose contenders are children of `parent`; 0 for none, or text that is no number."""
     option = tree.nodes.get(ROOT + parent)
-    text = b"" if option is None else data_of(option)
-    if not text.isdigit():
-        return 0
-    digits = text.lstrip(b"0")  # Python reads no number of thousands of digits
-    return min(int(digits or b"0"), MAX_DELAY_MS) if len(digits) <= _MAX_DELAY_DIGITS else MAX_DELAY_MS
+    return 0 if option is None else parse_delay_ms(data_of(option))
 
 
 def to_keep(tree: Tree, session: Session) -> set[bytes]:

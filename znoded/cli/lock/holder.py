@@ -17,6 +17,7 @@ from typing import Any
 
 import click
 
+from znoded.cli.connection.options import by_hosts
 from znoded.cli.connection.zk_client import Connection, about
 from znoded.cli.lock import holder_process, watchdog
 from znoded.recipes import (
@@ -62,6 +63,7 @@ class LeasedCommand:
         #: The signal that came before the start, which is then given up.
         self.early_signal = 0
         self.has_stopped_daemon = False
+        self.has_lost_lock = False
 
     def run(self, lease: Lease) -> int:
         """The exit status as a shell reports it. Raises CommandStopped. Either way, all its processes are gone."""
@@ -77,7 +79,10 @@ class LeasedCommand:
         finally:
             self.kill(NO_WATCHDOG)
         if not report or report[0] == watchdog.Report.STOPPED:
-            raise CommandStopped(CUT_OFF if report else self._reason)
+            reason = CUT_OFF if report else self._reason
+            was_killed = reason == NO_WATCHDOG or self.early_signal
+            self.has_lost_lock = not was_killed or lease.standing is not Standing.SAFE
+            raise CommandStopped(reason)
         self.has_stopped_daemon = report[0] == watchdog.Report.STOPPED_DAEMON
         return report[1]
 
@@ -207,8 +212,9 @@ class LockHolder:
             stop_waiting()
 
         caller.listen(on_signal, on_killed)
+        connection = by_hosts(self.connection)
         # A member that cannot be reached from here would use up the time in which the lock can be kept.
-        with self.connection.open(any_member=not self.connection.hosts) as client, about(self.path):
+        with connection.open(any_member=not connection.hosts, writes=True, waits=True) as client, about(self.path):
             fenced = (FencedReadLock if self.is_shared else FencedLock)(
                 client,
                 self.path,
@@ -230,8 +236,13 @@ class LockHolder:
             lease = self._acquire(fenced)
             if lease is None:
                 return Outcome(NOT_ACQUIRED, f"{self.path}: the lock is taken")
-            with lease:
+            try:
                 status = leased.run(lease)
+            finally:
+                if leased.has_lost_lock:  # what the command began elsewhere may go on
+                    lease.abandon()
+                else:
+                    lease.release()
         except AcquireCancelled:
             return Outcome(watchdog.SIGNALLED + leased.early_signal)
         except AcquireTimeout:

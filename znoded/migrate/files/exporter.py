@@ -12,10 +12,10 @@ from pathlib import Path
 
 from znoded.atomic_file import atomic_file
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
+from znoded.lock_queue import DELAY_ROOT as LOCK_DELAY
 from znoded.migrate.errors import MigrationError, shown
 from znoded.migrate.files.data_dir import FOLDER
 from znoded.tree.create import CONTAINER
-from znoded.tree.lock_delay import ROOT as LOCK_DELAY
 from znoded.tree.sessions import Session, split_id, zookeeper_password
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_bytes_of

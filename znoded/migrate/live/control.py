@@ -14,6 +14,7 @@ from znoded.access.viewer import Viewer
 from znoded.addresses import host_of
 from znoded.feature_level import Level
 from znoded.jute.primitives import encode_buffer
+from znoded.lock_queue import MAX_DELAY_MS
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.migrate.checks.behaviour import Behaviour, mismatches, try_port
 from znoded.migrate.checks.comparison import Comparison, Verdict, verify
@@ -36,7 +37,6 @@ from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.tree.acl import SUPER
 from znoded.tree.commands import Command
-from znoded.tree.lock_delay import MAX_DELAY_MS
 from znoded.tree.migration import commands
 from znoded.tree.migration.state import Migration, Phase
 from znoded.zab_raft.replica.replica import Replica
