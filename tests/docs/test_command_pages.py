@@ -12,7 +12,6 @@ from tests.cli.running import Znoded, connected
 from tests.docs.shell_blocks import ShellBlocks
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, free_port
-from tests.support.waiting import wait_for_value
 from znoded.cli.cluster.drill import longest_gap_s
 
 
@@ -50,9 +49,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
         writer = threading.Thread(target=write)
         writer.start()
         try:
-            # The value is unknown if the next write overtakes its read.
-            shown = wait_for_value(lambda: page.run("znoded watch", places), lambda text: "value unknown" not in text)
-            assert "changed /app/jobs = x" in shown
+            assert "changed /app/jobs = x" in page.run("znoded watch", places)
         finally:
             is_done.set()
             writer.join()

@@ -204,6 +204,8 @@ class TreeCommands:
             *events, first, last = map(json.loads, process.stdout)
         for event, (kind, value) in zip(events, expected, strict=True):
             assert (event["event"], value if event.get("value_unknown") else event.get("value")) == (kind, value)
+            assert kind == "deleted" or {"revision", "value"} <= event.keys()
+        assert (first["revision"], first["value"]) == (last["revision"], "last")
         assert (first["value_unknown"], last["value"]) == (True, "last")
 
     def test_watch_replays_what_it_missed_or_says_that_it_cannot(self, chrooted, client, capsys):

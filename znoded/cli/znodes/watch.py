@@ -14,11 +14,12 @@ from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError,
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.cli.connection.options import connection_options, path_argument
+from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, failure, pipelined
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
+from znoded.cli.znodes.past_values import PastValues
 from znoded.cli.znodes.recursive_watch import Notification, RecursiveWatch
 from znoded.cli.znodes.tree_reader import LiveTree, child_path, parent_path, path_hint
 from znoded.watches.catch_up import NO_ZXID
@@ -35,7 +36,7 @@ class Event(NamedTuple):
     path: str
     revision: int | None = None
     value: bytes | None = None
-    #: Whether the value could no longer be read.
+    #: Whether the value of this change could not be read. `revision` and `value` are then of a later one, or None.
     is_value_unknown: bool = False
 
 
@@ -44,11 +45,10 @@ class Event(NamedTuple):
 @click.option("-r", "--recursive", is_flag=True, help="Print every change in the subtree, with values.")
 @click.option("-n", "--count", type=click.IntRange(1), help="Exit after so many changes.")
 @json_option
-@connection_options
+@session_options
 def watch(connection: Connection, path: str, recursive: bool, count: int | None, as_json: bool) -> None:
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
-    connection.cluster.follows_replacement = True
-    with connection.open() as client, about(path):
+    with connection.open(waits=True) as client, about(path):
         watcher = Watcher(connection, client, path, recursive)
         state = watcher.begin()
         if state.kind == "absent" and (hint := path_hint(LiveTree(connection, client), path)):
@@ -61,12 +61,13 @@ def watch(connection: Connection, path: str, recursive: bool, count: int | None,
 def _print(event: Event, as_json: bool) -> None:
     now = time_text(int(time.time() * 1000))
     if as_json:
-        read = {} if event.revision is None else {"revision": event.revision, **value_fields(event.value)}
+        has_value = event.revision is not None or event.is_value_unknown
+        read = {"revision": event.revision, **value_fields(event.value)} if has_value else {}
         read |= {"value_unknown": True} if event.is_value_unknown else {}
         print_json({"time": now, "event": event.kind, "path": event.path, **read}, one_line=True)
     else:
         value = "" if event.revision is None else f" = {preview(event.value)}"
-        value += " (value unknown)" if event.is_value_unknown else ""
+        value = " (value unknown)" if event.is_value_unknown else value
         print_line(f"{now} {event.kind} {event.path}{value}", _COLOURS.get(event.kind, ""))
     sys.stdout.flush()
 
@@ -90,6 +91,9 @@ class Watcher:
         self._stale: Queue[str | None] = Queue()
         self._states: Queue[str] = Queue()
         self._watch = RecursiveWatch(connection, client, root, lambda: self._stale.put(None)) if recursive else None
+        self._past = PastValues(connection)
+        #: By path: the revision of a value that was printed before its own change. No older value may follow it.
+        self._ahead: dict[str, int] = {}
         client.add_listener(self._state_changed)
 
     def begin(self) -> Event:
@@ -128,11 +132,14 @@ class Watcher:
     def _catch_up(self, stale: dict[str | None, None]) -> Iterator[Event]:
         if watch := self._watch:
             watch.ensure_set()
+            self._past.begin_batch()
             for notification, request in pipelined(watch.pending(), self._send_for_value):
                 event = self._notified(notification, request)
                 watch.remove_oldest()
                 if event.kind == "created":
                     stale[event.path] = None
+                if not watch.is_pending(event.path):
+                    self._ahead.pop(event.path, None)
                 yield event
             if gap := watch.gap:
                 watch.gap, stale[EVERYTHING] = "", None
@@ -144,7 +151,7 @@ class Watcher:
         return None if notification.kind == "deleted" else self._client.get_async(notification.path)
 
     def _notified(self, notification: Notification, request: Any) -> Event:
-        """Note a change as seen. Its event has a value only if this change wrote it."""
+        """Note a change as seen, and return its event."""
         kind, path = notification.kind, notification.path
         siblings, children = (
             self._seen[each][2] if each in self._seen else set() for each in (parent_path(path), path)
@@ -158,12 +165,22 @@ class Watcher:
             value, stat = self._connection.result(request)
         except (NoNodeError, NoAuthError):
             self._seen.setdefault(path, (0, 0, children))
-            return Event(kind, path, is_value_unknown=True)
+            return self._overtaken(notification, None, None)
         if notification.is_overwritten or notification.zxid not in (NO_ZXID, stat.mzxid):
             self._seen[path] = stat.czxid, notification.zxid, children
-            return Event(kind, path, is_value_unknown=True)
+            return self._overtaken(notification, stat.mzxid, value)
         self._seen[path] = stat.czxid, stat.mzxid, children
         return Event(kind, path, stat.mzxid, value)
+
+    def _overtaken(self, notification: Notification, revision: int | None, value: bytes | None) -> Event:
+        """The event of a change whose value is gone: from the history, or else with the znode's present value."""
+        kind, path, zxid = notification.kind, notification.path, notification.zxid
+        past = self._past.read(path, zxid) if zxid >= self._ahead.get(path, 0) else None
+        if past and past.stat and past.stat.mzxid == zxid:
+            return Event(kind, path, zxid, past.value, notification.is_overwritten)
+        if revision is not None:
+            self._ahead[path] = revision
+        return Event(kind, path, revision, value, is_value_unknown=True)
 
     def _state_changed(self, state: str) -> None:
         self._states.put(state)
