@@ -77,11 +77,12 @@ def test_all_is_well(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:
     )
 
 
-def test_an_unfit_member_is_a_failure_and_zones_are_shown(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unfit_member_fails_strict_and_zones_are_shown(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:
     fit = {**MEMBER, "zone": "a", "priority": 100, "unfit": ""}
     unfit = {**MEMBER, "number": 2, "leads": False, "zone": "", "priority": 0, "unfit": "its disk is full"}
-    assert ask({"member": 1, "leader": 1, "term": 7, "members": [fit]}) == 0
-    assert ask({"member": 1, "leader": 1, "term": 7, "members": [fit, unfit]}) == 1
+    assert ask({"member": 1, "leader": 1, "term": 7, "members": [fit]}, "--strict") == 0
+    assert ask({"member": 1, "leader": 1, "term": 7, "members": [fit, unfit]}, "--strict") == 1
+    assert ask({"member": 1, "leader": 1, "term": 7, "members": [fit, unfit]}) == 0
     assert capsys.readouterr().out.splitlines()[-3:] == [
         "number  role   phase  connected  lag  peer    client  zone  priority  blocks",
         "1 *     voter  voter  yes        0    a:2888  a:2181  a     100",

@@ -76,15 +76,15 @@ def test_check_config_names_a_voter_without_a_zone(check_config):
 def status(capsys):
     """Runs `status` on members with these fields. Returns the exit status, the lines and the JSON."""
 
-    def run(*fields):
+    def run(*fields, options=()):
         members = [MEMBER | {"number": n, "leads": n == 1} | each for n, each in enumerate(fields, 1)]
         answers = {"/members": {"member": 1, "term": 2, "members": members}}
         with (
             patch.object(AdminClient, "json_if_found", lambda self, method, path: answers.get(path)),
             patch("znoded.cli.cluster.cluster_view._find_older"),
         ):
-            code, lines = main(["status"]), capsys.readouterr().out.splitlines()
-            assert main(["status", "--json"]) == code
+            code, lines = main(["status", *options]), capsys.readouterr().out.splitlines()
+            assert main(["status", "--json", *options]) == code
         return code, lines, json.loads(capsys.readouterr().out)
 
     return run
@@ -100,7 +100,8 @@ def test_status_has_no_more_lines_or_columns_without_the_keys(status, fields):
 def test_an_unfit_member_degrades_the_cluster_and_still_votes(status):
     unfit = {"zone": "c", "priority": 0, "unfit": "its fsyncs take 250 ms"}
     code, lines, report = status({"zone": "a", "priority": 100}, {"zone": "b"}, unfit)
-    assert (code, report["healthy"]) == (1, False)
+    assert (code, report["healthy"]) == (0, False)
+    assert [status({}, {}, third, options=["--strict"])[0] for third in ({}, unfit)] == [0, 1]
     assert lines[0] == "degraded: member 1 leads in term 2, tolerates 1 more failure"
     assert lines[-2].endswith("\tunfit: its fsyncs take 250 ms\tc\t0")
     assert lines[-1] == "zones: the cluster survives the loss of zone a or b or c"

@@ -9,7 +9,7 @@ import click
 
 from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient
-from znoded.cli.connection.options import admin_options, connection_flags, connection_of, given_flags
+from znoded.cli.connection.options import admin_options, by_admin, connection_flags, connection_of, given_flags
 from znoded.cli.output import json_option, print_json
 
 TIMEOUT_S = 5.0
@@ -21,11 +21,12 @@ HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client")
 
 @click.group(invoke_without_command=True)
 @click.option("--incarnations", is_flag=True, help="Also show the data directory that each member is bound to.")
+@click.option("--strict", is_flag=True, help="Also exit with 1 while a member is unfit.")
 @json_option
 @connection_flags()
 @click.pass_context
-def members(context: click.Context, incarnations: bool, as_json: bool) -> int:
-    """Show the members of a cluster and their lag. Exits with 1 if one is unhealthy or unfit, or none leads.
+def members(context: click.Context, incarnations: bool, strict: bool, as_json: bool) -> int:
+    """Show the members of a cluster and their lag. Exits with 1 if one is unhealthy or none leads.
 
     The subcommands change the members. They need the operator token or the superuser.
     """
@@ -33,7 +34,7 @@ def members(context: click.Context, incarnations: bool, as_json: bool) -> int:
         context.default_map = {context.invoked_subcommand: {"as_json": as_json}}
         return 0
     try:
-        client = connection_of(given_flags()).admin
+        client = by_admin(connection_of(given_flags())).admin
         client.find()
     except click.BadParameter as error:
         if error.param_hint != "--admin":
@@ -51,7 +52,8 @@ def members(context: click.Context, incarnations: bool, as_json: bool) -> int:
         print()
         for member in answer["members"]:
             print(f"member {member['number']}: incarnation {member.get('incarnation') or 'not recorded'}")
-    return 1 if not _has_leader(answer) or any(map(_blocks, answer["members"])) else 0
+    has_fault = any(_blocks(each) if strict else each["blocks"] for each in answer["members"])
+    return int(has_fault or not _has_leader(answer))
 
 
 @members.command()

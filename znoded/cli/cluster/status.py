@@ -79,13 +79,14 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 
 
 @click.command()
+@click.option("--strict", is_flag=True, help="Also exit with 1 for a member that is unfit, or down and not in --hosts.")
 @json_option
 @connection_options
-def status(connection: Connection, as_json: bool) -> int:
+def status(connection: Connection, strict: bool, as_json: bool) -> int:
     """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
-    So it does while a member is unfit, or there is an alarm (see znoded alarms). Warnings about backups,
-    certificates, disks and memory do not change the exit status.
+    So it does while there is an alarm (see znoded alarms). Warnings about backups, certificates, disks and memory do
+    not change the exit status.
 
     Without an admin listener it asks only the servers at --hosts, which may be ZooKeeper. If those are proxies, it
     exits with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
@@ -94,10 +95,15 @@ def status(connection: Connection, as_json: bool) -> int:
     warnings = health_warnings(view.servers, time.time())
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
-    is_healthy = (leader is not None or view.has_only_proxies) and not any(map(_fault, view.members))
+    failed = [each for each in view.members if each.problem]
+    all_serve = (leader is not None or view.has_only_proxies) and (
+        not failed or _are_unlisted(failed, connection, admin)
+    )
     cells = cells_of(admin) if admin and view.has_only_proxies else []
     alarms = max(member.count("divergence_alarms") or 0 for member in view.members)
-    is_healthy = is_healthy and not alarms and not any(cell.problem for cell in cells)
+    is_sound = all_serve and not alarms and not any(cell.problem for cell in cells)
+    is_healthy = is_sound and not any(map(_fault, view.members))
+    exit_status = int(not (is_healthy if strict else is_sound))
     source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
@@ -120,7 +126,7 @@ def status(connection: Connection, as_json: bool) -> int:
         servers = {"members": list(map(_fields, view.members)), "proxies": list(map(asdict, proxies))}
         servers |= {"cells": list(map(asdict, cells))} if cells else {}
         print_json({**head, **totals, **sizes, **memory, **servers})
-        return int(not is_healthy)
+        return exit_status
     headline = _cells_headline(view.members[0], cells, is_healthy) if cells else _headline(view, is_healthy)
     if warnings and is_healthy:
         headline = headline.replace(":", f", with {counted(len(warnings), 'warning')}:", 1)
@@ -142,7 +148,7 @@ def status(connection: Connection, as_json: bool) -> int:
         print_wrapped(f"{kind}: {message}", "yellow")
     if alarms:
         print_wrapped(f"{counted(alarms, 'alarm')}: a state has diverged; znoded alarms list says whose", "red")
-    return int(not is_healthy)
+    return exit_status
 
 
 def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
@@ -162,9 +168,19 @@ def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
             warn(f"showing only --hosts, since {error.message}")
         return view, None
     has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
-    if has_hosts and not any(map(_fault, view.members)):
+    if has_hosts and not any(each.problem for each in view.members):
         view.members += unreachable(connection, [each for each in connection.addresses if each not in members])
     return view, admin
+
+
+def _are_unlisted(failed: list[MemberView], connection: Connection, admin: AdminClient | None) -> bool:
+    """Whether the user asked only about hosts that serve, as a script does while another member is in maintenance."""
+    if admin is None or admin.find().is_given or connection.named_by is not NamedBy.HOSTS or connection.profile:
+        return False
+    serving = {address: each.member for address, each in connection.cluster.servers.items() if each.has_leader}
+    if any(each.number in serving.values() or each.address in connection.addresses for each in failed):
+        return False
+    return not any(unreachable(connection, [each for each in connection.addresses if serving.get(each) is None]))
 
 
 def _sizes(source: MemberView) -> Iterator[str]:
