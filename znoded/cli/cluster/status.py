@@ -175,7 +175,7 @@ def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
 
 def _are_unlisted(failed: list[MemberView], connection: Connection, admin: AdminClient | None) -> bool:
     """Whether the user asked only about hosts that serve, as a script does while another member is in maintenance."""
-    if admin is None or admin.find().is_given or connection.named_by is not NamedBy.HOSTS or connection.profile:
+    if admin is None or connection.named_by is not NamedBy.HOSTS or connection.profile or admin.find().is_given:
         return False
     serving = {address: each.member for address, each in connection.cluster.servers.items() if each.has_leader}
     if any(each.number in serving.values() or each.address in connection.addresses for each in failed):
