@@ -40,6 +40,7 @@ class AdminDiscovery:
         given: Sequence[Listener],
         named_by: NamedBy,
         token_member: int | None,
+        *,
         listener_at: Callable[[str], Listener],
         plain_http: Callable[[Listener], PlainHttp | None],
         open_session: OpenSession,

@@ -48,7 +48,7 @@ DEFAULT_HOSTS = "127.0.0.1:2181"
 CLOSE_TIMEOUT_S = 3.0
 WORD_TIMEOUT_S = 3.0
 #: A waiting command without a connection looks for the cause at this interval.
-OUTAGE_NOTICE_S = 10.0
+OUTAGE_NOTICE_S = 10
 #: Connecting is given up early after so many refusals per host.
 REFUSALS_PER_HOST = 4
 #: Requests in flight at once.
@@ -263,8 +263,15 @@ class Connection:
     def _admin_discovery(self) -> AdminDiscovery:
         urls = DEFAULT_URL if self.named_by is NamedBy.DEFAULTS else self.admin_urls
         given = [] if urls is None else [self._listener(each.strip(), self.admin_option) for each in urls.split(",")]
-        member, session = token_owner(self.token_dir).member, partial(self.open, self.addresses)
-        return AdminDiscovery(self.cluster, given, self.named_by, member, self._listener, self._plain_http, session)
+        return AdminDiscovery(
+            self.cluster,
+            given,
+            self.named_by,
+            token_owner(self.token_dir).member,
+            listener_at=self._listener,
+            plain_http=self._plain_http,
+            open_session=partial(self.open, self.addresses),
+        )
 
     def _listener(self, url: str, option: str = "") -> Listener:
         tls = self._admin_tls if option or not self.tls_ca else [each for each in self._admin_tls if each.ca.path]
@@ -492,15 +499,16 @@ class Connection:
 
     def _report_outages(self, client: Any, problems: Problems, is_over: threading.Event) -> None:
         """Say why a connection stays lost, and again when the cause changes."""
-        reported, due_s = "", time.monotonic() + OUTAGE_NOTICE_S
+        reported, lost_s = "", 0
         while not is_over.wait(1):
+            lost_s += 1  # not by the clock: a pause of this process is no outage
             if client.connected:
-                reported, due_s = "", time.monotonic() + OUTAGE_NOTICE_S
-            elif time.monotonic() >= due_s:
+                reported, lost_s = "", 0
+            elif lost_s % OUTAGE_NOTICE_S == 0:
                 causes = connect_causes(client.hosts, problems, self.tls_context)
                 if causes != reported and not client.connected:
                     warn(f"still trying to reconnect to {causes}")
-                reported, due_s = causes, time.monotonic() + OUTAGE_NOTICE_S
+                reported = causes
 
     def _with_cause(
         self, client: Any, addresses: list[Address], problems: Problems, failed: RequestFailed
