@@ -19,6 +19,7 @@ MUTANTS = [
         "heard(asked_s, io.now_s())",
         "heard(io.now_s(), io.now_s())",
     ),
+    Mutant("lost-session-skips-the-lock-delay", "sessions.py", "if any(delays_ms):", "if False:"),
     Mutant("interrupted-txn-is-sent-twice", "client.py", "if not is_repeatable:", "if False:"),
 ]
 TESTS = ["tests/client/test_client.py", "tests/client/test_standing.py", "tests/client/test_failing_members.py"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from tests.mutants.mutant import Mutant
 
 MUTANTS = [
+    Mutant("lost-lease-skips-the-lock-delay", "lock_delay.py", "if left and not self.is_over:", "if False:"),
     Mutant("exclusive-lock-is-shared", "names.py", "SHARED if is_shared else EXCLUSIVE", "SHARED"),
     Mutant("token-is-the-session-id", "attempt.py", "stat.czxid,", "stat.ephemeralOwner,"),
     Mutant(
@@ -20,6 +21,7 @@ MUTANTS = [
     ),
 ]
 TESTS = [
+    "tests/recipes/test_lock_delay.py",
     "tests/recipes/test_company.py",
     "tests/recipes/test_lock.py",
     "tests/recipes/test_many_leases.py",
