@@ -36,11 +36,11 @@ class AdminDiscovery:
 
     def __init__(
         self,
+        *,
         cluster: Discovery,
         given: Sequence[Listener],
         named_by: NamedBy,
         token_member: int | None,
-        *,
         listener_at: Callable[[str], Listener],
         plain_http: Callable[[Listener], PlainHttp | None],
         open_session: OpenSession,

@@ -264,10 +264,10 @@ class Connection:
         urls = DEFAULT_URL if self.named_by is NamedBy.DEFAULTS else self.admin_urls
         given = [] if urls is None else [self._listener(each.strip(), self.admin_option) for each in urls.split(",")]
         return AdminDiscovery(
-            self.cluster,
-            given,
-            self.named_by,
-            token_owner(self.token_dir).member,
+            cluster=self.cluster,
+            given=given,
+            named_by=self.named_by,
+            token_member=token_owner(self.token_dir).member,
             listener_at=self._listener,
             plain_http=self._plain_http,
             open_session=partial(self.open, self.addresses),
