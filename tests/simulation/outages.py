@@ -109,12 +109,14 @@ class Outages:
                 "dead sessions expire",
                 f"a dead client's session has outlived {OUTAGES_MOST} outages",
             )
-            leader = simulation.leader()
-            self._begin(fault, self._machines(scope))
+            machines = self._machines(scope)
+            term = simulation.leader().replica.term
+            self._begin(fault, machines)
             simulation.let_pass(self._chance.uniform(0.5, 1.2) * TIMEOUT_S)
             simulation.disk_faults.mend()
             simulation.let_pass(RESPITE_S)
-            if simulation.leader() is not leader:  # a new leader gives every session a full timeout
+            leader = simulation.leader()
+            if leader is None or leader.replica.term != term:  # each election gives every session a full timeout
                 simulation._await("leader after the outage", lambda: simulation.leader() is not None)
                 simulation.let_pass(TIMEOUT_S + EXPIRY_S, until=partial(self._has_expired, dead))
                 require(

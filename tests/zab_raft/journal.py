@@ -26,6 +26,9 @@ class StandaloneMachine:
     def lead(self, term: int) -> list[bytes]:
         return []
 
+    def probe(self) -> bytes:
+        raise AssertionError("a standalone server hands nothing over")
+
     def new_term(self) -> bytes:
         """Proposed when the feature level could not be stored at the start, and is later."""
         return NEW_TERM

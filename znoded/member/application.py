@@ -25,7 +25,7 @@ from znoded.tree.cost import CommandCosts, assumed_cost
 from znoded.tree.migration.commands import begin
 from znoded.tree.migration.phases import is_unborn
 from znoded.tree.migration.state import Phase
-from znoded.tree.proposals import new_term
+from znoded.tree.proposals import commit_probe, new_term
 from znoded.tree.tree import Tree
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
@@ -117,6 +117,9 @@ class Leadership:
         if self._replica.standalone:
             return [*birth, self.new_term()]  # and /zookeeper/config stays empty
         return [*birth, self.new_term(), show_membership_command(self._tree, wall_ms())]
+
+    def probe(self) -> bytes:
+        return commit_probe(wall_ms())
 
     def new_term(self) -> bytes:
         secret, options = secrets.token_bytes(SECRET_BYTES), tree_options(self._state.config)

@@ -26,8 +26,6 @@ class Availability:
         self.has_storm = False
         #: No leader was reached for too long. `LeaderMonitor` decides.
         self.is_cut_off = False
-        #: Sessions that `Shedding` has sent away. Their next resume here is refused, so that they try another server.
-        self.sent_away: set[int] = set()
 
     @property
     def ends_sessions(self) -> bool:

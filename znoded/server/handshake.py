@@ -50,8 +50,6 @@ CONNECT_REQUEST_BYTES = 28  # without a password and the read-only byte
 MAX_CONNECT_REQUEST_BYTES = 128 * 1024
 #: The marks of a parent and its workers differ only in so many low bits.
 SIBLING_BITS = 10
-#: What a refused client needs of its session timeout for another try. Java's may wait 2 s first.
-RETRY_MS = 3_000
 
 
 def new_mark() -> int:
@@ -192,11 +190,6 @@ class Handshake:
             # Not told that it has expired until it has, and its ephemerals are gone.
             _refuse(connection, request.session_id, "its tenant has moved")
             return
-        if live is not None and live.session_id in availability.sent_away:
-            availability.sent_away.remove(live.session_id)
-            if state.monotonic_ms() + RETRY_MS < live.heard_ms + live.timeout_ms:
-                _refuse(connection, request.session_id, "the client was sent to another server")
-                return
         config = state.config
         timeout_ms = min(max(request.timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
         if live is not None and not self.resumes.admit(connection, live, timeout_ms, self._backend.writable):

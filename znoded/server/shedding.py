@@ -115,14 +115,12 @@ class Shedding:
         grade = self._backend.grade
         if grade < UNFIT:
             self._moved.clear()
-            self._availability.sent_away.clear()
         if grade < FAILING or self._fault or not self._pause.is_due(self._reactor.seconds()):
             return
         connections = self._connections()
         self._moved = {each for each in self._moved if each in self._state.tree.sessions}
         sessions = {each.id for each in self._movable(connections, MIN_TIMEOUT_MS)} - self._moved
         self._moved |= sessions
-        self._availability.sent_away = sessions
         clients = [each for each in connections if each.session_id in sessions]
         if chosen := [*clients, *(self.api.movable() if self.api else ())]:
             text = "closing {count} client connections: this member is unfit, and others serve them faster"

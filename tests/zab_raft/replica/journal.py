@@ -127,6 +127,9 @@ class CellJournal:
     def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
         return commands
 
+    def probe(self) -> bytes:
+        return b"probe 0 is refused"
+
     def new_term(self) -> bytes:
         return b"level 1 rises"
 
@@ -183,7 +186,7 @@ class CellJournal:
 
     @property
     def is_unused(self) -> bool:
-        return all(each.startswith((b"term", b"level")) for each in self.effects)
+        return all(each.startswith((b"term", b"level")) or each.endswith(b" 1 standalone") for each in self.effects)
 
     history = b"one long history"
 

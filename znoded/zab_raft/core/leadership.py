@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from znoded.zab_raft.core import quorum
@@ -24,8 +24,8 @@ from znoded.zab_raft.core.messages import (
     entries_of,
     size_bytes,
 )
+from znoded.zab_raft.core.pace import LATENCIES
 from znoded.zab_raft.core.progress import Mode, Progress
-from znoded.zab_raft.core.quorum import VoteResult
 from znoded.zab_raft.core.read_queue import Read, ReadQueue
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class Leadership:
         self._notices_delayed: Collection[int] = ()
         self._heartbeat_elapsed = 0
         self._check_elapsed = -raft.pace.slack_ticks  # a follower may store something before its first answer
-        self._transfer_elapsed = 0
+        self._transfer_elapsed = self._transfer_commit_ticks = 0
 
     def begin(self) -> None:
         """Take office: nothing of an earlier term counts as committed before an entry of this one is."""
@@ -105,14 +105,20 @@ class Leadership:
         self._notices_delayed = members
         self._commit_is_news = True
 
-    def transfer(self, target: int) -> None:
-        """Hand over to a voter, if it catches up within an election timeout. Raises Refused."""
+    def transfer(self, target: int, probe: bytes) -> None:
+        """Hand over to a voter, if it catches up within an election timeout. Raises Refused.
+
+        Slow disks get longer, if they are still slow: the commit of the command `probe` shows that.
+        """
         if target == self._raft.id or target not in self._raft.configuration.voters:
             raise Refused(Reason.BAD_TARGET, f"{target} is no other voter of {self._raft.configuration}")
         if target == self.transferee:
             return
+        self.transferee = NOBODY
+        if probe and self._raft.pace.slack_ticks and not self.progress[target].is_silent:
+            self.propose([probe], is_urgent=True)
         self.transferee = target
-        self._transfer_elapsed = 0 if self.progress[target].is_silent else -self._raft.pace.slack_ticks
+        self._transfer_elapsed = self._transfer_commit_ticks = 0
         if not self._finish_transfer(target):
             self._send_append(target, even_if_empty=True)
 
@@ -415,13 +421,13 @@ class Leadership:
             self._advance_commit()
         self._commit_is_news = True
         self._fill_window(response.sender)
-        if self._finish_transfer(response.sender) and (slack_ticks := self._raft.pace.slack_ticks):
-            self._transfer_elapsed = min(self._transfer_elapsed, -slack_ticks)  # it has yet to store its vote
+        if self._finish_transfer(response.sender) and self._raft.pace.slack_ticks:
+            self._transfer_elapsed = 0  # it has yet to store its vote
 
     def _sync_members(self, recently_active: bool) -> None:
         """Keep a progress for each member. A new one counts as active, so that adding it does not cost the quorum."""
         members = self._raft.configuration.members
-        self._seconders = {member for member in members if self._is_quorum({self._raft.id: True, member: True})}
+        self._seconders = {member for member in members if self._raft.configuration.is_quorum((self._raft.id, member))}
         for gone in self.progress.keys() - members:
             del self.progress[gone]
         for new in sorted(members - self.progress.keys()):
@@ -443,7 +449,9 @@ class Leadership:
 
     def _check_transfer(self) -> None:
         self._transfer_elapsed += 1
-        if self._transfer_elapsed >= self._options.election_ticks:
+        self._transfer_commit_ticks += self._log.committed < self._log.last_index
+        slack_ticks = min(self._raft.pace.slack_ticks, LATENCIES * self._transfer_commit_ticks)
+        if self._transfer_elapsed >= self._options.election_ticks + slack_ticks:
             self.transferee = NOBODY
 
     # Heartbeats and reads
@@ -461,11 +469,7 @@ class Leadership:
             progress.is_silent = not progress.recently_active and member != self._raft.id
             active[member] = not (progress.is_silent or progress.has_lost_snapshot)
             progress.recently_active = progress.has_lost_snapshot = False
-        return self._is_quorum(active)
-
-    def _is_quorum(self, active: Mapping[int, bool]) -> bool:
-        configuration = self._raft.configuration
-        return quorum.joint_vote(configuration.voters, configuration.outgoing, active) is VoteResult.WON
+        return self._raft.configuration.is_quorum(filter(active.get, active))
 
     def _begin_reads(self) -> None:
         """Begin a round, if an entry of this term is committed: until then older commits may not be known here."""

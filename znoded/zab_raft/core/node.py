@@ -293,9 +293,13 @@ class Node:
             self.raft.leadership.delay_commit_notices(members)
 
     @_unless_failed
-    def transfer_leader(self, target: int) -> None:
+    def transfer_leader(self, target: int, probe: bytes = b"") -> None:
         """Hand this leadership over. Until that ends, proposals are refused. Raises Refused."""
-        self._leadership().transfer(target)
+        self._leadership().transfer(target, probe)
+
+    def store_vote_again(self) -> None:
+        """Make the next Ready one to store, although nothing has changed."""
+        self._stored_vote = -1, NOBODY
 
     @_unless_failed
     def unreachable(self, member: int) -> None:

@@ -129,6 +129,9 @@ class LeaderListener(Protocol):
     def lead(self, term: int) -> list[bytes]:
         """This member leads now, and everything of earlier terms is applied: the commands to propose first."""
 
+    def probe(self) -> bytes:
+        """A command that changes nothing."""
+
     def new_term(self) -> bytes:
         """At the leader: the command that puts the replica's required feature level in force."""
 

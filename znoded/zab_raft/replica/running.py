@@ -112,7 +112,7 @@ class RunningReplica:
         stand = partial(elections.replace_leader, node)
         self.rollbacks = RollbackGuard(node, members, peers, options, stand, application.on_diverged)
         self.copy_check = CopyCheck(peers, options, on_copy)
-        self.handover = Handover(node, driver, members, fitness, events, environment.random_below)
+        self.handover = Handover(node, driver, members, fitness, events, application.leader.probe)
         self.log = log = LogWriter(recovered, driver, environment.make_log_thread, self)
         self.checkpointer = checkpointer = Checkpointer(
             reactor, options.storage, recovered.store, machine, environment.make_pool()
@@ -238,7 +238,9 @@ class RunningReplica:
         self._driver.guarded(self.digests.tick, node, self.members.leads)
         leaders = self.fitness.reports.get(node.leader)
         measured = self.meter.tick(
-            leaders.committed_index if leaders else 0, self.reaches_leader and not self._options.standalone
+            leaders.committed_index if leaders else 0,
+            self.reaches_leader and not self._options.standalone,
+            has_slow_disk=self.fitness.ranks[node.id].cause == "disk_slow",
         )
         if not self._options.standalone:
             self.rollbacks.tick()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from dataclasses import replace
 
 from znoded.zab_raft.core.messages import NOBODY
@@ -13,9 +13,10 @@ from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.event_log import EventLog
-from znoded.zab_raft.replica.fitness.ranking import FAILING, FAR, FIT, UNFIT, Rank, rank
+from znoded.zab_raft.replica.fitness.ranking import CAUSES, FAILING, FAR, FIT, UNFIT, Rank, rank
 from znoded.zab_raft.replica.fitness.report import (
     LASTING_S,
+    PROMPT_S,
     RATES,
     SEVERE_LOSS,
     SOME_LOSS,
@@ -47,8 +48,9 @@ class Fitness:
         self._heard: dict[int, tuple[int, int]] = {}
         #: Of the members that send whole reports.
         self._round_trips_ms: dict[int, deque[int]] = {}
-        self._scores: dict[Hashable, tuple[float, bool]] = {}
-        self._last_scores = self._scores
+        #: By raft id and grade: for how long it has had that grade or a worse one.
+        self._scores_s: dict[tuple[int, int], float] = {}
+        self._were_unfit: set[int] = set()
 
     # ---- reports
 
@@ -74,8 +76,7 @@ class Fitness:
         """Send this member's report, and rank all."""
         node, now_s, lossy = self._node, self._seconds(), self._peers.lossy()
         self._ticks += 1
-        self._last_scores, self._scores = self._scores, {}
-        self._step_s, self._ticked_s = min(now_s - self._ticked_s, self._scale), now_s  # one long pause does not last
+        self._step_s, self._ticked_s = min((now_s - self._ticked_s) / self._scale, 1), now_s  # one pause does not last
         for raft_id, (tick, _) in list(self._heard.items()):
             if self._ticks - tick > self._window_ticks:
                 del self._heard[raft_id], self.reports[raft_id]
@@ -114,28 +115,34 @@ class Fitness:
     # ---- the ranking
 
     def _judge(self, reports: dict[int, Report]) -> None:
+        """A grade counts from when it has held for `LASTING_S` more than it has not, until the reverse."""
         before, self.verdicts = self.verdicts, {}
+        scores_s, self._scores_s = self._scores_s, {}
         self.ranks = rank(reports, self._node.configuration)
         for raft_id, now in self.ranks.items():
-            is_certain = reports[raft_id].hangs or reports[raft_id].is_full
-            held = [
-                each for each in (FAR, UNFIT, FAILING) if self.lasts((raft_id, each), now.grade >= each, is_certain)
-            ]
-            grade, named = max(held, default=FIT), now if now.cause else before.get(raft_id, now)
-            cause, why = (named.cause, named.why) if grade >= UNFIT else ("", "")
+            needed_s = PROMPT_S if reports[raft_id].hangs or reports[raft_id].is_full else LASTING_S
+            grade, last = FIT, before.get(raft_id, now._replace(grade=FIT))
+            for each in (FAR, UNFIT, FAILING):
+                score_s = self.counted(scores_s.get((raft_id, each), 0.0), now.grade >= each)
+                has_lasted = now.grade >= each and score_s >= needed_s
+                self._scores_s[raft_id, each] = LASTING_S if has_lasted else score_s
+                if has_lasted or (last.grade >= each and score_s):
+                    grade = each
+            cause, why = (now.cause or last.cause, now.why or last.why) if grade >= UNFIT else ("", "")
             self.verdicts[raft_id] = Rank(grade, now.fault, now.priority, cause, why)
+        self._were_unfit |= {raft_id for raft_id, each in self.verdicts.items() if each.cause}
         if (own := self.verdicts[self._node.id]).cause != before[self._node.id].cause:
             self._events.fitness_changed(own.cause, own.why)
 
-    def lasts(self, key: Hashable, holds: bool, is_certain: bool = False) -> bool:
-        """True from when a condition has held for `LASTING_S` more than it has not, until the reverse. Once a tick."""
-        score_s, has_lasted = self._last_scores.get(key, (0.0, False))
-        score_s += self._step_s if holds else -self._step_s
-        if holds and (is_certain or score_s >= LASTING_S * self._scale):
-            score_s, has_lasted = LASTING_S * self._scale, True
-        if score_s > 0:
-            self._scores[key] = score_s, has_lasted
-        return has_lasted and score_s > 0
+    def counted(self, score_s: float, holds: bool) -> float:
+        """Add the last tick to the time for which a condition has held, or take it off."""
+        return min(score_s + self._step_s, LASTING_S) if holds else max(score_s - self._step_s, 0.0)
+
+    def has_not_recovered(self, raft_id: int) -> bool:
+        """Whether it was unfit and is still worse off than this member. It ranks as fit while the quorum needs it."""
+        own = self.reports[self._node.id]._replace(commit_ms=0)
+        theirs = self.reports.get(raft_id, own)
+        return raft_id in self._were_unfit and any(is_worse(theirs, own) for is_worse, _ in CAUSES.values())
 
     def worst_rank(self, raft_id: int) -> Rank:
         """The present rank or the one that has lasted. A member that does not report comes last."""

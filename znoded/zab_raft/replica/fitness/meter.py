@@ -54,6 +54,7 @@ class Meter:
         self._samples: deque[tuple[float, float, float, float | None]] = deque([(reactor.seconds(), cpu_s(), 0, None)])
         self._progress: dict[str, tuple[object, int]] = {}
         self._goal_index = 0
+        self._fsync_s: float | None = None
 
     def start(self, phase: float = 0.0) -> None:
         """Take samples, on average one each heartbeat."""
@@ -71,10 +72,11 @@ class Meter:
         while samples[1][0] < now_s - WINDOW_S * self._options.time_scale:
             samples.popleft()
 
-    def tick(self, leaders_commit: int, reaches_leader: bool) -> Report:
+    def tick(self, leaders_commit: int, reaches_leader: bool, has_slow_disk: bool) -> Report:
         """The measured part of the report.
 
         Without a leader no member makes progress, so none stalls; and only some write, so disks cannot be compared.
+        An idle disk keeps its last measurement. If that was slow, or there is none, it gets a write to measure.
         """
         node, log, raft = self._node, self._log, self._node.raft
         stall_ticks = STALL_ELECTIONS * raft.options.election_ticks + raft.pace.slack_ticks
@@ -90,11 +92,13 @@ class Meter:
             self._stuck_ticks("checkpoint", self._checkpointer.steps) >= HUNG_ELECTIONS * raft.options.election_ticks
         )
         times_s, cpu_s, lags_s, writes_s = zip(*self._samples, strict=True)
+        if reaches_leader and (measured_s := [each for each in writes_s if each is not None]):
+            self._fsync_s = median_low(measured_s)
+        elif reaches_leader and (has_slow_disk or self._fsync_s is None):
+            node.store_vote_again()
         return Report(
             committed_index=node.committed_index,
-            fsync_ms=round(
-                1000 * median_low([each for each in writes_s if each is not None and reaches_leader] or [0])
-            ),
+            fsync_ms=round(1000 * (self._fsync_s or 0)),
             commit_ms=raft.pace.commit_ticks * self._options.heartbeat_ms,
             lag_ms=round(1000 * median_low(lags_s)),
             high_lag_ms=round(1000 * sorted(lags_s)[len(lags_s) * 3 // 4]),

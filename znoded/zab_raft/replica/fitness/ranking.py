@@ -29,6 +29,10 @@ class Rank(NamedTuple):
     why: str = ""
 
     @property
+    def is_sick(self) -> bool:
+        return self.fault > 0 or self.grade >= UNFIT
+
+    @property
     def order(self) -> tuple[int, bool, int, int]:
         """The lowest should lead."""
         return self.fault, self.grade >= UNFIT, -self.priority, min(self.grade, FAR)
@@ -85,7 +89,7 @@ def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[in
     for raft_id, own in reports.items():
         cause, why = unfit.get(raft_id, ("", ""))
         if cause:  # a bad disk does clients no harm while their member keeps up; a full one could not take them back
-            grade = FAILING if cause in ("network", "cpu") or (own.is_behind and not own.is_full) else UNFIT
+            grade = FAILING if cause == "network" or (own.is_behind and not own.is_full and cause != "cpu") else UNFIT
         else:
             grade = FAR if any(_is_farther(own, other) for other in fit_voters.values()) else FIT
         fault = 2 if own.is_full or own.distance_ms == UNREACHABLE else int(own.cannot_checkpoint)

@@ -12,6 +12,8 @@ NO_LOSS, SOME_LOSS, SEVERE_LOSS = range(3)
 #: Measurements cover the first period, and a difference counts when it has lasted for the second. Both grow with an
 #: election timeout above one second.
 WINDOW_S, LASTING_S = 2, 5
+#: A fault that needs no measuring counts after this. The others' next reports may show that they have it too.
+PROMPT_S = 0.25
 #: The pause between two moves doubles from `LASTING_S` up to this.
 MAX_PAUSE_S = 120
 
@@ -27,7 +29,7 @@ class Report(NamedTuple):
     quorum_rate: int = UNLIMITED
     needed_from_index: int = EVERYTHING
     committed_index: int = 0
-    #: The median of its log writes, and the commit latency that it sees.
+    #: The median of its latest log writes, and the commit latency that it sees.
     fsync_ms: int = 0
     commit_ms: int = 0
     #: How late its reactor runs timers, at the median and at the third quartile; and the process' share of a core.

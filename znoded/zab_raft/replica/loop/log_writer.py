@@ -128,11 +128,9 @@ class WriteQueue:
 
     def write_s(self, since_s: float) -> float | None:
         """The longer duration of the present write and the one before it; None if there was none since that time."""
-        is_recent = self._ended_s > since_s or self._ended_s == self.began_s
-        durations_s = [self._took_s] if is_recent else []
         if self.began_s is not None:
-            durations_s.append(self._seconds() - self.began_s)
-        return max(durations_s, default=None)
+            return max(self._took_s, self._seconds() - self.began_s)
+        return self._took_s if self._ended_s > since_s else None
 
     def add(self, ready: Ready) -> None:
         """Have this stored."""
