@@ -23,7 +23,7 @@ CHANGE_EVERY_S = 1.0
 
 
 class CatchUp:
-    """A checkpoint fails until it is mended or its process ends."""
+    """A checkpoint fails until it is mended."""
 
     def __init__(self, simulation: Simulation) -> None:
         self.pace = Pace(simulation.seed)
@@ -60,6 +60,10 @@ class CatchUp:
         self._simulation.world.note(f"the checkpoints of {machine.number} fail")
         self._failing.add(machine)
         store._commit = commit
+
+    def restarted(self, machine: Machine) -> None:
+        if machine in self._failing:
+            self.fail(machine)
 
     def mend(self) -> None:
         self._failing.clear()

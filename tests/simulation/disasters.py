@@ -160,8 +160,6 @@ class Disasters:
         server = self._simulation.machines[1]
         if self._operator.files[1] or self._simulation.clusters.current is None or server.is_broken:
             return
-        if not self._simulation.reference.changes:
-            return  # it would count as empty, and the reference cannot follow zxids that start again
         yield from self._stop_all()
         roles = self._drawn_roles(voters or self._chance.choice((1, 2, 3, 3, 3)))
         self._world.note(f"the standalone server grows to {roles}")
@@ -172,7 +170,7 @@ class Disasters:
             self._operator.empty(self._simulation.machine(number), roles)
             if number == rehearsal_on:
                 self.leave_backup_on(self._simulation.machine(number), is_started=True)
-            else:
+            elif self._simulation.reference.has_client_write:  # or the server would rightly yield to the backup
                 self.maybe_leave_backup_on(self._simulation.machine(number))
         yield from self._start(list(roles))
 

@@ -14,7 +14,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from tests.simulation.admission import Admission
-from tests.simulation.clusters import Cluster, ObservedOfflineTree, Voter, end_of
+from tests.simulation.clusters import Cluster, ObservedOfflineTree, Source, Voter, end_of
 from tests.simulation.disk import Disk, WorldLogThread, WorldPool
 from tests.simulation.network import WorldPeers
 from tests.simulation.reference import ObservedTree
@@ -43,7 +43,9 @@ from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
 from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.replica.startup import startup
 from znoded.zab_raft.replica.startup.startup import Recovered
+from znoded.zab_raft.replica.startup.unused import release
 from znoded.zab_raft.storage.log import Batch, Readies, Restart
 from znoded.zab_raft.storage.log_reader import LogReader
 
@@ -193,10 +195,11 @@ class Machine:
 
     @property
     def is_applying_files(self) -> bool:
-        """An edit that leaves no voter, as one from before a recovery may, is refused for good."""
+        """An edit that leaves none of the voters, as one from before a recovery may, is refused for good."""
         files = self._files
-        is_refused = files._last_warning.endswith("no participant would be left")
-        return files._is_changing or (files._reactor.seconds() < files._retry_s and not is_refused)
+        refusals = "no participant would be left", "none of the present voters would be left"
+        is_refused = any(each in files._last_warning for each in refusals)
+        return not is_refused and (files._is_changing or files._reactor.seconds() < files._retry_s)
 
     @property
     def leads(self) -> bool:
@@ -245,12 +248,22 @@ class Machine:
         self._files = FileMembership(self.member.state, self.replica, self.changes, reactor, None)
         memory = self.simulation.features.memory
         self._memory = VoterMemory(self.member.tree, self.replica, reactor, partial(memory.room_of, self.number))
-        started: Deferred[Any] = assembled.start()
+        with patch.object(startup, "release", self._release):
+            started: Deferred[Any] = assembled.start()
         if memory.is_limited and self.level >= Level.HEALING:
             started.addCallback(lambda _none: self._memory.start())
         if config.cell.members and self.level > Level.BASE:
             started.addCallback(lambda _none: self._files.start())
         started.addErrback(partial(self._start_failed, process))
+
+    def _release(self, directory: Any, keeps_state: bool) -> None:
+        """A sole member without a client's write, whose file lists others, grows as a standalone server does."""
+        simulation = self.simulation
+        is_unused = simulation.operator.members().keys() == {self.number} and not simulation.reference.has_client_write
+        require(is_unused and keeps_state, "one writable cluster", f"member {self.number} leaves its cluster")
+        simulation.clusters.replace_by(Source("growth", self))
+        self.cluster = None
+        release(directory, keeps_state)
 
     def _rejoin(self, why: str) -> None:
         self.simulation.reached["rejoin"] += 1
@@ -487,6 +500,7 @@ class Machine:
         """The process read its disk: all that was durable is there."""
         self.cluster = cluster = self.simulation.clusters.of(self)
         self.history = cluster.history
+        self.simulation.features.catch_up.restarted(self)
         self.voter = self.last_voter = voter = cluster.voters[node.id]
         self.simulation.reached["back after a lost disk"] += self.has_lost_disk
         self.has_lost_disk = self.has_lost_log = self.has_rehearsed = self.knows_it_is_given_up = False

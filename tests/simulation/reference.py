@@ -168,6 +168,10 @@ class Reference:
         if is_after_loss:
             self.losses.append(tree.zxid)
 
+    @property
+    def has_client_write(self) -> bool:
+        return any(path != b"/zookeeper/config" for _, _, path in self.changes)
+
     def losses_before(self, zxid: int) -> int:
         return bisect_right(self.losses, zxid)
 

@@ -38,6 +38,7 @@ class DiskSnapshot(NamedTuple):
     path: Path
     voter: Voter
     durable: Durable
+    members: frozenset[int]
 
 
 class Rollbacks:
@@ -76,7 +77,10 @@ class Rollbacks:
             path, voter = machine.path.with_name(f"snapshot-{machine.number}"), machine.last_voter
             shutil.rmtree(path, ignore_errors=True)
             shutil.copytree(machine.path, path)
-            self._snapshots[machine] = DiskSnapshot(path, voter, replace(voter.disk, entries=[*voter.disk.entries]))
+            durable = replace(voter.disk, entries=[*voter.disk.entries])
+            self._snapshots[machine] = DiskSnapshot(
+                path, voter, durable, frozenset(machine.replica.membership.by_number)
+            )
 
     def _has_snapshot(self, machine: Machine) -> bool:
         return machine in self._snapshots and self._snapshots[machine].voter is machine.last_voter
@@ -96,7 +100,11 @@ class Rollbacks:
 
     def roll_back(self, machines: Collection[Machine]) -> None:
         """Switch these machines off, put their snapshots in place, and start them."""
-        simulation = self._simulation
+        simulation, numbers = self._simulation, {each.number for each in machines}
+        if any(
+            self._snapshots[each].members.union(simulation.operator.files[each.number]) <= numbers for each in machines
+        ):
+            return  # it would know of no member that could tell it
         simulation.world.note(f"{[each.number for each in machines]} are rolled back")
         simulation.reached["rolled-back directory"] += len(machines)
         simulation.reached["rolled-back majority"] += 2 * len(machines) > len(self._members())

@@ -15,6 +15,7 @@ A member whose directory is a seed (a state from a backup, an import or a standa
 no more split a living cluster than an empty one. But the member with the highest seed founds the cluster, not the
 lowest.
 Zxids say which seed is newer only within one history: between seeds of different ones, the operator has to choose.
+A seed without a client's write yields to any other, and to a cluster.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ from znoded.zab_raft.peers.handshake import ADDRESS_BYTES_LIMIT
 from znoded.zab_raft.peers.identity import NO_CLUSTER
 
 HISTORY_BYTES = 16
+#: The history of every seed without a client's write.
+UNUSED = bytes(HISTORY_BYTES)
 NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
 
 
@@ -70,6 +73,10 @@ class Table(NamedTuple):
     obstacle: str = ""
 
     @property
+    def has_data(self) -> bool:
+        return self.seed is not None and self.seed.history != UNUSED
+
+    @property
     def answer(self) -> Blank | Seeded:
         """What this member tells the others while it is in no cluster."""
         if self.was_member:
@@ -99,7 +106,7 @@ class Table(NamedTuple):
     @property
     def question(self) -> bytes:
         """What this member asks the others with; see `seed_in`."""
-        return self.digest if self.seed is None else self.digest + _MARK.pack(*self.seed)
+        return self.digest + _MARK.pack(*self.seed) if self.seed and self.has_data else self.digest
 
 
 class Blank(NamedTuple):
@@ -262,6 +269,8 @@ class Found(NamedTuple):
     """
 
     incarnations: Mapping[int, bytes] = NO_INCARNATIONS
+    #: The highest of the unused seeds. Their clients may have seen it.
+    unused_zxid: int = 0
 
 
 class Join(NamedTuple):
@@ -298,7 +307,7 @@ def decide(own_number: int, table: Table, answers: Mapping[int, Answer], callers
         if not isinstance(answer, Denied):
             continue
         if welcome is None or welcome.founding or answer.raft_id >= welcome.raft_id:
-            hint = "" if table.seed is None or table.was_member else _CLUSTER_EXISTS
+            hint = _CLUSTER_EXISTS if table.has_data and not table.was_member else ""
             return Wait(f"member {number} says: {answer.reason}{hint}")
     if welcome:
         return Join(welcome)
@@ -339,17 +348,18 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
         why = silent.why if missing else "all must list the same voters, and reach them"
         return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's; {why}")
     seeds = {number: answer for number, answer in everybody.items() if isinstance(answer, Seeded)}
+    unused = {number: seeds.pop(number) for number in list(seeds) if seeds[number].history == UNUSED}
     if _have_diverged(seeds.values()):
         return Wait(
             f"the data of {_members(seeds)} is from different clusters, or from copies that ran separately, so the "
             "newest is not known: empty the data directories whose data is not to be used"
         )
-    founder = _founder(table.voters, seeds)
+    founder = _founder(table.voters, seeds or {number: unused[number] for number in table.voters & unused.keys()})
     if founder not in table.voters:
         return Wait(f"the newest seed is at member {founder}, which does not vote: put it at a voter")
     if own_number != founder:
         return Wait(f"member {founder} has not bootstrapped the cluster yet")
-    return silent if missing else Found()
+    return silent if missing else Found(unused_zxid=max((each.zxid for each in unused.values()), default=0))
 
 
 def _have_diverged(seeds: Collection[Seeded]) -> bool:

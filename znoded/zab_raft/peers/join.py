@@ -47,7 +47,7 @@ class Entering:
     """Fires `decided` with `Found` or `Join`, unless that is cancelled.
 
     `on_met()` is called once if an empty member meets a cluster that does not welcome it yet. An unused cluster
-    of one does not count: it becomes an empty member when its file lists the others.
+    of one does not count: it becomes a seed when its file lists the others.
     """
 
     def __init__(self, dialler: Dialler, table: Table, random: Callable[[], float], on_met: Callable[[], None]) -> None:
@@ -150,7 +150,7 @@ class Entering:
         now_s = self._dialler.reactor.seconds()
         if self._learners_due_s is None:
             self._learners_due_s = now_s + LEARNERS_S
-        if not missing or self.table.seed or now_s >= self._learners_due_s:
+        if not missing or self.table.has_data or now_s >= self._learners_due_s:
             return None
         return Wait(f"learner {missing[0]} did not answer and may have data; going on without it in {LEARNERS_S:g} s")
 
@@ -162,12 +162,12 @@ class Entering:
         self.stop()
         self.table = self.table._replace(reached=self._incarnations)
         callers = self._dialler.gate.callers
-        has_met = (self._has_met_cluster or bool(callers)) and not (self.table.was_member or self.table.seed)
+        has_met = (self._has_met_cluster or bool(callers)) and not (self.table.was_member or self.table.has_data)
         if has_met:
             self.table = self.table._replace(was_member=True)
         decision = decide(self._number, self.table, self._answers, callers)
         if isinstance(decision, Found):
-            decision = self._wait_for_learners() or Found(self._incarnations)
+            decision = self._wait_for_learners() or decision._replace(incarnations=self._incarnations)
         if not isinstance(decision, Wait):
             self.decided.callback(decision)
             return

@@ -84,6 +84,8 @@ class Facts(NamedTuple):
     #: The configuration lists no members.
     standalone: bool
     lists_others: bool = False
+    #: The configuration has `[migrate]`, so the data is ZooKeeper's.
+    migrates: bool = False
     kind: Kind = Kind.UNKNOWN
     #: The member numbers in `meta` and in the configuration differ.
     has_other_number: bool = False
@@ -104,7 +106,7 @@ class Action(Enum):
     """`Startup` performs these. The messages of those that end the start are in `refusals`."""
 
     INSPECT = auto()
-    DISCARD_UNUSED = auto()
+    RELEASE_UNUSED = auto()
     OPEN = auto()
     CANCEL_REPAIR = auto()
     BEGIN_REPAIR = auto()
@@ -147,7 +149,7 @@ def decide(facts: Facts) -> Action:
     if facts.phase is Phase.LOADED:
         return _when_loaded(facts)
     if facts.standalone or facts.peers is Answers.NO_CLUSTER:
-        return Action.BOOTSTRAP_FROM_SEED
+        return Action.REFUSE_NEIGHBOUR if facts.has_neighbour else Action.BOOTSTRAP_FROM_SEED
     return Action.SET_SEED_ASIDE if facts.peers is Answers.WELCOME else Action.ASK_PEERS
 
 
@@ -168,8 +170,8 @@ def _when_locked(facts: Facts) -> Action:
         return Action.INSPECT
     if facts.has_neighbour and (facts.standalone or (facts.kind is Kind.MEMBER and not facts.lists_others)):
         return Action.REFUSE_NEIGHBOUR  # any other member may have a cluster to join
-    if facts.is_unused and _changes_role(facts):
-        return Action.DISCARD_UNUSED
+    if facts.is_unused and _changes_role(facts) and (facts.kind is Kind.MEMBER or facts.migrates):
+        return Action.RELEASE_UNUSED
     if facts.kind is Kind.MEMBER and facts.standalone:
         return Action.REFUSE_MEMBER_ALONE
     if facts.kind is Kind.MEMBER and facts.has_other_number:

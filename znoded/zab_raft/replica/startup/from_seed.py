@@ -22,7 +22,7 @@ from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
 from znoded.zab_raft.errors import CheckpointDamaged, LogDamaged
 from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.peers.bootstrap import Found, SeedMark, Table
+from znoded.zab_raft.peers.bootstrap import UNUSED, Found, SeedMark, Table
 from znoded.zab_raft.peers.identity import new_cluster_id
 from znoded.zab_raft.replica.machine import OfflineMachine
 from znoded.zab_raft.replica.members.cluster_state import ClusterState, Foundation, founding_bindings
@@ -102,7 +102,9 @@ class Seed(StoredState):
     def __init__(self, directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, origin: Origin) -> None:
         super().__init__(directory, store, machine)
         self._origin = origin
-        self.mark = SeedMark(machine.history, machine.zxid)
+        self.mark = SeedMark(
+            UNUSED if origin is Origin.STANDALONE and machine.is_unused else machine.history, machine.zxid
+        )
         foundation = self._cluster.foundation
         # A seed that is bound already: a crash cut its bootstrap short. A restored backup has a new incarnation.
         if foundation and bytes.fromhex(directory.meta.incarnation) in self._cluster.bindings.values():
@@ -121,10 +123,10 @@ class Seed(StoredState):
     def bootstrap_cluster(self, membership: Membership, found: Found) -> None:
         """Make this member the first of a new cluster with these members; without any, a standalone one."""
         directory, seed_zxid = self._directory, self.machine.zxid
-        index, configuration = self.last_index + 1, membership.configuration
-        cluster = ClusterState(
-            configuration, Membership(), {}, foundation=Foundation(self.mark, index, configuration.highest_id)
-        )
+        index, configuration = max(self.last_index, found.unused_zxid) + 1, membership.configuration
+        stays_unused = self.mark.history == UNUSED and len(membership.members) == 1  # see `was_always_alone`
+        foundation = Foundation(self.mark, index, configuration.highest_id)
+        cluster = ClusterState(configuration, membership if stays_unused else Membership(), {}, foundation=foundation)
         cluster = cluster.bound(founding_bindings(membership, found))
         self.bootstrap(membership, cluster, self._origin, index, self.hard_state.term + 1)
         directory.enter_cluster(new_cluster_id(), membership.raft_id(directory.meta.member) or 0)

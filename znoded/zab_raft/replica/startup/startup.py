@@ -46,7 +46,7 @@ from znoded.zab_raft.replica.startup.facts import damage_of, has_other_voters, k
 from znoded.zab_raft.replica.startup.from_seed import Seed, clear, take_seed
 from znoded.zab_raft.replica.startup.neighbours import neighbours, why_not_here
 from znoded.zab_raft.replica.startup.refusals import REFUSALS
-from znoded.zab_raft.replica.startup.unused import discard, is_unused
+from znoded.zab_raft.replica.startup.unused import is_unused, release
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, find_meta
@@ -105,7 +105,7 @@ class Startup:
         self.options = options
         #: Where the log ended before a repair that is under way at the start.
         self.floor: LogEnd | None = None
-        self.facts = Facts(options.standalone, lists_others=len(options.membership.members) > 1)
+        self.facts = Facts(options.standalone, len(options.membership.members) > 1, options.table.migrates)
         self._given_up = NO_CLUSTER
         self._obstacle = ""
         self._opened = ExitStack()
@@ -186,7 +186,7 @@ class Startup:
         """Perform actions until one is due that runs the member, asks the peers or ends the start."""
         steps = {
             Action.INSPECT: self._inspect,
-            Action.DISCARD_UNUSED: self._discard_unused,
+            Action.RELEASE_UNUSED: self._release_unused,
             Action.OPEN: self._open_directory,
             Action.CANCEL_REPAIR: self._cancel_repair,
             Action.BEGIN_REPAIR: self._begin_repair,
@@ -253,9 +253,9 @@ class Startup:
             self._obstacle = why_not_here(self.directory.path, new_machine)
         return self.facts._replace(phase=Phase.INSPECTED, is_unused=unused, has_neighbour=bool(self._obstacle))
 
-    def _discard_unused(self) -> Facts:
-        discard(self.directory)
-        return self.facts._replace(kind=Kind.DISCARDED, has_standing=False)
+    def _release_unused(self) -> Facts:
+        release(self.directory, keeps_state=self.directory.meta.initialised and not self.facts.migrates)
+        return self._with_meta(self.directory.meta)._replace(has_standing=False, is_unused=False)
 
     def _open_directory(self) -> Facts:
         directory = self.directory

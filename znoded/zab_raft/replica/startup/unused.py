@@ -1,6 +1,6 @@
-"""Unused data directories: one that never voted in a cluster of several and never took a client's write is empty.
+"""Unused data directories: they never voted in a cluster of several, and never took a client's write.
 
-Whatever cannot be read counts as used.
+Such a one yields to data, and otherwise keeps its zxids and sessions. Whatever cannot be read counts as used.
 """
 
 from __future__ import annotations
@@ -56,11 +56,12 @@ def is_unused_at(path: str, machine: OfflineMachine) -> bool:
     return False
 
 
-def discard(directory: DataDirectory) -> None:
-    """Mark an unused directory for `clear`, under a new incarnation. A crash leaves it unused."""
-    _log.info("{path} holds no vote and no client's write, and counts as empty", path=directory.path)
+def release(directory: DataDirectory, keeps_state: bool) -> None:
+    """Make an unused directory a seed, or mark it for `clear`. A crash leaves it unused."""
+    _log.info("{path} holds no vote and no client's write, and belongs to no cluster", path=directory.path)
     _remove(directory, directory.path, {standing.FILE_NAME, incarnations.FILE_NAME, file_record.FILE_NAME, SEED_STAMP})
-    directory.set_meta(replace(empty_member(directory.meta.member), seed=Origin.SET_ASIDE))
+    seed = Origin.STANDALONE if keeps_state else Origin.SET_ASIDE
+    directory.set_meta(replace(empty_member(directory.meta.member), seed=seed, initialised=keeps_state))
 
 
 def erase_if_unused(path: str, machine: OfflineMachine, log_dir: str | None = None) -> None:
@@ -71,7 +72,7 @@ def erase_if_unused(path: str, machine: OfflineMachine, log_dir: str | None = No
         with closing(DataDirectory(path, 0, log_dir=log_dir, lock_only=True)) as directory:
             if not is_unused(directory, machine):
                 return
-            discard(directory)
+            release(directory, keeps_state=False)
             with closing(Checkpoint(directory.state_path)) as store:
                 clear(directory, store)
             for folder in (directory.log_path, directory.state_path):
