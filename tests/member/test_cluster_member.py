@@ -21,6 +21,7 @@ from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.monitors.readiness import PROBE_TIMEOUT_S
 from znoded.server.requests import read_coalescing as moderation
 from znoded.server.requests.read_coalescing import BURST_CONNECTIONS
+from znoded.server.sessions.reports import read_report
 from znoded.tree.commands import encode_command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term
@@ -140,7 +141,7 @@ def test_the_leader_is_told_who_reads_before_it_confirms_the_read(
 
     monkeypatch.setattr(house.member.gate, "confirm", confirm)
     client.send(exists(1, b"/"))
-    assert told_before == [[client.session_id.to_bytes(8)]]
+    assert [[read_report(each)[0] for each in told] for told in told_before] == [[(client.session_id,)]]
 
 
 def test_a_client_that_pings_behind_a_read_that_waits_is_heard(

@@ -19,7 +19,7 @@ from znoded.member.membership import TreeMembership, plan_change, refused_change
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import encode_command, encode_identities
 from znoded.tree.options import TreeOptions
-from znoded.tree.proposals import new_session, new_term
+from znoded.tree.proposals import commit_probe, new_session, new_term
 from znoded.tree.reconfig import CONFIG, original
 from znoded.tree.tables import Changes, ReadTable
 from znoded.tree.tree import Applied, Tree
@@ -85,6 +85,9 @@ class TreeMachine:
 
     def lead(self, term: int) -> list[bytes]:
         return [new_term(TIME_MS, term, SECRET, OPTIONS), show_membership_command(self.tree, TIME_MS)]
+
+    def probe(self) -> bytes:
+        return commit_probe(TIME_MS)
 
     def leader_changed(self, leader: int, term: int) -> None:
         """Nobody waits for it."""

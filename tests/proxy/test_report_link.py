@@ -6,6 +6,7 @@ from tests.proxy.harness import MB
 from tests.server.harness import create, exists, ping
 from znoded.proxy.feed import wire
 from znoded.proxy.report_link import LINGER_S
+from znoded.server.sessions.reports import read_report
 
 A, B = "a:1", "b:1"
 LONG_LAG = {"proxy.max_lag_ms": 60_000}
@@ -75,6 +76,10 @@ def test_an_upstream_without_a_leader_confirms_nothing_on_either_connection(net)
     assert client.is_closed
 
 
+def sessions_in(reports):
+    return [each for report in reports for each in read_report(report)[0]]
+
+
 def test_reports_that_the_upstream_lost_are_repeated_on_the_second_connection(net):
     server, proxy = net.server(A), net.proxy(A)
     client = proxy.client(4_000)
@@ -85,7 +90,7 @@ def test_reports_that_the_upstream_lost_are_repeated_on_the_second_connection(ne
     server.member.backend.tell_leader = told.append
     server.feed.leader_reached()
     net.settle()
-    assert client.session_id.to_bytes(8, signed=True) in told
+    assert client.session_id in sessions_in(told)
 
 
 def test_a_read_whose_report_the_upstream_lost_confirms_nothing(net):
@@ -97,7 +102,7 @@ def test_a_read_whose_report_the_upstream_lost_confirms_nothing(net):
     server.feed.leader_reached()
     asked[-1](True)
     net.settle()
-    assert (told, client.replies()) == ([client.session_id.to_bytes(8, signed=True)], [])
+    assert (sessions_in(told), client.replies()) == ([client.session_id], [])
     asked[-1](True)
     net.settle()
     assert client.replies() == [(1, 0)]

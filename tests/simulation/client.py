@@ -296,6 +296,8 @@ class Client:
         self._book.replied(zxid)
         self._last_zxid = self._line_zxid = zxid
         self.answered += xid != PING_XID
+        if error not in NOT_ADMITTED:
+            self.simulation.sessions.answered(self.session_id, call.began_s, self.timeout_ms)
         self._answered(call)
 
     def _next_answered(self, xid: int) -> Call:

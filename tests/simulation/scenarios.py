@@ -28,11 +28,12 @@ GIVES_WAY_S = 3.6
 
 
 class Script(NamedTuple):
-    """`voters` is 0 for a standalone server. `cuts` are there from the start."""
+    """`voters` is 0 for a standalone server. `cuts` are there from the start. `is_unused`: nobody writes."""
 
     steps: Callable[[Scenario], None]
     voters: int = 3
     cuts: tuple[tuple[int, int], ...] = ()
+    is_unused: bool = False
 
 
 class Scenario(Simulation):
@@ -58,6 +59,7 @@ class Scenario(Simulation):
 
     def _run(self) -> None:
         self.versions.finish()
+        self.is_quiet = self._script.is_unused
         self.network.cut(*self._script.cuts)
         for machine in self.machines.values():
             machine.start()
@@ -195,6 +197,22 @@ def _damage_at_one_of_two_voters(run: Scenario) -> None:
 def _growth_beside_a_rehearsal(run: Scenario) -> None:
     """The restore that was tried on a new machine has higher zxids than the real data."""
     run.carry_out(partial(run.disasters.grow, voters=3, rehearsal_on=2))
+
+
+def _grow_unused(run: Scenario, procedure: Callable[[], Procedure]) -> None:
+    run.disasters.backups.clear()
+    run.carry_out(procedure)
+    run._await("clients after the growth", lambda: all(each.is_idle for each in run.clients))
+    require({each.sessions for each in run.clients} == {1}, "bootstrap keeps the data", "a growth ends sessions")
+    run.is_quiet = False
+
+
+def _unused_server_grows(run: Scenario) -> None:
+    _grow_unused(run, partial(run.disasters.grow, voters=3))
+
+
+def _unused_sole_member_grows(run: Scenario) -> None:
+    _grow_unused(run, partial(run.operator.resize_by_files, dict.fromkeys((1, 2, 3), "voter")))
 
 
 def _newest_backup_at_a_late_observer(run: Scenario) -> None:
@@ -359,6 +377,8 @@ _SCRIPTS: list[tuple[Script, set[str]]] = [
     (Script(_wiped_founder_lists_only_itself, voters=1), {"back after a lost disk"}),
     (Script(_damage_at_one_of_two_voters, voters=2), {"repair"}),
     (Script(_growth_beside_a_rehearsal, voters=0), {"standalone", "rehearsal", "growth"}),
+    (Script(_unused_server_grows, voters=0, is_unused=True), {"standalone", "growth"}),
+    (Script(_unused_sole_member_grows, voters=1, is_unused=True), {"growth"}),
     (Script(_newest_backup_at_a_late_observer, voters=1), {"restore"}),
     (Script(_rejoin), {"rejoin"}),
     (Script(_rejoining_member_is_left_alone), {"rejoin", "restore"}),

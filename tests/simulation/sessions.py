@@ -32,6 +32,8 @@ class SessionWitness:
         self.decided_sessions: set[int] = set()
         self._leased_until_s: dict[int, float] = {}
         self._expired_s: dict[int, float] = {}
+        #: When its last answered request was sent, and its timeout then.
+        self.answered_s: dict[int, tuple[float, float]] = {}
 
     def history_lost(self) -> None:
         """Sessions that had expired may be back."""
@@ -42,6 +44,10 @@ class SessionWitness:
         """A member or a proxy heard a session."""
         touches = self._touches.setdefault(session_id, deque(maxlen=TOUCHES_KEPT))
         touches.append((self._simulation.world.now_s, number))
+
+    def answered(self, session_id: int, asked_s: float, timeout_ms: int) -> None:
+        """Any server answered a request, be it a ping that the leader never learns of."""
+        self.answered_s[session_id] = max(self.answered_s.get(session_id, (0.0, 0.0)), (asked_s, timeout_ms / 1000))
 
     def leased(self, session_id: int, asked_s: float, timeout_ms: int, zxid: int) -> None:
         """A linearizable read was answered at this zxid: its client counts on a whole timeout from when it asked.
@@ -96,6 +102,11 @@ class SessionWitness:
         since_s = max(leader.leads_since_s, leader.resumed_s)
         if now_s - since_s < timeout_s:
             return f"member {leader.number} leads, or goes on, for {now_s - since_s:.3f} s, its timeout is {timeout_s}"
+        asked_s, granted_s = self.answered_s.get(session_id, (0.0, 0.0))
+        lease_s = granted_s / 2 * self._simulation.trouble.skew  # by the slowest clock
+        is_of_this_term = asked_s > leader.leads_since_s + lease_s
+        if is_of_this_term and now_s - asked_s < granted_s - (lease_s - granted_s / 2) - CLOCK_S:
+            return f"a request of {now_s - asked_s:.3f} s ago was answered, its timeout is {granted_s}"
         on_its_way_s = TICK_MS / 1000 / REPORTS_PER_TICK * 1.5 + ON_ITS_WAY_S
         for touch_s, number in self._touches.get(session_id, ()):
             teller, since_s = self._teller(session_id, number, touch_s)

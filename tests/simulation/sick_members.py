@@ -221,8 +221,8 @@ class SickMembers:
         require(client.sessions == 1, NOT_NOTICED, f"{who} lost its session")
         require(client.has_written_and_read and client.is_connected, NOT_NOTICED, f"{who} is not served")
         is_there = client.line.machine_number == machine.number
-        is_unmovable = sickness == "little CPU" and client.timeout_ms < 4000  # a reconnect could cost its session
-        if (is_there and (sickness == "far away" or is_unmovable)) or self._is_preferred_from_afar(machine, sickness):
+        require(sickness != "little CPU" or client.connections == 1, NOT_NOTICED, f"{who} was moved")
+        if (is_there and sickness in ("far away", "little CPU")) or self._is_preferred_from_afar(machine, sickness):
             return
         quorum = len(simulation.leader().replica.configuration.voters) // 2 + 1
         bound_s = 0.035 + (2 + quorum) * simulation.trouble.write_s  # a write waits for the slowest of its disks

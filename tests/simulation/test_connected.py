@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from math import inf
 from pathlib import Path
 
 import pytest
 
+from tests.simulation import calls
 from tests.simulation.blocked_streams import OBSTACLES
 from tests.simulation.calm import PLACES, SEED, Calm
 from tests.simulation.connected import ping_late
 from tests.simulation.laws import simulated
 from tests.simulation.planted import planted
+from tests.simulation.trouble import TICK_MS
 from tests.zab_raft.core.history import Violation
 
 
@@ -37,6 +40,34 @@ def test_a_late_ping_keeps_no_connection_past_its_session(tmp_path: Path, place:
         line = holder.line
         ping_late(simulation, holder, silent_share)
         assert holder.line is not line
+
+
+@pytest.mark.parametrize("fault", ["freezes", "is cut off"])
+@pytest.mark.parametrize(("place", "age_s"), [*((each, 1.0) for each in PLACES), ("follower", 0.0)])
+def test_a_session_outlasts_pings_that_the_leader_never_learns_of(tmp_path, place, age_s, fault):
+    """The client does not come back, so the session also has to end."""
+    run = Calm(SEED, tmp_path)
+    with simulated(run):
+        run.begin()
+        holder = run.holder_at(place)
+        server, timeout_s = run.proxies.server(holder.line.machine_number), holder.timeout_ms / 1000
+        run.let_pass(age_s)
+        holder.backs_off_until_s = inf
+        run.let_pass(age_s * 0.15)
+        if place == "proxy":
+            server.up.cuts.update(server.upstreams)
+        else:
+            run.network.block([(server.number, each) for each in run.machines if each != server.number], 0)
+        began_s = run.world.now_s
+        while holder.is_idle:
+            holder._ask(calls.ping())
+            run.let_pass(0.05)
+            if fault == "freezes":
+                server.pause()
+        run._await("expiry", lambda: holder.session_id in run.reference.ended)
+        asked_s, _ = run.sessions.answered_s[holder.session_id]
+        assert began_s <= asked_s <= run.world.now_s - timeout_s
+        assert run.world.now_s < began_s + 1.5 * timeout_s + TICK_MS / 1000
 
 
 def test_a_client_with_serializable_reads_is_disconnected_before_its_session_expires(tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ import tempfile
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -13,6 +14,7 @@ from tests.simulation.machine import quick_directory
 from tests.simulation.proxies import FIRST_PROXY, WHOLE_BACKLOG_BYTES
 from tests.simulation.proxy_host import ProxyHost
 from tests.simulation.sick_members import SETTLE_S, SICKNESSES, TimedClient
+from znoded.zab_raft.replica.fitness.ranking import FAILING
 
 
 @contextmanager
@@ -76,7 +78,7 @@ def test_clients_do_not_notice_one_sick_member(sickness, role):
         assert run.proxy.pipe.upstream != machine.number
         assert not any(each.errors for each in clients.values())
         moved = [number for number, each in clients.items() if each.connections > 1]
-        assert moved == [machine.number] * (sickness in ("little CPU", "hung disk"))
+        assert moved == [machine.number] * (sickness == "hung disk")
 
 
 def test_the_clients_of_a_hung_follower_are_moved_before_it_falls_behind():
@@ -90,38 +92,74 @@ def test_the_clients_of_a_hung_follower_are_moved_before_it_falls_behind():
         assert max(clients[0].took_s["write"]) < 0.05
 
 
-@pytest.mark.parametrize("timeout_ms", [4000, 8000])
-def test_all_clients_leave_a_failing_member_except_one_that_knows_no_other(timeout_ms):
-    with cluster() as run:
-        machine = followers(run)[0]
-        with (
-            clients_at(run, [machine] * 12, timeout_ms=timeout_ms) as free,
-            clients_at(run, [machine], stays=True, timeout_ms=timeout_ms) as (bound,),
-        ):
-            run.sick.sicken(machine, "little CPU")
-            run.let_pass(SETTLE_S)
-            assert all(each.line.machine_number != machine.number for each in free)
-            bound.took_s.clear()
-            run.let_pass(SETTLE_S)
-            assert bound.has_written_and_read
-            assert (bound.sessions, bound.connections) == (1, 2)
-            run._end_trouble()
-            run._await("recovery", lambda: not machine.replica.unfit_cause)
-            run.sick.sicken(machine, "little CPU")
-            run._await("move in the next sickness", lambda: bound.connections == 3)
-
-
-def test_a_moved_client_is_not_refused_if_its_session_would_end_before_the_next_try():
+def test_a_failing_member_moves_a_client_once_in_each_sickness():
     with cluster() as run, clients_at(run, followers(run)[:1], stays=True, timeout_ms=4000) as (client,):
-        connect, tries = client._connect, []
+        replica = followers(run)[0].replica
+        for connections in (2, 3):
+            with patch.object(type(replica), "grade", property(lambda each: FAILING * (each is replica))):
+                run.let_pass(SETTLE_S)
+            assert (client.sessions, client.connections) == (1, connections)
+            run.let_pass(0.5)
 
-        def connect_late():
-            tries.append(run.world.at(2.0, "reconnects", connect))
 
-        client._connect = connect_late
-        run.sick.sicken(followers(run)[0], "little CPU")
-        run._await("return", lambda: client.connections == 2)
-        assert (client.sessions, len(tries)) == (1, 1)
+def ask_once(run):
+    with clients_at(run, [run.leader()]):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("write_s", "event"), [(1.5, "nothing"), (0.25, "nothing"), (0.25, "it restarts"), (0.25, "the third is down")]
+)
+def test_a_preferred_member_leads_a_quiet_cluster_again_only_when_its_disk_is_fast(write_s, event):
+    with cluster({3: ("", 200), 2: ("", 150)}) as run:
+        preferred, second = run.machines[3], run.machines[2]
+        run._await("preferred leader", lambda: preferred.leads)
+        preferred.disk.write_s = write_s
+        ask_once(run)
+        run._await("handover", lambda: second.leads)
+        term = second.replica.term
+        run.let_pass(1.0)
+        if event == "it restarts":
+            preferred.end()
+            preferred.start()
+        elif event == "the third is down":
+            run.machines[1].end()
+        run.let_pass(20.0, until=lambda: not second.leads)
+        assert (second.leads, second.replica.term) == (True, term)
+        run._end_trouble()
+        run._await("return without a client's write", lambda: preferred.leads)
+
+
+def test_disks_that_fill_up_together_cause_no_election():
+    with cluster() as run, clients_at(run, [run.leader()]):
+        term = run.leader().replica.term
+        for step in range(6):
+            for machine in run.machines.values():
+                run.disk_faults.fill(machine)
+            run.let_pass(1.0 + 0.037 * step)
+            run.disk_faults.mend()
+            run.let_pass(0.8)
+        assert run.leader().replica.term == term
+
+
+@pytest.mark.parametrize("pauses", [1, 3])
+def test_earlier_pauses_do_not_lengthen_a_failed_transfer(pauses):
+    with cluster() as run:
+        leader = run.leader()
+        for _ in range(pauses):
+            for machine in run.machines.values():
+                run.disk_faults.hang(machine)
+            leader.run(partial(leader.replica.propose, [leader.application.leader.probe()]))
+            run.let_pass(4.0)
+            run.disk_faults.mend()
+            run.let_pass(0.5)
+        assert leader.replica.disk_slack_ms > 5000
+        run.disk_faults.hang(target := followers(run)[0])
+        leader.run(partial(leader.replica.transfer_leadership, target.number))
+        assert leader.replica._running.handover.is_handing_over
+        run.let_pass(1.0)
+        assert leader.leads
+        assert not leader.replica._running.handover.is_handing_over
 
 
 @pytest.mark.parametrize(

@@ -134,7 +134,12 @@ def assemble_member(
     application = Application(
         machine=TreeMachine(state.tree, front_end.apply_batch, front_end.load, replica.standalone),
         leader=Leadership(
-            state, replica, status.began_leading, front_end.leader_monitor.look, front_end.leader_reached
+            state,
+            replica,
+            front_end.leases,
+            status.began_leading,
+            front_end.leader_monitor.look,
+            front_end.leader_reached,
         ),
         planner=ReconfigPlanner(
             state.tree, lambda: replica.configuration, partial(state.client_log.allows, "reconfig")

@@ -9,6 +9,7 @@ from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.member.membership import TreeMembership, plan_change, refused_change, show_membership_command
 from znoded.net.reactor.interface import wall_ms
+from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState, tree_options
 from znoded.tree import reconfig
 from znoded.tree.commands import (
@@ -92,6 +93,7 @@ class Leadership:
         self,
         state: ServerState,
         replica: Replica,
+        leases: Leases,
         on_lead: Callable[[], None],
         on_new_leader: Callable[[int], None],
         on_reached: Callable[[], None],
@@ -103,13 +105,17 @@ class Leadership:
         self._state = state
         self._tree = state.tree
         self._replica = replica
+        self._leases = leases
         self._on_lead = on_lead
         self._on_new_leader = on_new_leader
         self._on_reached = on_reached
 
     def lead(self, term: int) -> list[bytes]:
         self._on_lead()
-        self._state.sessions.restart_clock(self._state.monotonic_ms())
+        sessions, cell, now_ms = self._state.sessions, self._state.config.cell, self._state.monotonic_ms()
+        sessions.restart_clock(now_ms)
+        if now_ms - self._leases.confirmed_ms > cell.election_ms - cell.heartbeat_ms:
+            sessions.expect_reports(sessions, self._leases.confirmed_ms)  # the last leader fell silent, and may run on
         birth = []
         if self._state.config.migrate is not None and is_unborn(self._tree):  # so it is never writable by itself first
             self._replica.require_level(Level.ONE_ENGINE)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from znoded.server.sessions.expiry_log import ADDRESSES, ReportedAddresses
-from znoded.server.sessions.reports import sessions_in
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind
@@ -41,11 +40,5 @@ class HeardSessions:
         """A member heard these sessions, or reports the addresses of its clients."""
         if payload.startswith(ADDRESSES):
             self.addresses.reported(payload, self._replica.last_index)
-            return
-        if not self._sessions.leads():
-            return  # it would give a connection here time that the leader does not know of
-        now_ms = self._state.monotonic_ms()
-        for session_id in sessions_in(payload):
-            live = self._sessions.get(session_id)
-            if live is not None:
-                live.heard_ms = now_ms
+        elif self._sessions.leads():  # or it would give a connection here time that the leader does not know of
+            self._sessions.reported(payload, self._state.monotonic_ms())

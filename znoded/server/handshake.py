@@ -294,6 +294,7 @@ class Handshake:
             return
         session = state.tree.sessions[session_id]
         live = state.sessions.add(session_id, session.timeout_ms, shared(state.monotonic_ms()), session.attach)
+        state.sessions.expect_reports([live], live.heard_ms)
         self._let_in(live, session.password, "opened")
 
     def _resume(self, connection: ClientConnection, live: LiveSession, timeout_ms: int) -> None:

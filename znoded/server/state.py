@@ -69,7 +69,8 @@ class ServerState:
         self.watches: Watches[ClientConnection] = Watches(pulse)
         if not shows_members:
             self.tree.shown_config = self.tree.nodes[CONFIG]
-        self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms(), leads)
+        cut_off_ms = config.cell.election_ms + self.leaderless_ms
+        self.sessions = SessionTracker(config.tick_ms, self.monotonic_ms(), leads, cut_off_ms)
         self.admission = Admission(config.limits, occupancy)
         self.stats = ServerStats()
         self.load = Load(self.tree, time.monotonic, Random())
@@ -94,6 +95,11 @@ class ServerState:
     def zxid(self) -> int:
         """The zxid of the last change applied here."""
         return self.tree.zxid
+
+    @property
+    def leaderless_ms(self) -> int:
+        """Without a leader for so long, a process sends its clients away. An election can end in that time."""
+        return max(3 * self.config.tick_ms // 2, 2 * self.config.cell.election_ms)
 
     def track_sessions(self) -> None:
         """Track the sessions of a recovered tree. No client was heard meanwhile, so each has its full timeout.

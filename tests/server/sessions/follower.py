@@ -2,7 +2,7 @@
 
 from tests.member.follower import FollowersHouse
 from tests.server.harness import ping
-from znoded.server.sessions.reports import sessions_in
+from znoded.server.sessions.reports import read_report
 
 STEP_MS = 25
 PONG = (-2, 0)
@@ -28,7 +28,7 @@ class Follower(FollowersHouse):
 
     def take_reported(self):
         reports, self.replica.told[:] = list(self.replica.told), []
-        return [each for report in reports if any(report[:8]) for each in sessions_in(report)]
+        return [each for report in reports if any(report[:8]) for each in read_report(report)[0]]
 
     def stop_confirming(self):
         """Right after a confirmed report."""

@@ -122,7 +122,7 @@ LATE_SIGNS = {
     "an attach elsewhere": attach_elsewhere,
     "a keep-alive": lambda house, client: house.member.unconnected.heard(client.connection.live),
     "a report for a former leader": lambda house, client: house.replica.bus.deliver(
-        3, FrameKind.TELL, report_of([client.session_id])
+        3, FrameKind.TELL, report_of([client.session_id], 1, 0)
     ),
 }
 

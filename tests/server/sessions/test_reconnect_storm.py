@@ -16,7 +16,7 @@ from znoded.metrics.metric import monitor_values
 from znoded.server.limiter import STORM_OUTSTANDING
 from znoded.server.sessions import new_sessions
 from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
-from znoded.server.sessions.reports import sessions_in
+from znoded.server.sessions.reports import read_report
 from znoded.server.sessions.resumes import STORM_ATTACHES, STORM_WAITING
 from znoded.tree.commands import ATTACH, HEAD
 from znoded.tree.proposals import attach_session, new_term
@@ -60,7 +60,7 @@ def proposed(house):
 
 def reports(house):
     told, house.replica.told = house.replica.told, []
-    return [set(sessions_in(payload)) for payload in told if not payload.startswith(ADDRESSES)]
+    return [set(ids) for payload in told if not payload.startswith(ADDRESSES) and (ids := read_report(payload)[0])]
 
 
 def run(house, seconds, commits=True):

@@ -17,11 +17,6 @@ from znoded.server.state import ServerState
 
 log = Logger()
 
-#: Without a leader for so many ticks a member is cut off and sends its clients away; but not before an election can
-#: have ended.
-LEADERLESS_TICKS = 1.5
-LEADERLESS_ELECTIONS = 2
-
 
 class LeaderMonitor:
     """Keeps `is_cut_off` of a member up to date; `look` has to be called regularly."""
@@ -61,8 +56,7 @@ class LeaderMonitor:
             return
         if self._leaderless_since_ms is None:
             self._leaderless_since_ms = now_ms
-        patience_ms = max(LEADERLESS_TICKS * state.config.tick_ms, LEADERLESS_ELECTIONS * state.config.cell.election_ms)
-        if not self._availability.is_cut_off and now_ms - self._leaderless_since_ms > patience_ms:
+        if not self._availability.is_cut_off and now_ms - self._leaderless_since_ms > state.leaderless_ms:
             self._availability.is_cut_off = True
             log.warn(
                 "no leader for {ms} ms (quorum lost or network partition); closing client connections{of_cell}",

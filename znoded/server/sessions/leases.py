@@ -21,6 +21,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Collection, Iterable
 from functools import partial
+from random import SystemRandom
 from typing import Any
 
 from twisted.internet.interfaces import IDelayedCall
@@ -115,6 +116,7 @@ class Leases:
         self._clock_ms = clock_ms
         self._backend = backend
         self._confirm = confirm
+        self._id = SystemRandom().randrange(1, 1 << 63)
         self._heard = sessions.heard
         self._live_session = sessions.get
         self._connections = connections
@@ -147,7 +149,7 @@ class Leases:
 
     def report(self) -> None:
         """Tell the leader now which sessions were heard, so that it knows before it confirms the next read."""
-        if not self._backend.leads:
+        if self._heard and not self._backend.leads:
             self._tell(self._take_heard())
 
     def report_again(self) -> None:
@@ -164,7 +166,7 @@ class Leases:
         self._tell(self._unconfirmed)
 
     def renew(self) -> None:
-        """The regular report, with a read that confirms it."""
+        """The regular report, also an empty one, with a read that confirms it."""
         self._tell(self._take_heard())
         self._ask()
         self._watch()
@@ -176,8 +178,8 @@ class Leases:
         return heard
 
     def _tell(self, session_ids: Collection[int]) -> None:
-        if session_ids and not self._backend.leads:
-            self._backend.tell_leader(report_of(session_ids))
+        if not self._backend.leads:
+            self._backend.tell_leader(report_of(session_ids, self._id, self._clock_ms()))
 
     def _ask(self) -> None:
         now_ms = self._clock_ms()
@@ -201,6 +203,7 @@ class Leases:
     def admit(self, connection: ClientConnection, live: LiveSession) -> bool:
         """A connection is about to get its session. False if that took so long that it has no lease."""
         self._silence.watch(live)
+        live.reporter = None
         if self._backend.standalone:
             return True
         if is_kept := self._keep(connection, live.timeout_ms, self._clock_ms()):

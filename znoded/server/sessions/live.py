@@ -7,9 +7,11 @@ takes effect only through the log.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
 
-from znoded.server.sessions.reports import report_interval_ms
+from znoded.server.sessions.reports import read_report, report_interval_ms
 
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
@@ -20,13 +22,21 @@ TIMEOUT_DIVISOR = 4
 MAX_OUTAGES = 4
 
 
+@dataclass
+class Reporter:
+    """A member, proxy or worker: when its last report reached the leader, and what its own clock showed."""
+
+    arrived_ms: int
+    sent_ms: int = 0
+
+
 class LiveSession:
     """What a member knows of a session beyond the replicated state."""
 
     __slots__ = (
         "address", "address_attach", "address_term", "attach", "attach_asked", "bucket_ms", "closing", "connection",
         "former", "heard_ms", "is_resuming", "late_ms", "outages", "restarted_ms", "session_id", "silence_slot_ms",
-        "timeout_ms",
+        "timeout_ms", "reporter", "reporter_offset_ms",
     )  # fmt: skip
 
     def __init__(self, session_id: int, timeout_ms: int, heard_ms: int, attach: int) -> None:
@@ -35,6 +45,8 @@ class LiveSession:
         self.heard_ms = heard_ms
         self.late_ms = 0  # a sign of life that becomes `heard_ms` when the leader has confirmed it
         self.restarted_ms = self.outages = 0  # see `restart_clock`
+        self.reporter: Reporter | None = None  # at the leader: the other process that last heard it
+        self.reporter_offset_ms = 0  # from that one's clock to the leader's
         self.is_resuming = False  # a resume here counted as a sign of life, and no attach was applied since
         self.attach = attach
         self.attach_asked = attach  # the greatest that a connection here asked for
@@ -59,8 +71,13 @@ class SessionTracker:
     one comes due, so a touch moves no bucket.
     """
 
-    def __init__(self, tick_ms: int, now_ms: int, leads: Callable[[], bool] = lambda: True) -> None:
+    def __init__(
+        self, tick_ms: int, now_ms: int, leads: Callable[[], bool] = lambda: True, cut_off_ms: int = 0
+    ) -> None:
+        """`cut_off_ms`: for so long a process keeps its clients when the leader confirms nothing."""
         self.step_ms = int(report_interval_ms(tick_ms))
+        self._cut_off_ms = cut_off_ms + 3 * self.step_ms  # to ask, to miss the answer, and to close
+        self._reporters: WeakValueDictionary[int, Reporter] = WeakValueDictionary()
         self._sessions: dict[int, LiveSession] = {}
         #: The live session of an id, or None: the dictionary's own method, since every write looks one up.
         self.get = self._sessions.get
@@ -100,6 +117,20 @@ class SessionTracker:
             live.heard_ms = now_ms
         else:
             live.late_ms = now_ms
+
+    def reported(self, report: bytes, now_ms: int) -> None:
+        """Take another process's report, at the leader."""
+        session_ids, sender, sent_ms = read_report(report)
+        reporter, offset_ms = self._reporters.setdefault(sender, Reporter(now_ms)), now_ms - sent_ms
+        reporter.arrived_ms, reporter.sent_ms = now_ms, sent_ms
+        for live in filter(None, map(self.get, session_ids)):
+            live.heard_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms
+
+    def expect_reports(self, sessions: Iterable[LiveSession], confirmed_ms: int) -> None:
+        """An unknown process may serve these sessions, on a lease from that time."""
+        unknown = Reporter(confirmed_ms)
+        for live in sessions:
+            live.reporter, live.reporter_offset_ms = unknown, 0
 
     def renew(self, live: LiveSession, timeout_ms: int, now_ms: int) -> None:
         """A client came back for its session, with a timeout negotiated anew."""
@@ -185,17 +216,28 @@ class SessionTracker:
         """Deadline in ms to the ids that end then, for the word `dump`."""
         buckets: dict[int, list[int]] = {}
         for live in self._sessions.values():
-            buckets.setdefault(self._deadline_ms(live), []).append(live.session_id)
+            buckets.setdefault(self._earliest_ms(live), []).append(live.session_id)
         return buckets
 
     def _boundary_after(self, time_ms: int) -> int:
         return (time_ms // self.step_ms + 1) * self.step_ms
 
-    def _deadline_ms(self, live: LiveSession) -> int:
+    def _earliest_ms(self, live: LiveSession) -> int:
         return self._boundary_after(live.silent_since_ms + live.timeout_ms)
+
+    def _deadline_ms(self, live: LiveSession) -> int:
+        """The timeout counts from the last request that a server may have answered.
+
+        After a silence of half the timeout, a server answers nothing unreported. If its reports ended sooner, it may
+        have answered until its lease lapsed or it was cut off. Reports are relayed at once, so hops add nothing.
+        """
+        since_ms, reporter, half_ms = live.silent_since_ms, live.reporter, live.timeout_ms // 2
+        if reporter and reporter.sent_ms + live.reporter_offset_ms <= live.heard_ms + half_ms:
+            since_ms = max(since_ms, reporter.arrived_ms + min(half_ms, self._cut_off_ms))
+        return self._boundary_after(since_ms + live.timeout_ms)
 
     def _put(self, live: LiveSession) -> None:
         if not self._keeps_buckets:
             return
-        live.bucket_ms = max(self._deadline_ms(live), self._next_bucket_ms)
+        live.bucket_ms = max(self._earliest_ms(live), self._next_bucket_ms)
         self._buckets.setdefault(live.bucket_ms, []).append(live)

@@ -1,4 +1,4 @@
-"""A session report, by which the leader learns which sessions another process heard: their ids. See `Leases`."""
+"""A session report, by which the leader learns which sessions another process heard. See `Leases`."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ def report_interval_ms(tick_ms: int) -> float:
     return max(tick_ms / REPORTS_PER_TICK, MIN_REPORT_MS)
 
 
-def report_of(session_ids: Collection[int]) -> bytes:
-    """The report that these sessions were heard."""
-    return struct.pack(f">{len(session_ids)}q", *session_ids)
+def report_of(session_ids: Collection[int], sender: int, sent_ms: int) -> bytes:
+    """The report that these sessions were heard. To znoded 0.6 and older the sender is an unknown session."""
+    return struct.pack(f">{len(session_ids)}qq", *session_ids, sender) + sent_ms.to_bytes(7)
 
 
-def sessions_in(report: bytes) -> tuple[int, ...]:
-    """The ids in a report; bytes behind the last whole one say nothing."""
-    return struct.unpack_from(f">{len(report) // 8}q", report)
+def read_report(report: bytes) -> tuple[tuple[int, ...], int, int]:
+    """The session ids, the sender's random id and its clock. The last two are 0 from znoded 0.6 and older."""
+    ids = struct.unpack_from(f">{len(report) // 8}q", report)
+    return (ids[:-1], ids[-1], int.from_bytes(report[-7:])) if ids and len(report) % 8 == 7 else (ids, 0, 0)

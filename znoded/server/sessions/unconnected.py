@@ -29,9 +29,10 @@ class UnconnectedSessions:
     def opened(self, session_id: int, address: str) -> None:
         """Its client has this address, which the log of an expiry shows."""
         if (live := self._state.sessions.get(session_id)) is not None:
+            live.reporter = None
             self._expiry_log.connected(live, address)
             debug_log.session(live.session_id, address, "opened by the HTTP API")
-            self._expiry_log.report([live])
+            self.heard(live)
 
     def heard(self, *sessions: LiveSession) -> None:
         """A request has kept them alive."""

@@ -36,13 +36,17 @@ def ran_in_cluster(path: Path, members: int = 1, writes: int = 0) -> Path:
     return cell[1].directory
 
 
+def writes_in(path):
+    return [each for each in commands_in(path) if not each.startswith(b"term")]
+
+
 each_unused = pytest.mark.parametrize("first_start", [waited, ran_standalone, ran_in_cluster])
 
 
 @each_unused
 def test_unused_directories_of_member_1_form_a_cluster(quick_path, first_start):
     cell = seeded(quick_path / "cluster", dict.fromkeys((1, 2, 3), first_start(quick_path / "first"))).start()
-    assert cell[1].replica.founding_membership == cell.membership
+    assert cell[1].replica.membership == cell.membership
     cell.write(3)
     assert len({each.replica.directory.meta.incarnation for each in cell.running}) == 3
 
@@ -53,7 +57,7 @@ def test_an_unused_directory_runs_standalone_under_any_number_and_keeps_its_writ
     member = JournalMember(path, member=7).start()
     member.write(b"kept")
     member.stop()
-    assert commands_in(path) == [b"kept"]
+    assert writes_in(path) == [b"kept"]
 
 
 def test_an_unused_server_does_not_outrank_a_seed(quick_path):
@@ -64,6 +68,20 @@ def test_an_unused_server_does_not_outrank_a_seed(quick_path):
     for member in cell.members.values():
         member.start()
     cell.run_until(lambda: set(backups.in_old) <= set(cell[1].journal.effects))
+
+
+@pytest.mark.parametrize("first_start", [ran_standalone, ran_in_cluster])
+def test_the_unused_directory_with_the_highest_zxid_bootstraps(quick_path, first_start):
+    for _ in range(3):
+        longer = ran_in_cluster(quick_path / "longer")
+    cell = seeded(quick_path / "cluster", {1: first_start(quick_path / "first"), 3: longer}).start()
+    cell.run_until(lambda: {b"term1 1 begins", b"term3 1 begins"} <= set(cell[1].journal.effects))
+    assert [number for number in (1, 2, 3) if (cell[number].directory / "unused-seed-1").exists()] == [1]
+
+
+def test_a_directory_stays_unused_through_several_wrong_starts(quick_path):
+    ran_standalone(Cell(quick_path / "first", 1)[1].directory)
+    seeded(quick_path / "cluster", {2: ran_in_cluster(quick_path / "first")}).start().write(2)
 
 
 @pytest.mark.parametrize(("members", "writes"), [(3, 0), (1, 1)])
@@ -126,7 +144,7 @@ class DyingFiles(Files):
         super().remove(path)
 
     def replace(self, path, content):
-        if b"initialised 1" in content:  # the directory has changed hands
+        if b"initialised 1" in content and b"seed" not in content:  # the directory has changed hands
             self.steps = 1000
         self._step()
         super().replace(path, content)
@@ -141,5 +159,5 @@ def test_a_kill_at_any_step_leaves_the_directory_unused(quick_path):
             break
         except Killed:
             end(seeded(quick_path / f"new-{steps}", {1: path, 2: path}).start())
-            assert commands_in(path) == []
+            assert writes_in(path) == []
     assert steps >= 5
