@@ -16,11 +16,9 @@ from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError
 from znoded.jute.records import ReconfigRequest
 from znoded.member.membership import (
-    TreeMembership,
+    ReconfigPlanner,
     configured_membership,
     members_report,
-    plan_change,
-    refused_change,
     show_membership_command,
 )
 from znoded.tree.commands import encode_command, encode_identities
@@ -75,8 +73,12 @@ class Cell:
             encode_identities([identity]),
             record,
         )
-        plan = plan_change(self.house.tree, self.configuration, self.command)
+        plan = self.planner.plan_change(self.command)
         return plan if isinstance(plan, bytes) else plan.change
+
+    @property
+    def planner(self):
+        return ReconfigPlanner(self.house.tree, lambda: self.configuration, lambda: True)
 
     def reconfig(self, *request: bytes | None, config_id: int = -1, identity: tuple[bytes, bytes] = SUPER) -> int:
         """The error that the client gets."""
@@ -187,7 +189,7 @@ def test_a_repeat_is_not_planned_again(cell: Cell) -> None:
     plan = cell.plan(OBSERVER)
     assert isinstance(plan, ConfChange)
     cell.house.apply(plan.context)
-    again = plan_change(cell.house.tree, cell.configuration, cell.command)
+    again = cell.planner.plan_change(cell.command)
     assert isinstance(again, bytes)
     assert cell.house.apply(again)[0] == ErrorCode.SESSION_MOVED
 
@@ -204,20 +206,20 @@ def test_what_the_core_refuses_has_a_code_too(cell: Cell) -> None:
         (Refusal.IMPOSSIBLE, ErrorCode.BAD_ARGUMENTS),
     ):
         cell.plan(OBSERVER)
-        assert refused_change(cell.command, refusal) == refused_change(cell.command, refusal)
-        assert cell.house.apply(refused_change(cell.command, refusal))[0] == err
+        assert cell.planner.refused_change(cell.command, refusal) == cell.planner.refused_change(cell.command, refusal)
+        assert cell.house.apply(cell.planner.refused_change(cell.command, refusal))[0] == err
 
 
 def test_undecodable_requests_are_marshalling_errors(cell: Cell) -> None:
     cell.plan(OBSERVER)
-    plan = plan_change(cell.house.tree, cell.configuration, cell.command[:-1])
+    plan = cell.planner.plan_change(cell.command[:-1])
     assert isinstance(plan, bytes)
     assert cell.house.apply(plan)[0] == ErrorCode.MARSHALLING_ERROR
 
 
 def test_bytes_that_are_no_command_are_a_jute_error(cell: Cell) -> None:
     with pytest.raises(JuteError):
-        plan_change(cell.house.tree, cell.configuration, b"short")
+        cell.planner.plan_change(b"short")
 
 
 class TwoOfThree:
@@ -281,13 +283,13 @@ def test_a_cell_begins_with_the_configured_members() -> None:
 
 
 def test_the_membership_is_decoded_when_the_tree_has_another(cell: Cell) -> None:
-    known = TreeMembership(cell.house.tree)
-    assert known.current == THREE
-    assert known.current is known.current
+    known = cell.planner
+    assert known.membership == THREE
+    assert known.membership is known.membership
     cell.reconfig(OBSERVER)
-    assert known.current.raft_id(9) == 4
+    assert known.membership.raft_id(9) == 4
     known.bootstrap(THREE)
-    assert known.current == THREE
+    assert known.membership == THREE
 
 
 def test_only_an_operator_changes_the_members_while_reconfig_is_off() -> None:

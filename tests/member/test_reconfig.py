@@ -15,7 +15,7 @@ from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import CreateRequest, GetDataReply, ReconfigRequest
-from znoded.member.membership import TreeMembership, plan_change, refused_change, show_membership_command
+from znoded.member.membership import ReconfigPlanner, show_membership_command
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.commands import encode_command, encode_identities
 from znoded.tree.options import TreeOptions
@@ -41,19 +41,18 @@ class TreeMachine:
     def __init__(self, configuration: Callable[[], Configuration]) -> None:
         self.tree = Tree(OPTIONS)
         self.results: list[Applied] = []
-        self._configuration = configuration
-        self._membership = TreeMembership(self.tree)
+        self._planner = ReconfigPlanner(self.tree, configuration, lambda: True)
 
     @property
     def membership(self) -> Membership:
-        return self._membership.current
+        return self._planner.membership
 
     @property
     def dirty_bytes(self) -> int:
         return self.tree.dirty_bytes
 
     def bootstrap(self, membership: Membership) -> None:
-        self._membership.bootstrap(membership)
+        self._planner.bootstrap(membership)
 
     def load(self, read_table: ReadTable) -> None:
         self.tree.load(read_table)
@@ -106,13 +105,13 @@ class TreeMachine:
         """Nobody tells anything."""
 
     def plan_change(self, command: bytes) -> Plan | bytes:
-        return plan_change(self.tree, self._configuration(), command)
+        return self._planner.plan_change(command)
 
     def read_ahead(self, read_table: ReadTable) -> ReadTable:
         return read_table
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
-        return refused_change(command, refusal)
+        return self._planner.refused_change(command, refusal)
 
     def original(self, command: bytes) -> bytes:
         return original(command)

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING
 from tests.simulation.reference import Step
 from tests.simulation.settings import has_own_settings
 from tests.zab_raft.core.history import require
-from znoded.member.membership import TreeMembership
 from znoded.tree import memory
 from znoded.tree.commands import Command
 from znoded.tree.tree import Tree
+from znoded.zab_raft.membership.members import Membership
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -86,7 +86,7 @@ class Memory:
                 "logged memory was reported",
                 f"member {number} never had {room_bytes} bytes",
             )
-        membership = TreeMembership(tree).current if self._logged != logged else None
+        membership = Membership.decode(tree.membership) if self._logged != logged else None
         for number in self._logged.keys() - logged.keys():
             is_voter = membership.raft_id(number) in membership.voters
             require(

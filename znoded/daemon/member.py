@@ -30,12 +30,12 @@ from znoded.daemon.features import Feature, metrics_of, routes_of
 from znoded.daemon.front_end import FrontEnd, Role
 from znoded.daemon.server import Hosting, Server, reads_of
 from znoded.daemon.service import Process
-from znoded.member.application import Leadership, ReconfigPlanner, costs_of, flow_of
+from znoded.member.application import Leadership, costs_of, flow_of
 from znoded.member.file_membership import FileMembership
 from znoded.member.health import MemberHealth, RolloutReadiness, survey
-from znoded.member.membership import members_report, membership_command
+from znoded.member.membership import ReconfigPlanner, members_report, membership_command
 from znoded.member.metrics import disk_metrics
-from znoded.member.monitors import PeerWait, StartMarker, VolumeWatch
+from znoded.member.monitors import StartMarker, VolumeWatch
 from znoded.member.operator_changes import OperatorChanges
 from znoded.member.peer_messages import HeardSessions, member_neighbour, other_members
 from znoded.member.replication import make_replica
@@ -115,7 +115,7 @@ def assemble_member(
         if doubt := replica.digests.doubt:
             state.disown_answers()
             feed.state_doubted(doubt, *replica.digests.expected)
-        heard.addresses.applied(replica.applied_index)
+        heard.tick()
         proxies.tick(state.monotonic_ms())
 
     def start_again(then: Callable[[str], None], why: str) -> None:
@@ -218,14 +218,12 @@ def member_features(
 
 def _while_starting(process: Process, replica: Replica) -> list[Feature]:
     """What runs already while a member of a cluster waits for the others."""
-    reactor = process.reactor
-    waiting = PeerWait(
-        replica, reactor, partial(process.supervisor.started, "waiting for the other members of the cluster")
-    )
-    parts = StartMarker(process.config.data_dir, replica, reactor), VolumeWatch(replica, reactor)
+    on_waiting = partial(process.supervisor.started, "waiting for the other members of the cluster")
+    marker = StartMarker(process.config.data_dir, replica, process.reactor, on_waiting)
+    volume = VolumeWatch(replica, process.reactor)
     return [
-        Feature(waiting.start, waiting.stop, may_wait=lambda: not replica.has_entered),
-        *(Feature(part.start, part.stop) for part in parts),
+        Feature(marker.start, marker.stop, may_wait=lambda: not replica.has_entered),
+        Feature(volume.start, volume.stop),
     ]
 
 

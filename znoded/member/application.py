@@ -1,4 +1,4 @@
-"""The parts of a replica's `Application` beside its state machine: flows, membership and leadership."""
+"""The parts of a replica's `Application` beside its state machine: flows, costs and leadership."""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ from collections.abc import Callable, Sequence
 
 from znoded.feature_level import Level
 from znoded.jute.ops import Op
-from znoded.member.membership import TreeMembership, plan_change, refused_change, show_membership_command
+from znoded.member.membership import show_membership_command
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState, tree_options
-from znoded.tree import reconfig
 from znoded.tree.commands import (
     ATTACH,
     EXPIRY_SEQUENCE,
@@ -28,9 +27,7 @@ from znoded.tree.migration.phases import is_unborn
 from znoded.tree.migration.state import Phase
 from znoded.tree.proposals import commit_probe, new_term
 from znoded.tree.tree import Tree
-from znoded.zab_raft.core.configuration import Configuration
-from znoded.zab_raft.membership.members import Membership
-from znoded.zab_raft.replica.machine import Costs, Flow, Plan
+from znoded.zab_raft.replica.machine import Costs, Flow
 from znoded.zab_raft.replica.replica import Replica
 
 _OWN_FLOW = Flow(bytes(HEAD.size)[FLOW_KEY], is_write=True)
@@ -60,29 +57,6 @@ def costs_of(tree: Tree) -> Costs:
     return Costs(costs.of, assumed_cost, costs.are_light)
 
 
-class ReconfigPlanner:
-    """A `MembershipPlanner` for ZooKeeper's reconfig. `may_log()` says whether a refusal is logged."""
-
-    refused_change = staticmethod(refused_change)
-    original = staticmethod(reconfig.original)
-
-    def __init__(self, tree: Tree, configuration: Callable[[], Configuration], may_log: Callable[[], bool]) -> None:
-        self._tree = tree
-        self._membership = TreeMembership(tree)
-        self._configuration = configuration
-        self._may_log = may_log
-
-    @property
-    def membership(self) -> Membership:
-        return self._membership.current
-
-    def bootstrap(self, membership: Membership) -> None:
-        self._membership.bootstrap(membership)
-
-    def plan_change(self, command: bytes) -> Plan | bytes:
-        return plan_change(self._tree, self._configuration(), command, self._may_log)
-
-
 class Leadership:
     """A `LeaderListener`: makes the commands of a new leader, and reacts to an election."""
 
@@ -108,7 +82,7 @@ class Leadership:
         self._leases = leases
         self._on_lead = on_lead
         self._on_new_leader = on_new_leader
-        self._on_reached = on_reached
+        self.leader_reached = on_reached
 
     def lead(self, term: int) -> list[bytes]:
         self._on_lead()
@@ -134,10 +108,7 @@ class Leadership:
     def leader_changed(self, leader: int, term: int) -> None:
         if self._replica.has_leader and not self._replica.standalone:  # the leader's number may be 0
             self._on_new_leader(self._state.monotonic_ms())
-            self._on_reached()
-
-    def leader_reached(self) -> None:
-        self._on_reached()
+            self.leader_reached()
 
     def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
         """Not below level 2, where a member recognises its own commands only if they are unchanged."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict
-from typing import Protocol
 
 from twisted.logger import Logger
 
@@ -19,7 +18,7 @@ from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import wall_ms
 from znoded.tree.proposals import made_reconfig, new_roster, refused_reconfig
-from znoded.tree.reconfig import BY_FILES, Asked, check_request, check_rights
+from znoded.tree.reconfig import BY_FILES, Asked, check_request, check_rights, original
 from znoded.tree.tree import Tree
 from znoded.zab_raft.core import errors as core_errors
 from znoded.zab_raft.core.configuration import Configuration
@@ -35,6 +34,7 @@ from znoded.zab_raft.membership.server_lines import (
     parse_members,
 )
 from znoded.zab_raft.replica.machine import Plan, Refusal
+from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
 
@@ -52,11 +52,15 @@ def configured_membership(config: Config) -> Membership:
     return Membership.founding(Member(number, each.peer, each.client, roles[each.role]) for number, each in members)
 
 
-class TreeMembership:
-    """The membership that a tree holds, decoded once."""
+class ReconfigPlanner:
+    """A `MembershipPlanner` for ZooKeeper's reconfig. `may_log()` says whether a refusal is logged."""
 
-    def __init__(self, tree: Tree) -> None:
+    original = staticmethod(original)
+
+    def __init__(self, tree: Tree, configuration: Callable[[], Configuration], may_log: Callable[[], bool]) -> None:
         self._tree = tree
+        self._configuration = configuration
+        self._may_log = may_log
         self._encoded = b""
         self._membership = Membership()
 
@@ -65,35 +69,37 @@ class TreeMembership:
         self._tree.membership = membership.encode()
 
     @property
-    def current(self) -> Membership:
+    def membership(self) -> Membership:
         """The members as of the last applied command. Raises JuteError."""
         if self._tree.membership is not self._encoded:
             self._membership = Membership.decode(self._tree.membership)
             self._encoded = self._tree.membership
         return self._membership
 
+    def plan_change(self, command: bytes) -> Plan | bytes:
+        """The change that a reconfig asks for, or the ordinary command to propose in its place, which refuses it.
 
-def plan_change(
-    tree: Tree, configuration: Configuration, command: bytes, may_log: Callable[[], bool] = lambda: True
-) -> Plan | bytes:
-    """The change that a reconfig asks for, or the ordinary command to propose in its place, which refuses it.
+        The context of the change is a command too: the client's, decided. That a quorum stays is the replica's to
+        check, which knows who is connected. Raises JuteError for bytes that are no command.
+        """
+        tree, configuration, may_log = self._tree, self._configuration(), self._may_log
+        try:
+            wanted = check_request(tree, command, is_pending=configuration.joint or not tree.membership)
+            membership = _wanted_membership(tree, wanted, configuration.highest_id, may_log)
+            check_rights(tree, wanted.identities)
+            _check_numbers_last(tree, membership, may_log)
+        except Refused as refused:
+            return refused_reconfig(command, refused.err)
+        except (NoNumber, JuteError):
+            return refused_reconfig(command, ErrorCode.MARSHALLING_ERROR)
+        except BadServers:
+            return refused_reconfig(command, ErrorCode.BAD_ARGUMENTS)
+        context = made_reconfig(command, membership.encode(), membership.text.encode())
+        return Plan(change(membership, configuration, context), membership, has_moved=wanted.operator == BY_FILES)
 
-    The context of the change is a command too: the client's, decided. That a quorum stays is the replica's to check,
-    which knows who is connected. Raises JuteError for bytes that are no command.
-    """
-    try:
-        wanted = check_request(tree, command, is_pending=configuration.joint or not tree.membership)
-        membership = _wanted_membership(tree, wanted, configuration.highest_id, may_log)
-        check_rights(tree, wanted.identities)
-        _check_numbers_last(tree, membership, may_log)
-    except Refused as refused:
-        return refused_reconfig(command, refused.err)
-    except (NoNumber, JuteError):
-        return refused_reconfig(command, ErrorCode.MARSHALLING_ERROR)
-    except BadServers:
-        return refused_reconfig(command, ErrorCode.BAD_ARGUMENTS)
-    context = made_reconfig(command, membership.encode(), membership.text.encode())
-    return Plan(change(membership, configuration, context), membership, has_moved=wanted.operator == BY_FILES)
+    def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
+        """The ordinary command that refuses a reconfig which was planned and cannot be made."""
+        return refused_reconfig(command, _CODES[refusal])
 
 
 def check_members(membership: Membership, level: int) -> None:
@@ -107,11 +113,6 @@ def check_members(membership: Membership, level: int) -> None:
             raise BadServers(f"{member.line}: upgrade all members first; 0.1 takes neither number 0 nor underscores")
 
 
-def refused_change(command: bytes, refusal: Refusal) -> bytes:
-    """The ordinary command that refuses a reconfig which was planned and cannot be made."""
-    return refused_reconfig(command, _CODES[refusal])
-
-
 def show_membership_command(tree: Tree, time_ms: int) -> bytes:
     """The command by which a new leader has /zookeeper/config show the membership that the tree has."""
     return new_roster(time_ms, tree.membership, Membership.decode(tree.membership).text.encode())
@@ -122,21 +123,7 @@ def membership_command(tree: Tree, membership: Membership, term: int) -> bytes |
     return new_roster(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
 
 
-class ClusterView(Protocol):
-    """The cluster as one member sees it. The replica is one."""
-
-    @property
-    def leader(self) -> int:
-        """The number of the leader; 0: none is known."""
-
-    @property
-    def term(self) -> int: ...
-
-    def members(self) -> list[MemberStatus]:
-        """All members, as far as they are known here."""
-
-
-def members_report(config: Config, cluster: ClusterView) -> dict[str, object]:
+def members_report(config: Config, cluster: Replica) -> dict[str, object]:
     """The members, the leader and the term, as the admin listener of this member reports them."""
     try:
         members = [asdict(status) | {"zone": _zone_of(status, config)} for status in cluster.members()]

@@ -17,10 +17,9 @@ from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.files import Files
 
 VOLUME_CHECK_S = 0.25
-MARKER_CHECK_S = 0.2
+MARKER_CHECK_S = 0.1
 #: So long a member looks for its cluster before it takes it to be absent.
 SEARCH_S = 3.0
-PEER_WAIT_CHECK_S = 0.1
 
 
 class VolumeWatch:
@@ -53,29 +52,6 @@ class VolumeWatch:
             self._replica.fail(FilesChanged(f"other files have appeared in {directory.path}; starting again on them"))
 
 
-class PeerWait:
-    """Calls `on_waiting` once a new member lacks only its peers, which may be started only after it, or never."""
-
-    def __init__(self, replica: Replica, reactor: Reactor, on_waiting: Callable[[], None]) -> None:
-        self._replica = replica
-        self._on_waiting = on_waiting
-        self._timer = looping_call(reactor, self._check)
-
-    def start(self) -> None:
-        self._timer.start(PEER_WAIT_CHECK_S, now=False)
-
-    def stop(self) -> None:
-        if self._timer.running:
-            self._timer.stop()
-
-    def _check(self) -> None:
-        if self._replica.has_entered:
-            self.stop()
-        elif self._replica.waits_for_peers:
-            self.stop()
-            self._on_waiting()
-
-
 class StartMarker:
     """Keeps `DATA/.catching-up` while the cluster is there, until the member has its role and a read was confirmed.
 
@@ -84,7 +60,9 @@ class StartMarker:
     restart the member.
     """
 
-    def __init__(self, data_dir: str, replica: Replica, reactor: Reactor) -> None:
+    def __init__(self, data_dir: str, replica: Replica, reactor: Reactor, on_waiting: Callable[[], None]) -> None:
+        """`on_waiting` is called once if a new member lacks only its peers, which may start after it, or never."""
+        self._on_waiting = on_waiting
         self._path = os.path.join(data_dir, CATCHING_UP_FILE)
         self._replica = replica
         self._reactor = reactor
@@ -107,6 +85,8 @@ class StartMarker:
         replica, now_s = self._replica, self._reactor.seconds()
         if not (replica.has_entered or replica.waits_for_peers):
             return
+        if not self._search_end_s and replica.waits_for_peers:
+            self._on_waiting()
         if not self._search_end_s or replica.has_leader or (replica.lacks_role and not replica.has_entered):
             self._search_end_s = now_s + SEARCH_S
         self._mark(now_s < self._search_end_s)

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from collections import deque
 from functools import partial
 
-from znoded.server.sessions.expiry_log import ADDRESSES, ReportedAddresses
+from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
 from znoded.server.state import ServerState
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Place
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind
 from znoded.zab_raft.replica.replica import Replica
+
+#: So many reports can wait for the leader to apply its log; beyond that the oldest are dropped.
+MAX_WAITING_REPORTS = 10_000
 
 
 def other_members(replica: Replica) -> list[Neighbour]:
@@ -28,17 +32,34 @@ def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
 
 
 class HeardSessions:
-    """The leader's end of the members' session reports. `addresses.applied` has to be called regularly."""
+    """The leader's end of the members' session reports."""
 
     def __init__(self, state: ServerState, replica: Replica) -> None:
-        self.addresses = ReportedAddresses(state.sessions)
         self._state = state
         self._sessions = state.sessions
         self._replica = replica
+        #: The end of the log when a report came, and its addresses of sessions that were not applied here yet.
+        self._waiting: deque[tuple[int, list[tuple[int, int, str]]]] = deque(maxlen=MAX_WAITING_REPORTS)
 
     def reported(self, _raft_id: int, payload: bytes) -> None:
         """A member heard these sessions, or reports the addresses of its clients."""
         if payload.startswith(ADDRESSES):
-            self.addresses.reported(payload, self._replica.last_index)
+            if unknown := self._note(addresses_in(payload)):
+                self._waiting.append((self._replica.last_index, unknown))
         elif self._sessions.leads():  # or it would give a connection here time that the leader does not know of
             self._sessions.reported(payload, self._state.monotonic_ms())
+
+    def tick(self) -> None:
+        """Note the addresses that waited. A session that is still unknown has ended."""
+        while self._waiting and self._waiting[0][0] <= self._replica.applied_index:
+            self._note(self._waiting.popleft()[1])
+
+    def _note(self, entries: list[tuple[int, int, str]]) -> list[tuple[int, int, str]]:
+        """Returns those whose sessions are unknown."""
+        unknown = []
+        for session_id, attach, address in entries:
+            if (live := self._sessions.get(session_id)) is None:
+                unknown.append((session_id, attach, address))
+            elif attach >= live.address_attach:
+                live.address, live.address_attach = address, attach
+        return unknown

@@ -26,8 +26,10 @@ class TreeMachine:
         standalone: bool,
     ) -> None:
         self._tree = tree
-        self._apply_batch = apply_batch
-        self._load = load
+        self.apply_batch = apply_batch
+        self.load = load
+        self.take_changes = tree.take_changes
+        self.restore_changes = tree.restore_changes
         self._standalone = standalone
 
     @property
@@ -46,9 +48,6 @@ class TreeMachine:
     def is_unused(self) -> bool:
         return self._tree.is_unused
 
-    def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
-        self._apply_batch(first_index, commands)
-
     def work_ahead(self) -> None:
         """Pack the history, which is a fifth of the cost of applying a write."""
         if not self._standalone:  # which has no moment to spare: it applies one batch while the next is synced
@@ -65,20 +64,11 @@ class TreeMachine:
             nodes[path] = node
         return lambda table: nodes if table == NODES else read_table(table)
 
-    def load(self, read_table: ReadTable) -> None:
-        self._load(read_table)
-
-    def take_changes(self) -> Any:
-        return self._tree.take_changes()
-
     def take_everything(self) -> Any:
         return take_everything(self._tree)
 
     def changes_stored(self) -> None:
         self._tree.history.log.stored()
-
-    def restore_changes(self, changes: Any) -> None:
-        self._tree.restore_changes(changes)
 
     def digest_input(self) -> Any:
         """All but the history, of which each member keeps what it likes."""

@@ -123,7 +123,7 @@ def test_a_request_that_comes_late_confirms_no_read_of_a_deposed_leader() -> Non
 def test_a_read_waits_for_the_entry_that_it_has_to_see(member: int) -> None:
     cell = Cell()
     cell.elect(1)
-    cell.do(1, lambda node: node.read_behind(node.propose([b"a"])))
+    cell.do(1, lambda node: node.propose([b"a"], is_urgent=True))
     read(cell, member, 7)
     cell.settle(lambda message: not isinstance(message, AppendRequest))
     assert cell.members[member].reads == []
@@ -136,7 +136,7 @@ def test_a_read_that_waits_for_an_entry_fails_with_the_leadership() -> None:
     """The entry may never be committed, so nobody is told its index before it is."""
     cell = Cell()
     cell.elect(1)
-    cell.do(1, lambda node: node.read_behind(node.propose([b"a"])))
+    cell.do(1, lambda node: node.propose([b"a"], is_urgent=True))
     read(cell, 2, 7)
     cell.settle(lambda message: not isinstance(message, AppendRequest))
     cell.take()
@@ -148,7 +148,7 @@ def test_a_read_that_waits_for_an_entry_fails_with_the_leadership() -> None:
 def test_only_a_leader_says_what_reads_have_to_see() -> None:
     cell = Cell()
     with pytest.raises(Refused) as refused:
-        cell[1].read_behind(1)
+        cell[1].propose([b"a"], is_urgent=True)
     assert refused.value.reason is Reason.NOT_LEADER
 
 

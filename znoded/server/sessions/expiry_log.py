@@ -7,7 +7,6 @@ can name a client even if that member is down when the session expires.
 from __future__ import annotations
 
 import struct
-from collections import deque
 from collections.abc import Iterable
 
 from twisted.logger import Logger
@@ -18,7 +17,7 @@ from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.interface import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
-from znoded.server.sessions.live import LiveSession, SessionTracker
+from znoded.server.sessions.live import LiveSession
 from znoded.tree.sessions import AT_A_PROXY, attach_member
 from znoded.tree.tree import Tree
 
@@ -27,8 +26,6 @@ LINES_PER_MINUTE = 100
 ADDRESSES = bytes(8)
 #: Session id, attach and the length of the address that follows.
 _ENTRY = struct.Struct(">qqB")
-#: So many reports can wait for the leader to apply its log; beyond that the oldest are dropped.
-MAX_WAITING_REPORTS = 10_000
 
 log = Logger()
 
@@ -96,35 +93,6 @@ class ExpiryLog:
             address=live.address if has_address else "(unknown address)",
             member=member,
         )
-
-
-class ReportedAddresses:
-    """The leader's side. With a slow disk it applies a new session after the member that reports the address."""
-
-    def __init__(self, sessions: SessionTracker) -> None:
-        self._sessions = sessions
-        #: The end of the log when a report came, and its entries whose sessions were unknown.
-        self._waiting: deque[tuple[int, list[tuple[int, int, str]]]] = deque(maxlen=MAX_WAITING_REPORTS)
-
-    def reported(self, report: bytes, last_index: int) -> None:
-        """A report that begins with `ADDRESSES` has come, and the log ends at `last_index`."""
-        if unknown := self._note(addresses_in(report)):
-            self._waiting.append((last_index, unknown))
-
-    def applied(self, index: int) -> None:
-        """To be called regularly. A session that is still unknown has ended."""
-        while self._waiting and self._waiting[0][0] <= index:
-            self._note(self._waiting.popleft()[1])
-
-    def _note(self, entries: list[tuple[int, int, str]]) -> list[tuple[int, int, str]]:
-        """Returns those whose sessions are unknown."""
-        unknown = []
-        for session_id, attach, address in entries:
-            if (live := self._sessions.get(session_id)) is None:
-                unknown.append((session_id, attach, address))
-            elif attach >= live.address_attach:
-                live.address, live.address_attach = address, attach
-        return unknown
 
 
 def addresses_in(report: bytes) -> list[tuple[int, int, str]]:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from znoded.server import debug_log
 from znoded.server.handshake import Handshake
 from znoded.server.sessions.expiry_log import ExpiryLog
@@ -17,14 +15,10 @@ class UnconnectedSessions:
 
     def __init__(self, state: ServerState, handshake: Handshake, leases: Leases, expiry_log: ExpiryLog) -> None:
         self._state = state
-        self._handshake = handshake
+        self.open = handshake.open_unconnected
         self._leases = leases
         self.has_lease = leases.covers
         self._expiry_log = expiry_log
-
-    def open(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
-        """Propose one; see `OpenSession`."""
-        return self._handshake.open_unconnected(timeout_ms, assigned)
 
     def opened(self, session_id: int, address: str) -> None:
         """Its client has this address, which the log of an expiry shows."""

@@ -73,6 +73,8 @@ class Leadership:
         if self._tail.full and not is_urgent:
             raise Refused(Reason.TAIL_FULL, f"{self._tail.bytes} bytes")
         index = self._append(EntryKind.COMMAND, commands)
+        if is_urgent:
+            self._read_floor = self._log.last_index
         self._replicate()
         return index
 
@@ -96,10 +98,6 @@ class Leadership:
         self._reads.add(read)
         self._begin_reads()
 
-    def read_behind(self, index: int) -> None:
-        """Have the reads that are not begun yet see this entry, which may have to be committed first."""
-        self._read_floor = index
-
     def delay_commit_notices(self, members: Collection[int]) -> None:
         """Until the next call, these members learn of a commit only from messages that they are sent anyway."""
         self._notices_delayed = members
@@ -114,9 +112,9 @@ class Leadership:
             raise Refused(Reason.BAD_TARGET, f"{target} is no other voter of {self._raft.configuration}")
         if target == self.transferee:
             return
-        self.transferee = NOBODY
         if probe and self._raft.pace.slack_ticks and not self.progress[target].is_silent:
-            self.propose([probe], is_urgent=True)
+            self._append(EntryKind.COMMAND, [probe])
+            self._replicate()
         self.transferee = target
         self._transfer_elapsed = self._transfer_commit_ticks = 0
         if not self._finish_transfer(target):
@@ -487,7 +485,7 @@ class Leadership:
         index, reads = self._reads.confirmed(configuration.voters, configuration.outgoing, self._raft.id)
         for read in reads:
             if read.origin == self._raft.id:
-                self._raft.read_confirmed(read.context, index)
+                self._raft.confirmed_reads.append((read.context, index))
             else:
                 self._answer_read(read.origin, read.context, index)
         if reads:

@@ -256,7 +256,7 @@ class Node:
         """Append commands to the log of this leader; the index of the first. They can be lost with its leadership.
 
         Raises Refused; a member that does not lead forwards nothing. Urgent commands are taken even if the
-        uncommitted tail is full: the caller keeps them few and small.
+        uncommitted tail is full: the caller keeps them few and small. Reads that are asked from here on see them.
         """
         if not commands:
             raise ValueError("no commands are proposed")
@@ -274,14 +274,6 @@ class Node:
         Raises Refused.
         """
         self.raft.read_index(context)
-
-    @_unless_failed
-    def read_behind(self, index: int) -> None:
-        """Have all reads that are asked of this leader from here on see its entry `index`, committed yet or not.
-
-        Raises Refused.
-        """
-        self._leadership().read_behind(index)
 
     @_unless_failed
     def delay_commit_notices(self, members: Collection[int]) -> None:

@@ -225,9 +225,6 @@ class Raft:
     def send(self, message: Message) -> None:
         self.messages.append(message)
 
-    def read_confirmed(self, context: int, index: int) -> None:
-        self.confirmed_reads.append((context, index))
-
     def refuse_read(self, request: ReadRequest) -> None:
         self.send(ReadResponse(self.id, request.sender, self.term, request.request, 0, refused=True))
 

@@ -58,8 +58,8 @@ from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.proxies import ProxyDoor
 from znoded.zab_raft.peers.refusal_log import RefusalLog
-from znoded.zab_raft.peers.snapshot_receive import SnapshotReceiver
-from znoded.zab_raft.peers.snapshot_send import SnapshotSource, SnapshotStream
+from znoded.zab_raft.peers.snapshot_receive import SnapshotReceiver, SnapshotTaker
+from znoded.zab_raft.peers.snapshot_send import SnapshotSource, SnapshotStream, StreamEvents
 from znoded.zab_raft.peers.wire import (
     FRAME_BYTES_LIMIT,
     FRAME_LEVELS,
@@ -94,7 +94,7 @@ class Tls(NamedTuple):
     verify_incoming_hosts: bool = True
 
 
-class PeerHandler(Protocol):
+class PeerHandler(SnapshotTaker, StreamEvents, Protocol):
     """What the connections tell the replica, always from the reactor, and never within a call to `Peers`."""
 
     def received(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
@@ -117,18 +117,6 @@ class PeerHandler(Protocol):
 
         Only asked of a member that is in a cluster.
         """
-
-    def wants_snapshot(self, message: InstallSnapshot) -> bool:
-        """Whether a leader may stream this snapshot to here. Not while one that arrived is being installed."""
-
-    def snapshot_arrived(self, message: InstallSnapshot, path: str) -> None:
-        """All of a snapshot is durable in the directory `path`, for `Checkpoint.install`; step the message."""
-
-    def snapshot_progressed(self, raft_id: int) -> None:
-        """The member took a part of the snapshot that is streamed to it."""
-
-    def snapshot_finished(self, raft_id: int, delivered: bool) -> None:
-        """The stream to the member ended; its source is closed."""
 
     def abandoned(self, reason: str) -> None:
         """The cluster was given up, and goes on as another one: this member must not go on."""

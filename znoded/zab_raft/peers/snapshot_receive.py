@@ -42,9 +42,11 @@ class _Stopped(Exception):
 class SnapshotTaker(Protocol):
     """The part of a `PeerHandler` that is about snapshots from the leader."""
 
-    def wants_snapshot(self, message: InstallSnapshot) -> bool: ...
+    def wants_snapshot(self, message: InstallSnapshot) -> bool:
+        """Whether a leader may stream this snapshot to here. Not while one that arrived is being installed."""
 
-    def snapshot_arrived(self, message: InstallSnapshot, path: str) -> None: ...
+    def snapshot_arrived(self, message: InstallSnapshot, path: str) -> None:
+        """All of a snapshot is durable in the directory `path`, for `Checkpoint.install`; step the message."""
 
 
 class SnapshotReceiver:

@@ -74,9 +74,11 @@ class SnapshotSource(Protocol):
 class StreamEvents(Protocol):
     """What a stream tells."""
 
-    def snapshot_progressed(self, raft_id: int) -> None: ...
+    def snapshot_progressed(self, raft_id: int) -> None:
+        """The member took a part of the snapshot that is streamed to it."""
 
-    def snapshot_finished(self, raft_id: int, delivered: bool) -> None: ...
+    def snapshot_finished(self, raft_id: int, delivered: bool) -> None:
+        """The stream to the member ended; its source is closed."""
 
 
 class ChunkReader:

@@ -18,8 +18,7 @@ class Driver:
         self.closed = False
         #: The core is not touched any more: after an error, or at the end of an orderly stop.
         self.failed = False
-        #: The state in memory may be stored.
-        self.is_sound = True
+        #: After one, the state in memory must not be stored.
         self.error: BaseException | None = None
         self.waiters = Waiters(reactor)
         self.reactor = reactor
@@ -48,10 +47,6 @@ class Driver:
         self._turn_is_due = False
         self.turn()
 
-    def close(self) -> None:
-        """An orderly stop begins."""
-        self.closed = True
-
     def halt(self) -> None:
         """An orderly stop has closed the log; only a last checkpoint follows."""
         self.failed = True
@@ -69,7 +64,6 @@ class Driver:
         if self.failed:
             return
         self.failed = self.closed = True
-        self.is_sound = False
         self.error = error
         self.waiters.poke()
         self._on_failed(error)

@@ -19,18 +19,15 @@ TRANSFER_REQUEST = b"T"
 
 
 class PeerEvents:
-    """A `PeerHandler`. The peer port opens before the member has joined its cluster: until `start`, little is done."""
+    """A `PeerHandler`. The peer port opens before the member joins its cluster: without `running`, it does little."""
 
     def __init__(self, driver: Driver, bus: PeerBus) -> None:
         self._driver = driver
         self._bus = bus
-        self._running: RunningReplica | None = None
-
-    def start(self, running: RunningReplica) -> None:
-        self._running = running
+        self.running: RunningReplica | None = None
 
     def received(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
-        to = self._running
+        to = self.running
         if to is None or self._driver.failed:
             return
         node = to.node
@@ -57,7 +54,7 @@ class PeerEvents:
         self._driver.wake()
 
     def opened(self, raft_id: int) -> None:
-        if (to := self._running) is None:
+        if (to := self.running) is None:
             return
         to.rollbacks.opened(raft_id)
         to.members.forget_file_report(raft_id)
@@ -67,33 +64,33 @@ class PeerEvents:
             to.elections.leader_reached()
 
     def closed(self, raft_id: int) -> None:
-        if (to := self._running) and not self._driver.failed and raft_id == to.node.leader:
+        if (to := self.running) and not self._driver.failed and raft_id == to.node.leader:
             to.elections.leader_closed()
 
     def unreachable(self, raft_id: int) -> None:
-        if (to := self._running) and not self._driver.failed:
+        if (to := self.running) and not self._driver.failed:
             to.node.unreachable(raft_id)
 
     def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
-        return to.members.welcome(other, seed) if (to := self._running) else None
+        return to.members.welcome(other, seed) if (to := self.running) else None
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:
-        return (to := self._running) is not None and to.snapshots.wants(message)
+        return (to := self.running) is not None and to.snapshots.wants(message)
 
     def snapshot_arrived(self, message: InstallSnapshot, path: str) -> None:
-        if to := self._running:
+        if to := self.running:
             to.snapshots.arrived(message, path)
 
     def snapshot_progressed(self, raft_id: int) -> None:
-        if to := self._running:
+        if to := self.running:
             to.snapshots.progressed(raft_id)
 
     def snapshot_finished(self, raft_id: int, delivered: bool) -> None:
-        if to := self._running:
+        if to := self.running:
             to.snapshots.finished(raft_id, delivered)
 
     def refused(self, cause: Cause | None) -> None:
-        if (to := self._running) is None or self._driver.closed:
+        if (to := self.running) is None or self._driver.closed:
             return
         if cause is Cause.ADDED_AGAIN:
             self._driver.fail(Excluded("this member was replaced, or removed from the cluster and added again"))
@@ -102,7 +99,7 @@ class PeerEvents:
             to.copy_check.refused(cause)
 
     def original_answers(self, address: str) -> None:
-        if to := self._running:
+        if to := self.running:
             to.copy_check.original_answers(address)
 
     def abandoned(self, reason: str) -> None:

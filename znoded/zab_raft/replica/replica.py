@@ -302,7 +302,7 @@ class Replica:
             on_writable=self._set_writable,
             on_copy=self._startup.original_found,
         )
-        self._peer_events.start(self._running)
+        self._peer_events.running = self._running
         self._running.start()
 
     def _set_writable(self, writable: bool) -> None:
@@ -324,7 +324,7 @@ class Replica:
         Without a quorum, what was proposed stays undone.
         """
         self.writable = False
-        self._driver.close()
+        self._driver.closed = True
         if not self._is_open:
             return
         self._is_open = False

@@ -96,7 +96,7 @@ class Checkpoints:
         return where
 
     def next_increment(self) -> Increment | None:
-        snapshot = self._node.snapshot() if self._driver.is_sound else None
+        snapshot = self._node.snapshot() if self._driver.error is None else None
         if snapshot is None or (snapshot.index <= self._store.index and not self._store.damage):
             return None
         self._timings.checkpoint_began()

@@ -155,10 +155,9 @@ class Proposals:
         if not self._members.leads:
             return False
         try:
-            first_index = self._node.propose(commands, is_urgent=True)
+            self._node.propose(commands, is_urgent=True)
         except Refused:
             return False
-        self._node.read_behind(first_index + len(commands) - 1)
         self.own.add_ahead(commands)
         self._driver.wake()
         return True
