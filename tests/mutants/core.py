@@ -189,8 +189,8 @@ MUTANTS = [
     Mutant(
         "union-majority-is-active",
         "leadership.py",
-        "quorum.joint_vote(configuration.voters, configuration.outgoing, active)",
-        "quorum.vote(configuration.deciders, active)",
+        "self._raft.configuration.is_quorum(filter(active.get, active))",
+        "quorum.vote(self._raft.configuration.deciders, active) is quorum.VoteResult.WON",
     ),
     Mutant(
         "union-majority-confirms-reads",
@@ -213,8 +213,8 @@ MUTANTS = [
     Mutant(
         "learner-counts-as-active",
         "leadership.py",
-        "quorum.joint_vote(configuration.voters, configuration.outgoing, active)",
-        "quorum.joint_vote(configuration.members, configuration.outgoing, active)",
+        "self._raft.configuration.is_quorum(filter(active.get, active))",
+        "quorum.vote(self._raft.configuration.members, active) is quorum.VoteResult.WON",
     ),
     Mutant(
         "learner-campaigns",
@@ -369,7 +369,7 @@ MUTANTS = [
     Mutant(
         "transfer-never-ends",
         "leadership.py",
-        "        if self._transfer_elapsed >= self._options.election_ticks:\n",
+        "        if self._transfer_elapsed >= self._options.election_ticks + slack_ticks:\n",
         "        if False:\n",
     ),
     Mutant(

@@ -30,7 +30,6 @@ SIMULATED = {
         Mutant("measurements-never-fade", METER, "samples.popleft()", "break"),
     ],
     "clients_do_not_notice_one_sick_member[little CPU-leader]": [
-        Mutant("clients-stay-at-a-failing-member", SHEDDING, "grade < FAILING or", "True or"),
         Mutant("unfit-leader-stays", RUNNING, "self.handover.tick()", "pass"),
         Mutant("samples-keep-step-with-a-quota", METER, "(0.5 + phase)", "1"),
     ],
@@ -41,12 +40,16 @@ SIMULATED = {
     "clients_do_not_notice_one_sick_member[little memory-follower]": [
         Mutant("small-voter-stops-all-creates", "member/voter_memory.py", "2 * larger <= len(rooms)", "True"),
     ],
-    "all_clients_leave_a_failing_member_except_one_that_knows_no_other[4000]": [
-        Mutant("moved-client-comes-straight-back", "server/handshake.py", " in availability.sent_away", " in ()"),
+    "a_failing_member_moves_a_client_once_in_each_sickness": [
+        Mutant("clients-stay-at-a-failing-member", SHEDDING, "grade < FAILING or", "True or"),
         Mutant("client-is-moved-again-and-again", SHEDDING, "self._moved |= sessions", "pass"),
     ],
-    "a_moved_client_is_not_refused_if_its_session_would_end_before_the_next_try": [
-        Mutant("refusal-costs-the-session", "server/handshake.py", " + RETRY_MS", ""),
+    "a_preferred_member_leads_a_quiet_cluster_again_only_when_its_disk_is_fast[0.25-nothing]": [
+        Mutant("idle-disk-is-fast", METER, "node.store_vote_again()", "self._fsync_s = 0"),
+        Mutant("idle-disk-stays-slow", METER, "has_slow_disk or ", ""),
+    ],
+    "earlier_pauses_do_not_lengthen_a_failed_transfer[1]": [
+        Mutant("old-pause-counts", "zab_raft/core/leadership.py", "slack_ticks = min(", "slack_ticks = max("),
     ],
     "a_follower_at_its_limit_completes_the_quorum_when_the_leaders_disk_hangs": [
         Mutant("hung-voter-counts-as-storing", BACKPRESSURE, " - blocked", ""),
@@ -57,19 +60,19 @@ SIMULATED = {
     "nobody_moves_without_a_quorum_that_is_better_off[busy-1]": [
         Mutant("busy-member-is-sick", RANKING, "MARGIN_MS and not _is_busier(own, other)", "MARGIN_MS"),
     ],
-    "a_short_sickness_moves_nothing": [Mutant("every-blip-counts", FITNESS, "(is_certain or", "(True or")],
+    "a_short_sickness_moves_nothing": [Mutant("every-blip-counts", FITNESS, " and score_s >= needed_s", "")],
     "a_distant_or_sick_member_is_not_elected[end-no checkpoint]": [
         Mutant("lowest-id-stands-first", FITNESS, "(ranks.get(each, _ABSENT).order, each)", "each"),
     ],
     "a_leader_that_blocks_all_writes_yields_at_once_each_time": [
-        Mutant("blocking-leader-backs-off", HANDOVER, "(is_sick and blocks)", "False"),
+        Mutant("blocking-leader-backs-off", HANDOVER, "backs_off=False", "backs_off=True"),
     ],
     "a_leader_whose_disk_hangs_yields_although_a_follower_is_unfit": [
         Mutant("unfit-follower-keeps-a-hung-leader", RANKING, "own.hangs and", "False and"),
     ],
     "the_highest_priority_leads_unless_it_is_unfit_or_the_operator_has_chosen_another": [
         Mutant("priority-is-ignored", RANKING, "-self.priority", "0"),
-        Mutant("operators-choice-is-undone", HANDOVER, "fitness.chosen != (node.id, node.term)", "True"),
+        Mutant("operators-choice-is-undone", HANDOVER, "fitness.chosen == (node.id, node.term)", "False"),
     ],
     "handovers_to_a_preferred_member_that_keeps_crashing_back_off": [
         Mutant("leadership-goes-round", HANDOVER, "Backoff(LASTING_S, MAX_PAUSE_S)", "Backoff(0, 0)"),

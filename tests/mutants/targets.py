@@ -99,6 +99,7 @@ LEASES = Target(
     "znoded",
     leases.MUTANTS,
     [
+        "tests/server/sessions/test_live.py",
         "tests/server/sessions/test_leases.py",
         "tests/server/sessions/test_outages.py",
         "tests/server/sessions/test_reconnect_storm.py",

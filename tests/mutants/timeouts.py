@@ -32,7 +32,7 @@ MUTANTS = [
 #: The simulator has to notice these.
 SIMULATED = [
     Mutant("slow-expiry-closes-all-connections", "server/monitors/leader.py", " + self._disk_slack_ms()", ""),
-    Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", "-self._raft.pace.slack_ticks", "0"),
+    Mutant("transfer-ignores-slow-disks", "zab_raft/core/leadership.py", " + slack_ticks:", ":"),
     Mutant("full-disk-is-not-reported", METER, "not log.has_room", "False"),
     Mutant("link-without-receipts-stays", LANES, " or (self._control and self._overtaking.is_dead)", ""),
     Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),

@@ -2,5 +2,4 @@
 
 #: The message of the assertion that fails. Any other failure fails the test, and so does a success.
 REGRESSIONS: dict[str, str] = {
-    "reader_waits_through_growth": "the zxid went back when the server became a cluster",
 }

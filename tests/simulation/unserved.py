@@ -62,6 +62,8 @@ def is_refused(simulation: Simulation, holder: IdleHolder, obstacle: str) -> Non
     line = holder.line
     server = holder.only_server = simulation.proxies.server(line.machine_number)
     simulation.world.note(f"server {server.number} {obstacle}")
+    if obstacle == "lags":  # until the lag has outgrown the lease, the server rightly accepts a resume
+        holder.backs_off_until_s = simulation.world.now_s + holder.timeout_ms / 1000
     with OBSTACLES[obstacle](simulation, server):
         simulation.let_pass(2 * LAG_S, until=lambda: holder.line is not line)
         holder.leave()

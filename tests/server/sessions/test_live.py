@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from znoded.server.sessions.live import SessionTracker
-from znoded.server.sessions.reports import REPORTS_PER_TICK
+from znoded.server.sessions.reports import REPORTS_PER_TICK, report_of
 
 STEP_MS = 1000
 
@@ -31,6 +32,33 @@ def test_a_timeout_that_falls_on_a_step_ends_one_step_later() -> None:
     sessions.add(1, 2000, 0, 0)
     assert ended(sessions, 2000) == []
     assert ended(sessions, 3000) == [1]
+
+
+@pytest.mark.parametrize(
+    ("timeout_ms", "last_sent_ms", "last_arrived_ms", "end_ms"),
+    [
+        pytest.param(6000, 2000, 2000, 11_250, id="silent, with a lease of half the timeout"),
+        pytest.param(40_000, 2000, 2000, 47_000, id="silent, and cut off before its lease lapses"),
+        pytest.param(6000, 3001, 3001, 6250, id="silent only after its client"),
+        pytest.param(6000, 2000, 4000, 13_250, id="a late report shows nothing newer"),
+    ],
+)
+def test_a_timeout_counts_from_the_last_answer_that_a_server_may_have_given(
+    timeout_ms, last_sent_ms, last_arrived_ms, end_ms
+):
+    sessions = SessionTracker(2000, 0, cut_off_ms=4000)
+    sessions.add(1, timeout_ms, 0, 0)
+    sessions.reported(report_of([1], 77, 500_000), 0)
+    sessions.reported(report_of([], 77, 500_000 + last_sent_ms), last_arrived_ms)
+    sessions.reported(report_of([], 78, 900_000), 5000)
+    assert next(now_ms for now_ms in range(5000, 60_000, 250) if ended(sessions, now_ms)) == end_ms
+
+
+def test_a_report_of_an_older_release_is_a_sign_of_life():
+    sessions = tracker()
+    sessions.add(1, 2500, 0, 0)
+    sessions.reported((1).to_bytes(8), 2000)
+    assert (ended(sessions, 4999), ended(sessions, 5000)) == ([], [1])
 
 
 def test_a_touch_moves_the_end() -> None:

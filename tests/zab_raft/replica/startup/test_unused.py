@@ -74,8 +74,9 @@ def test_an_unused_server_does_not_outrank_a_seed(quick_path):
 def test_the_unused_directory_with_the_highest_zxid_bootstraps(quick_path, first_start):
     for _ in range(3):
         longer = ran_in_cluster(quick_path / "longer")
-    cell = seeded(quick_path / "cluster", {1: first_start(quick_path / "first"), 3: longer}).start()
-    cell.run_until(lambda: {b"term1 1 begins", b"term3 1 begins"} <= set(cell[1].journal.effects))
+    cell = seeded(quick_path / "cluster", {1: first_start(quick_path / "first"), 3: longer}).start(leader=3)
+    cell.write(1)
+    assert sum(each.startswith(b"term") for each in cell[1].journal.effects) > 3
     assert [number for number in (1, 2, 3) if (cell[number].directory / "unused-seed-1").exists()] == [1]
 
 
@@ -144,9 +145,9 @@ class DyingFiles(Files):
         super().remove(path)
 
     def replace(self, path, content):
-        if b"initialised 1" in content and b"seed" not in content:  # the directory has changed hands
-            self.steps = 1000
         self._step()
+        if b"initialised 1" in content and b"seed" not in content:  # the directory changes hands
+            self.steps = 1000
         super().replace(path, content)
 
 
