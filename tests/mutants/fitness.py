@@ -45,7 +45,7 @@ SIMULATED = {
         Mutant("client-is-moved-again-and-again", SHEDDING, "self._moved |= sessions", "pass"),
     ],
     "a_preferred_member_leads_a_quiet_cluster_again_only_when_its_disk_is_fast[0.25-nothing]": [
-        Mutant("idle-disk-is-fast", METER, "node.store_vote_again()", "self._fsync_s = 0"),
+        Mutant("idle-disk-is-fast", METER, "node.store_vote_again()", "self._fsync_ms = 1"),
         Mutant("idle-disk-stays-slow", METER, "has_slow_disk or ", ""),
     ],
     "earlier_pauses_do_not_lengthen_a_failed_transfer[1]": [

@@ -34,6 +34,12 @@ def test_a_dead_clients_session_ends_in_time(run: Calm, place: str) -> None:
         unserved.dies(run, holder)
 
 
+def test_an_orderly_stop_of_its_server_does_not_prolong_a_dead_clients_session(run):
+    holder = run.holder_at("follower")
+    run.world.at(0.3, "stops", run.machines[holder.line.machine_number].stop)
+    unserved.dies(run, holder)
+
+
 @pytest.mark.parametrize("waits_s", [0.6, 1.1])
 @pytest.mark.parametrize("place", PLACES)
 def test_work_on_old_requests_is_no_sign_of_life(run: Calm, place: str, waits_s: float) -> None:

@@ -245,7 +245,7 @@ class FrontEnd(Generic[BackendT]):
         self.availability.serving = False
         if self._ticking.running:
             self._ticking.stop()
-            self.leases.report()  # so that each client has its whole timeout to move
+            self.leases.report_last()
         self.leases.stop()
         self._session_clock.stop()
         self._housekeeping.stop()

@@ -92,12 +92,12 @@ def test_idle_leader_that_knew_the_old_log_sends_a_snapshot() -> None:
     cell[1].unreachable(2)
     cell.tick(1)
     cell.settle()
-    assert cell[2].is_below_floor
+    assert cell[2].raft.is_below_floor
     assert cell[1].checkpoint_wanted
     cell.members[1].compact()
     cell.tick(1)
     cell.settle()
-    assert not cell[2].is_below_floor
+    assert not cell[2].raft.is_below_floor
     assert (cell[2].applied_index, cell[1].term) == (3, 1)
 
 

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from znoded.jute.primitives import JuteError
 from znoded.zab_raft.peers.bootstrap import (
+    UNUSED,
     Answer,
     Blank,
     Denied,
@@ -231,3 +232,21 @@ def test_lists_that_differ_agree_only_if_they_lead_to_the_same_voters(theirs, wh
 def test_lists_that_differ_do_not_agree_while_a_voter_is_silent() -> None:
     decision = decide(1, TABLE, {2: TABLE._replace(digest=b"another").answer})
     assert "member 2 differs from this member's; member 3 did not answer" in decision.why
+
+
+@pytest.mark.parametrize(
+    ("seeds", "founder"),
+    [
+        ({2: (UNUSED, 90)}, 2),
+        ({1: (UNUSED, 7), 3: (UNUSED, 90)}, 3),
+        ({1: (UNUSED, 90), 2: (b"one long history", 7)}, 2),
+        ({3: (UNUSED, 7), 4: (UNUSED, 90)}, 3),
+    ],
+)
+def test_an_unused_seed_yields_to_data_and_the_founder_learns_its_zxid(seeds, founder):
+    tables = dict.fromkeys(TABLE.addresses, TABLE)
+    tables |= {number: TABLE._replace(seed=SeedMark(*seed), was_standalone=True) for number, seed in seeds.items()}
+    for number, table in tables.items():
+        answers = {other: decode_answer(encode_answer(tables[other].answer)) for other in tables if other != number}
+        waits = Wait(f"member {founder} has not bootstrapped the cluster yet")
+        assert decide(number, table, answers) == (Found(unused_zxid=90) if number == founder else waits)

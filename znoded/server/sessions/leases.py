@@ -32,7 +32,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.server.backend import Backend
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession, SessionTracker
-from znoded.server.sessions.reports import MIN_REPORT_MS, report_of
+from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, report_of
 
 #: Sessions that fall silent within so long share a timer.
 SLOT_MS = 50
@@ -151,6 +151,11 @@ class Leases:
         """Tell the leader now which sessions were heard, so that it knows before it confirms the next read."""
         if self._heard and not self._backend.leads:
             self._tell(self._take_heard())
+
+    def report_last(self) -> None:
+        """Give each client its whole timeout to move, and tell the leader that no later request is answered."""
+        self.report()
+        self._backend.tell_leader(report_of((), self._id, END_OF_TIME_MS))
 
     def report_again(self) -> None:
         """There is a new leader or a new connection to it, and earlier reports may be lost.

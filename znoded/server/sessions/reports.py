@@ -9,6 +9,7 @@ from collections.abc import Collection
 REPORTS_PER_TICK = 8
 #: But not more often than that, however short a tick is.
 MIN_REPORT_MS = 25
+END_OF_TIME_MS = 1 << 55
 
 
 def report_interval_ms(tick_ms: int) -> float:

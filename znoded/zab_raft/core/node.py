@@ -207,11 +207,6 @@ class Node:
         return self.raft.leadership.progress if self.raft.leadership else {}
 
     @property
-    def is_below_floor(self) -> bool:
-        """The durable log has not reached the `floor` yet."""
-        return self.raft.is_below_floor
-
-    @property
     def checkpoint_wanted(self) -> bool:
         """A member needs a snapshot, and the newest one is too old for it."""
         return self.raft.leadership is not None and self.raft.leadership.checkpoint_wanted

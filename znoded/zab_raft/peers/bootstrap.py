@@ -33,8 +33,8 @@ from znoded.zab_raft.peers.handshake import ADDRESS_BYTES_LIMIT
 from znoded.zab_raft.peers.identity import NO_CLUSTER
 
 HISTORY_BYTES = 16
-#: The history of every seed without a client's write.
-UNUSED = bytes(HISTORY_BYTES)
+#: The history of a seed without a client's write. It answers with none, and with a zxid so much lower.
+UNUSED, _UNUSED_OFFSET = bytes(HISTORY_BYTES), 1 << 62
 NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
 
 
@@ -86,6 +86,8 @@ class Table(NamedTuple):
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
         if self.seed is None:
             return Blank(digest, self._voters_digest)
+        if not self.has_data:  # so that older versions, too, rank it below any data
+            return Seeded(digest, self.seed.zxid - _UNUSED_OFFSET, voters=self._voters_digest)
         return Seeded(digest, self.seed.zxid, self.seed.history, self.was_standalone, self._voters_digest)
 
     @property
@@ -348,18 +350,19 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
         why = silent.why if missing else "all must list the same voters, and reach them"
         return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's; {why}")
     seeds = {number: answer for number, answer in everybody.items() if isinstance(answer, Seeded)}
-    unused = {number: seeds.pop(number) for number in list(seeds) if seeds[number].history == UNUSED}
+    unused_zxid = max((seed.zxid + _UNUSED_OFFSET for seed in seeds.values() if seed.zxid < 0), default=0)
+    seeds = {number: seed for number, seed in seeds.items() if seed.zxid >= 0 or number in table.voters}
     if _have_diverged(seeds.values()):
         return Wait(
             f"the data of {_members(seeds)} is from different clusters, or from copies that ran separately, so the "
             "newest is not known: empty the data directories whose data is not to be used"
         )
-    founder = _founder(table.voters, seeds or {number: unused[number] for number in table.voters & unused.keys()})
+    founder = _founder(table.voters, seeds)
     if founder not in table.voters:
         return Wait(f"the newest seed is at member {founder}, which does not vote: put it at a voter")
     if own_number != founder:
         return Wait(f"member {founder} has not bootstrapped the cluster yet")
-    return silent if missing else Found(unused_zxid=max((each.zxid for each in unused.values()), default=0))
+    return silent if missing else Found(unused_zxid=unused_zxid)
 
 
 def _have_diverged(seeds: Collection[Seeded]) -> bool:

@@ -144,7 +144,7 @@ class Replica:
     def lacks_role(self) -> str:
         """Why the cluster cannot count on this member yet, although it is meant to; empty if it can."""
         if self._running is None:
-            return "this member waits until its cluster accepts it" if self._startup.knows_cluster else ""
+            return "this member waits until its cluster accepts it" if self._startup.facts.has_standing else ""
         if self._is_being_repaired:
             return "this member is being repaired and has not caught up yet"
         if (

@@ -250,7 +250,7 @@ class RunningReplica:
             self.handover.tick()
             self.snapshots.tick()
             self._log_reads.tick()
-        if self.is_being_repaired and node.applied_index and not node.is_below_floor:
+        if self.is_being_repaired and node.applied_index and not node.raft.is_below_floor:
             self.is_being_repaired = False
             self.checkpointer.in_thread(finish_repair, self._directory)
         self._driver.turn()

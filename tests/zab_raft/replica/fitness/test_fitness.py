@@ -6,7 +6,7 @@ from tests.zab_raft.replica.harness import Cell
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest
 from znoded.zab_raft.peers.wire import FrameKind
-from znoded.zab_raft.replica.fitness.report import RATES
+from znoded.zab_raft.replica.fitness.report import RATES, Report
 
 
 @pytest.fixture
@@ -44,6 +44,13 @@ def test_disks_that_are_all_slow_are_no_fault_and_an_idle_cluster_forgets_them(c
     assert cell[1].replica.leads
     assert cell[1].replica.disk_slack_ms
     cell.run_until(lambda: not cell[1].replica.disk_slack_ms, 35)
+
+
+def test_the_idle_disk_of_a_0_6_member_keeps_its_measurement_until_the_next_commit(cell):
+    fitness = cell[1].replica._running.fitness
+    for committed_index, reported_ms, counted_ms in (5, 40, 40), (5, 0, 40), (5, 0, 40), (6, 0, 0):
+        fitness.reported(2, Report(committed_index=committed_index, fsync_ms=reported_ms).encode())
+        assert fitness.reports[2].fsync_ms == counted_ms
 
 
 def test_a_verdict_fades_without_any_write(cell):

@@ -105,7 +105,7 @@ def test_a_member_that_met_a_cluster_remembers_that_under_another_number(quick_p
     stop_waiting(member)
     renumbered = seeded(quick_path / "cluster", {2: member.directory})[2].start()
     assert renumbered.replica.directory.meta.member == 2
-    assert renumbered.replica._startup.knows_cluster
+    assert renumbered.replica._startup.facts.has_standing
     stop_waiting(renumbered)
     with pytest.raises(DirectoryError, match="removed or joining member"):
         JournalMember(member.directory).start()

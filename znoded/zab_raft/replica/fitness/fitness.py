@@ -50,7 +50,7 @@ class Fitness:
         self._round_trips_ms: dict[int, deque[int]] = {}
         #: By raft id and grade: for how long it has had that grade or a worse one.
         self._scores_s: dict[tuple[int, int], float] = {}
-        self._were_unfit: set[int] = set()
+        self._past_causes: set[tuple[int, str]] = set()
 
     # ---- reports
 
@@ -58,6 +58,9 @@ class Fitness:
         now_ms = round(self._seconds() * 1000)
         if report := Report.decode(payload):
             round_trips_ms = self._round_trips_ms.setdefault(raft_id, deque(maxlen=self._window_ticks))
+            last = self.reports.get(raft_id, report)
+            if not report.fsync_ms and report.committed_index == last.committed_index:  # an idle disk of znoded 0.6
+                report = report._replace(fsync_ms=last.fsync_ms)
             if report.echo_ms:
                 round_trips_ms.append(max(0, now_ms - report.echo_ms))
             if report.chosen_term > self.chosen[1]:
@@ -130,7 +133,7 @@ class Fitness:
                     grade = each
             cause, why = (now.cause or last.cause, now.why or last.why) if grade >= UNFIT else ("", "")
             self.verdicts[raft_id] = Rank(grade, now.fault, now.priority, cause, why)
-        self._were_unfit |= {raft_id for raft_id, each in self.verdicts.items() if each.cause}
+        self._past_causes |= {(raft_id, each.cause) for raft_id, each in self.verdicts.items() if each.cause}
         if (own := self.verdicts[self._node.id]).cause != before[self._node.id].cause:
             self._events.fitness_changed(own.cause, own.why)
 
@@ -142,7 +145,7 @@ class Fitness:
         """Whether it was unfit and is still worse off than this member. It ranks as fit while the quorum needs it."""
         own = self.reports[self._node.id]._replace(commit_ms=0)
         theirs = self.reports.get(raft_id, own)
-        return raft_id in self._were_unfit and any(is_worse(theirs, own) for is_worse, _ in CAUSES.values())
+        return any(CAUSES[cause][0](theirs, own) for each, cause in self._past_causes if each == raft_id)
 
     def worst_rank(self, raft_id: int) -> Rank:
         """The present rank or the one that has lasted. A member that does not report comes last."""

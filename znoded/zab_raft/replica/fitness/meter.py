@@ -53,8 +53,7 @@ class Meter:
         #: The time, the CPU time, how late the sample was, and the duration of the log write at that time, if any.
         self._samples: deque[tuple[float, float, float, float | None]] = deque([(reactor.seconds(), cpu_s(), 0, None)])
         self._progress: dict[str, tuple[object, int]] = {}
-        self._goal_index = 0
-        self._fsync_s: float | None = None
+        self._goal_index = self._fsync_ms = 0
 
     def start(self, phase: float = 0.0) -> None:
         """Take samples, on average one each heartbeat."""
@@ -93,12 +92,12 @@ class Meter:
         )
         times_s, cpu_s, lags_s, writes_s = zip(*self._samples, strict=True)
         if reaches_leader and (measured_s := [each for each in writes_s if each is not None]):
-            self._fsync_s = median_low(measured_s)
-        elif reaches_leader and (has_slow_disk or self._fsync_s is None):
+            self._fsync_ms = max(1, round(1000 * median_low(measured_s)))
+        elif reaches_leader and (has_slow_disk or not self._fsync_ms):
             node.store_vote_again()
         return Report(
             committed_index=node.committed_index,
-            fsync_ms=round(1000 * (self._fsync_s or 0)),
+            fsync_ms=self._fsync_ms,
             commit_ms=raft.pace.commit_ticks * self._options.heartbeat_ms,
             lag_ms=round(1000 * median_low(lags_s)),
             high_lag_ms=round(1000 * sorted(lags_s)[len(lags_s) * 3 // 4]),

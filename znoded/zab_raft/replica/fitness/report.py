@@ -29,7 +29,7 @@ class Report(NamedTuple):
     quorum_rate: int = UNLIMITED
     needed_from_index: int = EVERYTHING
     committed_index: int = 0
-    #: The median of its latest log writes, and the commit latency that it sees.
+    #: The median of its latest log writes (0: not measured), and the commit latency that it sees.
     fsync_ms: int = 0
     commit_ms: int = 0
     #: How late its reactor runs timers, at the median and at the third quartile; and the process' share of a core.

@@ -115,11 +115,6 @@ class Startup:
         self._decision: Found | Join = Found()
         self._recovered: Recovered | None = None
 
-    @property
-    def knows_cluster(self) -> bool:
-        """Whether this member is or was in a cluster, or has met one. It never bootstraps another."""
-        return self.facts.has_standing
-
     @inlineCallbacks
     def open(self, application: Application) -> Generator[Deferred[Any], Any, None]:
         """Read the directory, and listen for peers. Fails with `StorageError` or `OSError`, with all closed again."""
@@ -152,7 +147,7 @@ class Startup:
         if self.options.lacks_own_host:
             self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
         table = self.options.table._replace(
-            was_member=self.knows_cluster, given_up=self._given_up, obstacle=self._obstacle
+            was_member=self.facts.has_standing, given_up=self._given_up, obstacle=self._obstacle
         )
         if self.facts.phase is Phase.SEEDED:
             table = self._seed.listed_in(table)
