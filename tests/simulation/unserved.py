@@ -67,7 +67,8 @@ def is_refused(simulation: Simulation, holder: IdleHolder, obstacle: str) -> Non
     with OBSTACLES[obstacle](simulation, server):
         simulation.let_pass(2 * LAG_S, until=lambda: holder.line is not line)
         holder.leave()
-        require_end(simulation, holder, simulation.world.now_s)
+        is_silent = obstacle == "gets no entries"  # it loses the leader, which cannot know that it answers nobody
+        require_end(simulation, holder, simulation.world.now_s + is_silent * holder.timeout_ms / 2000)
         holder.die()
 
 

@@ -216,6 +216,7 @@ def test_rival_candidates_seldom_depose_the_leader_that_slow_disks_elect(voters,
 def test_a_transferee_that_catches_up_late_still_has_time_to_store_its_vote():
     cell = Cell(range(1, 4))
     cell.elect(1)
+    cell.tick(1, 1)
     cell.members[2].syncs = cell.members[3].syncs = False
     leadership = cell[1].raft.leadership
     cell[1].raft.pace.vote_stored(WRITE_TICKS)
