@@ -17,7 +17,6 @@ import pytest
 from tests.fencing import databases
 from tests.interop.conftest import Parts
 from tests.released.catalog import PROGRAMS, Program, series
-from tests.released.regressions import REGRESSIONS
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade.conftest import python_of
@@ -29,10 +28,6 @@ LONG_SESSIONS = "[limits]\nsession_timeout_min_ms = 600000\nsession_timeout_max_
 #: The packages that programs borrow from our environment, since that of a release lacks them.
 EXTRAS = ("h11", "psycopg", "psycopg_binary", "pymysql")
 PORT_COUNT = 9
-
-
-class KnownRegression(Exception):
-    """A program failed at the assertion that REGRESSIONS names."""
 
 
 class Installation:
@@ -151,17 +146,9 @@ def kill_descendants(home: Path) -> int:
     return count
 
 
-def expectation(name: str) -> list[pytest.MarkDecorator]:
-    if name not in REGRESSIONS:
-        return []
-    return [pytest.mark.xfail(reason=REGRESSIONS[name], raises=KnownRegression, strict=True)]
-
-
-@pytest.mark.parametrize("name", [pytest.param(name, marks=expectation(name)) for name in PROGRAMS])
+@pytest.mark.parametrize("name", PROGRAMS)
 def test_on_the_checkout(name: str, run) -> None:
     status, output = run(PROGRAMS[name], None)
-    if status and name in REGRESSIONS and f"AssertionError: {REGRESSIONS[name]}" in output.splitlines():
-        raise KnownRegression(output)
     assert status == 0, output
 
 

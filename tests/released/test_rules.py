@@ -10,7 +10,6 @@ from collections.abc import Iterator
 import pytest
 
 from tests.released.catalog import FOLDER, NEEDS, PROGRAMS, series
-from tests.released.regressions import REGRESSIONS
 from tests.support.server_process import ROOT
 from tests.upgrade.conftest import COMMITS
 
@@ -67,7 +66,3 @@ def test_a_private_name_is_found(source: str) -> None:
 def test_a_program_can_fail() -> None:
     assert not [name for name, source in sources(".py").items() if not re.search(r"\n *assert ", source)]
     assert not [name for name, source in sources(".sh").items() if "\nset -euo pipefail\n" not in source]
-
-
-def test_a_regression_names_a_program() -> None:
-    assert REGRESSIONS.keys() <= PROGRAMS.keys()
