@@ -36,7 +36,9 @@ def test_a_dead_clients_session_ends_in_time(run: Calm, place: str) -> None:
 
 def test_an_orderly_stop_of_its_server_does_not_prolong_a_dead_clients_session(run):
     holder = run.holder_at("follower")
-    run.world.at(0.3, "stops", run.machines[holder.line.machine_number].stop)
+    server = run.machines[holder.line.machine_number]
+    server.replica.stop = Deferred  # unlike TCP's, a simulated close drops what is on its way
+    run.world.at(0.3, "stops", server.stop)
     unserved.dies(run, holder)
 
 
