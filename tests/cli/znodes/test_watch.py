@@ -17,6 +17,7 @@ from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes import recursive_watch
 from znoded.cli.znodes.watch import Watcher
+from znoded.recipes.connection import send_request
 from znoded.testing import Cluster
 
 
@@ -63,6 +64,25 @@ def test_a_transaction_that_is_cut_off_is_printed_once(server, writer, capsys):
         writer.create("/end")
         assert take(7) == [*["created /a", "deleted /a"] * 3, "created /end"]
     assert capsys.readouterr().err == "connection lost; reconnecting\nreconnected\n"
+
+
+@pytest.mark.parametrize("missed", [[], ["deleted /a", "created /a"]])
+def test_a_deletion_just_before_the_replay_is_printed_once(server, writer, monkeypatch, missed):
+    def delete_first(client, *request):
+        client.get_children("/a", lambda _event: None)  # as a read that was queued while there was no connection
+        writer.delete("/a")
+        writer.create("/end")
+        return send_request(client, *request)
+
+    writer.create("/a")
+    with watching(server, writer) as (client, take):
+        monkeypatch.setattr(recursive_watch, "send_request", delete_first)
+        with disconnected(client):
+            if missed:
+                with writer.transaction() as transaction:
+                    transaction.delete("/a")
+                    transaction.create("/a")
+        assert take(len(missed) + 2) == [*missed, "deleted /a", "created /end"]
 
 
 def test_it_says_when_the_history_cannot_replay(server, writer, capsys):

@@ -107,7 +107,7 @@ class RecursiveWatch:
         self._repeats = self._received if is_replay else 0
         if self._zxid != NO_ZXID and not is_replay:
             self.gap = "this server does not replay the changes that were made without a connection"
-        for each in self._early:
+        for each in _without_child_watches(self._early) if is_replay else self._early:
             if is_replay and each.zxid == NO_ZXID:  # derived from the present state
                 self.gap = "the server's history cannot replay the changes that were made without a connection"
             else:
@@ -145,3 +145,18 @@ class RecursiveWatch:
             self._latest[notification.path] = notification
             self._pending.append(notification)
         self._wake()
+
+
+def _without_child_watches(early: list[Notification]) -> list[Notification]:
+    """Leave out the deletions that watches on children reported ahead of a replay, which has them too.
+
+    Within the replay, a path goes on after its deletion only with a creation or at a later zxid.
+    """
+    following: dict[str, Notification] = {}
+    replay: list[Notification] = []
+    for each in reversed(early):
+        after = following.get(each.path) if each.kind == "deleted" else None
+        if not after or after.zxid > each.zxid or (after.zxid == each.zxid and after.kind == "created"):
+            following[each.path] = each
+            replay.append(each)
+    return replay[::-1]
