@@ -86,7 +86,7 @@ class Memory:
                 "logged memory was reported",
                 f"member {number} never had {room_bytes} bytes",
             )
-        membership = Membership.decode(tree.membership) if self._logged != logged else None
+        membership = Membership.decode(tree.membership) if tree.membership and self._logged != logged else Membership()
         for number in self._logged.keys() - logged.keys():
             is_voter = membership.raft_id(number) in membership.voters
             require(

@@ -179,3 +179,13 @@ def test_a_few_heavy_writes_pass_as_they_come_and_a_flood_shares_the_window():
     passed = own.take()
     assert passed.index(b"bWM") == 5
     assert len(passed) == 4 * WINDOW_COST_BYTES // UNQUEUED_COST_BYTES
+
+
+def test_the_pace_ends_after_backpressure_although_writes_keep_coming_faster():
+    throttle, _ = limited()
+    counts = []
+    for is_limited in (True, False, False, False, False):
+        throttle.add([b"aW" + bytes(200)] * 3)
+        throttle.tick(100, is_limited)
+        counts.append(throttle.count)
+    assert counts == [3, 5, 7, 9, 0]

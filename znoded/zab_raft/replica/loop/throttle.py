@@ -47,7 +47,7 @@ class Throttle:
         self._waiting_limit_bytes = waiting_limit_bytes
         self._window_bytes = limit_bytes // WINDOW_PARTS
         self._full_reserve_bytes = self._reserve_bytes = limit_bytes // RESERVE_PARTS
-        self._passed = self._heavy_bytes = 0
+        self._passed = self._paced_until = self._heavy_bytes = 0
         self._heavy: deque[tuple[int, int]] = deque()  # under way: `_passed` behind them, and their cost
         self._is_paced = False
         self._credit_bytes = 0.0
@@ -72,7 +72,7 @@ class Throttle:
         self._is_paced, self._max_charge_bytes = True, inf
 
     def tick(self, allowed_bytes: float, is_limited: bool) -> None:
-        """So much may be written until the next tick. After backpressure, what waits still leaves at that pace."""
+        """So much may be written until the next tick. After backpressure, as many as waited leave at that pace."""
         self._is_paced |= is_limited
         self._max_charge_bytes = allowed_bytes if allowed_bytes and not is_limited else inf
         if allowed_bytes:
@@ -82,7 +82,8 @@ class Throttle:
             self.release()
         else:
             self._credit_bytes = 0
-        self._is_paced = is_limited or (self._is_paced and self.count > 0)
+        self._paced_until = self._passed + self.count if is_limited else self._paced_until
+        self._is_paced = is_limited or self._passed < self._paced_until
 
     def release(self) -> bool:
         """Pass on what there is room for, as after something was applied. True if there was any."""
