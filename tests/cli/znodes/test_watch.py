@@ -9,10 +9,12 @@ from types import SimpleNamespace
 import pytest
 from kazoo.exceptions import ConnectionDropped
 
+from tests.cli.connection.tap import Tap
 from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ONLY_ANN, disconnected
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
+from znoded.cli.connection import zk_client
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes import recursive_watch
@@ -120,6 +122,22 @@ def test_it_compares_on_a_server_that_does_not_know_the_request(server, writer, 
         writer.create("/a/b", makepath=True)
         assert take(2) == ["created /a", "created /a/b"]
     assert "no recursive watches" in capsys.readouterr().err
+
+
+def test_overwritten_values_are_not_sought_at_the_default_admin_port(server, writer, monkeypatch):
+    changes = Watcher.changes
+
+    def write_first(watcher):
+        for value in b"first", b"second":
+            writer.set("/", value)
+        return changes(watcher)
+
+    monkeypatch.setattr(Watcher, "changes", write_first)
+    monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", server.address)
+    with Tap(server.admin_port) as default:
+        monkeypatch.setattr(zk_client, "DEFAULT_URL", default.address)
+        assert "first" in Znoded().ok("watch", "-r", "-n", 1, writer.chroot, "--auth", "digest:ann:secret")
+    assert not default.sent
 
 
 def test_it_misses_nothing_while_each_member_dies():

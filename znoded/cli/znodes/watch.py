@@ -14,6 +14,7 @@ from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError,
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KazooState, KeeperState
 
+from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, failure, pipelined
@@ -48,6 +49,8 @@ class Event(NamedTuple):
 @session_options
 def watch(connection: Connection, path: str, recursive: bool, count: int | None, as_json: bool) -> None:
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
+    if connection.named_by is NamedBy.DEFAULTS:  # another program may have the default admin port, and get the login
+        connection = connection.afresh(named_by=NamedBy.HOSTS)
     with connection.open(waits=True) as client, about(path):
         watcher = Watcher(connection, client, path, recursive)
         state = watcher.begin()
