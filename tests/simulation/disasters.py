@@ -103,7 +103,8 @@ class Disasters:
 
     def maybe_leave_backup_on(self, machine: Machine) -> None:
         """Somebody has tried a restore on this empty machine, and perhaps started a standalone server on it."""
-        if self.backups and self._chance.random() < 0.3:
+        would_win = len(self._operator.members()) < 2 and not self._simulation.reference.has_client_write
+        if self.backups and self._chance.random() < 0.3 and not would_win:
             self.leave_backup_on(machine, is_started=self._chance.random() < 0.6)
 
     def leave_backup_on(self, machine: Machine, is_started: bool) -> None:
@@ -170,7 +171,7 @@ class Disasters:
             self._operator.empty(self._simulation.machine(number), roles)
             if number == rehearsal_on:
                 self.leave_backup_on(self._simulation.machine(number), is_started=True)
-            elif self._simulation.reference.has_client_write:  # or the server would rightly yield to the backup
+            else:
                 self.maybe_leave_backup_on(self._simulation.machine(number))
         yield from self._start(list(roles))
 
