@@ -287,14 +287,25 @@ class Operator:
                 self._removed.add(machine.number)
                 continue
             is_in = machine is leader or (machine.is_in_cluster and machine.last_voter.id in membership.members)
-            if self._is_overdue(machine.number, is_in) and self._cannot_know_better(machine):
+            is_overdue = self._is_overdue(machine.number, is_in)
+            if is_overdue and self._cannot_know_better(machine):
                 self._simulation.reached["emptied by the operator"] += 1
                 self.empty(machine, self.members())
+            elif is_overdue and self._has_missed_move(machine, leader):
+                machine.end()  # it starts again with the new addresses
         self.replace_moved()
         for host in self._simulation.proxies.hosts.values():
             if self._is_overdue(host.number, self._simulation.proxies.can_follow(host, numbers)):
                 host.upstreams = sorted(numbers)
                 host.end()
+
+    def _has_missed_move(self, machine: Machine, leader: Machine) -> bool:
+        """It became a member while all others moved, so that neither side's file has the other's address."""
+        addresses = self._simulation.features.addresses
+        if not machine.runs or addresses.of(machine.number) not in leader.replica.placement.avoided:
+            return False
+        listed = machine.member.config.cell.members
+        return all(listed[each].peer != addresses.of(each) for each in listed if each != machine.number)
 
     def replace_moved(self) -> None:
         """Replace a member without data whose new address the membership lacks: the leader does not do that."""
