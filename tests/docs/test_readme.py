@@ -32,4 +32,6 @@ def test_the_failover_prints_what_the_readme_shows(tmp_path, monkeypatch):
             cluster.communicate()
     assert done.returncode == 0, done.stderr + done.stdout
     without_header = re.sub(r"SESSION .*\n", "", shown)  # only a terminal gets it
-    assert without_numbers(done.stderr + done.stdout) == without_numbers(without_header)
+    named, progress = done.stderr.split("\n", 1)  # the README's reader has not set the variable
+    assert named.startswith("ZNODED_ADMIN selects cluster")
+    assert without_numbers(progress + done.stdout) == without_numbers(without_header)
