@@ -19,7 +19,7 @@ def arguments(client, path):
         "own_id": "id",
         "token": 7,
         "session": client.client_id[0],
-        "tenure": Tenure(clock.now_s(), 2.0, 45.0),
+        "tenure": Tenure(clock.now_s(), 30.0, 45.0),
         "confirm_every_s": 0.01,
         "on_standing": None,
         "clock": clock,
