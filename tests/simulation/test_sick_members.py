@@ -97,7 +97,10 @@ def test_a_failing_member_moves_a_client_once_in_each_sickness():
         replica = followers(run)[0].replica
         for connections in (2, 3):
             with patch.object(type(replica), "grade", property(lambda each: FAILING * (each is replica))):
-                run.let_pass(SETTLE_S)
+                run.let_pass(SETTLE_S / 2)
+                client.took_s.clear()
+                run.let_pass(SETTLE_S / 2)
+            assert client.has_written_and_read
             assert (client.sessions, client.connections) == (1, connections)
             run.let_pass(0.5)
 
