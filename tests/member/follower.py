@@ -28,7 +28,9 @@ class FollowingReplica(HandReplica):
     leads = False
     has_leader = True
     reaches_leader = True
-    stall = disk_fault = lacks_role = ""
+    stall = disk_fault = lacks_role = sync_fault = ""
+    waits_for_peers = False
+    obstacles = ()
 
     leader = 2
 

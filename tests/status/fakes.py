@@ -80,6 +80,8 @@ class Server:
     node_count: int = 8
     history_limit_bytes: int = 1 << 28
     has_leader: bool = True
+    is_syncing: bool = False
+    not_serving: str = ""
     is_proxy: bool = False
     proposal_sizes: tuple[int, int, int] | None = None
     last_checkpoint: tuple[int, int] | None = None

@@ -33,7 +33,9 @@ class ClusterReport:
         membership = self._membership()
         by_name = {server["name"]: server for server in servers}
         for member in membership.get("members", ()):
-            _add_addresses(member, by_name.get(f"member {member['number']}", {}))
+            server = by_name.get(f"member {member['number']}", {})
+            member["not_serving"] = server.get("not_serving", "")
+            _add_addresses(member, server)
         for reply in replies:
             if reply.name == f"member {membership.get('leader')}" and membership:
                 _add_progress(membership, reply.answer)
@@ -55,6 +57,7 @@ class ClusterReport:
             "client_addresses": server.client_addresses,
             "secure_client_addresses": server.secure_client_addresses,
             "metrics": metrics,
+            "not_serving": server.not_serving,
             "membership": self._membership() if metrics.get("server_state") == "leader" else None,
         }
 

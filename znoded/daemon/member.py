@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from twisted.internet.defer import Deferred
+from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from znoded.access.operator import OperatorAccess
@@ -16,6 +17,7 @@ from znoded.backup.backups import Backups
 from znoded.backup.routes import Backup
 from znoded.backup.schedule import Schedule
 from znoded.config import Config
+from znoded.config.loopback import loopback_warning
 from znoded.daemon.admin_routes import front_end_handlers, member_router
 from znoded.daemon.common_features import (
     Workers,
@@ -74,6 +76,7 @@ class Member:
 
     server: Server[Replica]
     application: Application
+    health: MemberHealth
 
     def start(self) -> Deferred[None]:
         return self.server.start(partial(self.server.front_end.backend.start, self.application))
@@ -123,8 +126,16 @@ def assemble_member(
         state.admission.abort(lambda _connection: True)
         reactor.callLater(0, then, why)
 
-    status = ReplicaStatus(replica, state, availability, hosting.listeners, feed, proxies)
     health = MemberHealth(config.member, availability, replica, reactor)
+    status = ReplicaStatus(
+        replica,
+        state,
+        availability,
+        listeners=hosting.listeners,
+        feed=feed,
+        cluster_proxies=proxies,
+        why_not_serving=health.why_not_serving,
+    )
     role = Role(uplink, status, health.readiness, tick, partial(_log_start, state))
     server = Server(
         state=state, availability=availability, backend=replica, reactor=reactor, feed=feed, role=role, hosting=hosting
@@ -153,7 +164,7 @@ def assemble_member(
         flow_of=flow_of,
         costs=costs_of(state.tree),
     )
-    return Member(server, application)
+    return Member(server, application, health)
 
 
 def _log_start(state: ServerState) -> None:
@@ -199,7 +210,7 @@ def member_features(
     ]
     first = [
         *process_features(process, memory),
-        *([*_while_starting(process, replica), *beside(replica)] if config.cell.members else []),
+        *([*_while_starting(process, replica, assembled.health), *beside(replica)] if config.cell.members else []),
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))
     readiness = workers.readiness(member)
@@ -216,12 +227,19 @@ def member_features(
     ]
 
 
-def _while_starting(process: Process, replica: Replica) -> list[Feature]:
+def _while_starting(process: Process, replica: Replica, health: MemberHealth) -> list[Feature]:
     """What runs already while a member of a cluster waits for the others."""
     on_waiting = partial(process.supervisor.started, "waiting for the other members of the cluster")
     marker = StartMarker(process.config.data_dir, replica, process.reactor, on_waiting)
     volume = VolumeWatch(replica, process.reactor)
+
+    def check_peer_port() -> None:
+        """Look for a peer port on loopback in the background, since a name server may hang."""
+        found = deferToThreadPool(process.reactor, process.reactor.getThreadPool(), loopback_warning, process.config)
+        found.addCallback(health.warn_of_loopback)
+
     return [
+        Feature(check_peer_port),
         Feature(marker.start, marker.stop, may_wait=lambda: not replica.has_entered),
         Feature(volume.start, volume.stop),
     ]

@@ -15,6 +15,7 @@ from dataclasses import replace
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.threads import deferToThreadPool
+from twisted.logger import Logger
 
 from znoded.admin.status import LookAtReadiness, readiness_reply
 from znoded.config import Config
@@ -25,7 +26,10 @@ from znoded.net.http.remote_readiness import Readiness as RemoteReadiness
 from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import DRAINING, Availability
 from znoded.server.monitors.readiness import PROBE_TIMEOUT_S, Readiness
+from znoded.zab_raft.causes import HANDSHAKE_FAILS, NO_LEADER
 from znoded.zab_raft.replica.replica import Replica
+
+log = Logger()
 
 #: An outage counts after so long, since members that start together have to elect first. A survey counts for as long.
 OUTAGE_S = 5.0
@@ -35,6 +39,7 @@ _PASSES = b"not serving, and no other member is: the rolling update may go on\n"
 #: `survey` with its first two arguments.
 Survey = Callable[[int, bool], Deferred[Mapping[int, RemoteReadiness]]]
 NOT_SERVING = "the member is starting or stopping"
+WAITING = "the member is waiting for the other members, to bootstrap or join the cluster"
 FOUNDED_APART = (
     "this member has [migrate], and its empty cluster was founded without: to follow ZooKeeper, stop all members, give "
     "each [migrate] and empty their data directories; otherwise remove [migrate]"
@@ -120,34 +125,54 @@ class MemberHealth:
         self._number = number
         self._availability = availability
         self._replica = replica
-        self._readiness = Readiness(reactor, replica.confirm_reads, self._missing)
+        self._readiness = Readiness(reactor, replica.confirm_reads, self.why_not_serving)
+        self._loopback_warning = ""
 
     def readiness(self) -> Deferred[str]:
         """Fires with what keeps the member from its role or from answering a linearizable read; empty if nothing."""
         if self._availability.is_draining:
             return succeed(DRAINING)
-        if self._availability.serving and self._availability.was_founded_apart and self._replica.has_leader:
-            return succeed(FOUNDED_APART)
-        if self._availability.serving and self._availability.lacks_link:
-            return succeed("the cluster does not follow ZooKeeper just now; znoded migrate status says why")
+        fault = self._own_fault()
         if self._replica.standalone:
-            return succeed(self._replica.disk_fault if self._availability.serving else NOT_SERVING)
-        if not self._availability.serving:
-            return succeed(f"{NOT_SERVING}, or is waiting for the other members")
-        if fault := self._replica.stall or self._replica.disk_fault or self._replica.lacks_role:
             return succeed(fault)
-        if self._availability.is_cut_off:
-            return succeed(self._missing())
+        if fault or self._replica.lacks_role or self._availability.is_cut_off:
+            return succeed(self.why_not_serving())
         return self._readiness.look()
 
-    def _missing(self) -> str:
-        """What a linearizable read waits for."""
-        if not self._availability.serving:
-            return NOT_SERVING
-        if not self._replica.has_leader:
-            return f"no leader is known, so reads and writes are blocked: {self._voters_in_reach()}"
-        if not self._replica.reaches_leader:
+    def why_not_serving(self) -> str:
+        """All that is known of the cause, for a member that does not serve."""
+        replica = self._replica
+        if replica.standalone:
+            return self._own_fault() or replica.stall
+        if replica.reaches_leader:
+            return self._own_fault() or replica.sync_fault or self._why_unconfirmed()
+        causes = [self._own_fault() or replica.lacks_role]
+        if self._availability.serving:
+            causes.append(self._why_leaderless())
+        return "; ".join(filter(None, (*causes, self._loopback_warning, *replica.obstacles)))
+
+    def warn_of_loopback(self, warning: str) -> None:
+        """Log a `loopback_warning`, and name it from now on while the member lacks a leader."""
+        self._loopback_warning = warning
+        if warning:
+            log.warn("{warning}", warning=warning)
+
+    def _own_fault(self) -> str:
+        availability, replica = self._availability, self._replica
+        if not availability.serving:
+            return WAITING if not replica.standalone and replica.waits_for_peers else NOT_SERVING
+        if availability.was_founded_apart and replica.has_leader:
+            return FOUNDED_APART
+        if availability.lacks_link:
+            return "the cluster does not follow ZooKeeper just now; znoded migrate status says why"
+        return replica.disk_fault if replica.standalone else replica.stall or replica.disk_fault
+
+    def _why_leaderless(self) -> str:
+        if self._replica.has_leader:
             return f"the leader, member {self._replica.leader}, is unreachable, so reads and writes are blocked"
+        return f"{NO_LEADER}, so reads and writes are blocked: {self._voters_in_reach()}"
+
+    def _why_unconfirmed(self) -> str:
         cause = "it lost its quorum, or this member has not caught up; check znoded members"
         for status in self._replica.members():
             if status.leads and status.blocks and status.number != self._number:
@@ -157,9 +182,14 @@ class MemberHealth:
 
     def _voters_in_reach(self) -> str:
         members = self._replica.members()
+        if not members:
+            return "this member has no list of the members before its first snapshot"
         if self._number not in {status.number for status in members}:
             return f"member {self._number} was removed from the cluster; stop this process"
         voters = [status for status in members if status.phase == "voter"]
+        quorum = len(voters) // 2 + 1
         reached = ", ".join(f"member {status.number}" for status in voters if status.connected and not status.blocks)
+        if sum(each.connected or HANDSHAKE_FAILS in each.blocks for each in voters) < quorum:
+            reached = f"{reached or 'none'}, which is no quorum"
         faults = "".join(f"; member {each.number}: {each.blocks}" for each in voters if each.connected and each.blocks)
-        return f"a quorum needs {len(voters) // 2 + 1} of {len(voters)} voters; reachable: {reached or 'none'}{faults}"
+        return f"a quorum needs {quorum} of {len(voters)} voters; reachable: {reached or 'none'}{faults}"

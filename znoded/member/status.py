@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from twisted.internet.address import IPv4Address, IPv6Address
 
@@ -36,10 +36,13 @@ class ReplicaStatus(TreeObserver):
         replica: Replica,
         state: StateView,
         availability: AvailabilityView,
+        *,
         listeners: ListenersView,
         feed: Feed,
         cluster_proxies: ClusterProxies,
+        why_not_serving: Callable[[], str],
     ) -> None:
+        self.why_not_serving = why_not_serving
         self._replica = replica
         self._state = state
         self._availability = availability
@@ -135,6 +138,10 @@ class ReplicaStatus(TreeObserver):
     @property
     def reaches_leader(self) -> bool:
         return self._replica.standalone or self._replica.reaches_leader
+
+    @property
+    def is_syncing(self) -> bool:
+        return not self._replica.standalone and bool(self._replica.sync_fault)
 
     @property
     def outstanding(self) -> int:

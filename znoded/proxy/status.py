@@ -93,6 +93,7 @@ class UpstreamStatus:
     #: Of the modes that ZooKeeper's tools know, the one of a server without a vote.
     mode = "observer"
     is_proxy = True
+    is_syncing = False
     proposal_sizes = None
     last_checkpoint = None
     directories = ("", "")
@@ -120,6 +121,9 @@ class UpstreamStatus:
     @property
     def outstanding(self) -> int:
         return self._upstream.outstanding
+
+    def why_not_serving(self) -> str:
+        return self._health.fault
 
     def directory_bytes(self) -> tuple[int, int]:
         return 0, 0

@@ -261,7 +261,7 @@ def _zab_state(words: Words) -> Answer:
         "last_zxid": reports.long_hex(server.zxid),
         "zab_epoch": server.zxid >> 32,
         "zab_counter": server.zxid & 0xFFFF_FFFF,
-        "zabstate": "broadcast",
+        "zabstate": "synchronization" if server.backend.is_syncing else "broadcast",
     }
 
 

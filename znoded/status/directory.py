@@ -38,7 +38,7 @@ class Directory:
         return {
             "cluster_id": self._cluster_id(),
             "member": None if server.backend.is_proxy else server.config.member,
-            "has_leader": server.serving and server.has_leader,
+            "has_leader": server.serving and server.has_leader and not server.backend.is_syncing,
             "is_migrating": server.config.migrate is not None or not server.state.tree.orders_writes,
         }
 
@@ -48,6 +48,8 @@ class Directory:
             await self._refresh()
         own = self._own_entry()
         members = self._likely_members(own) | self._members if with_members else {}
+        if with_members:  # like `conf`, a reason names members and directories
+            own["not_serving"] = self._server.not_serving
         return {**own, "members": [each for number, each in members.items() if number != own["member"]]}
 
     def _likely_members(self, own: Entry) -> dict[int, Entry]:

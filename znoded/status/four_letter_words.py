@@ -124,7 +124,7 @@ class Words:
     # ---- the server
 
     def _isro(self) -> str:
-        if not self.server.serving:
+        if not self.server.serving or self.server.backend.is_syncing:
             return "null"
         return "ro" if self.server.mode == READ_ONLY else "rw"
 

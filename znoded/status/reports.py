@@ -12,8 +12,8 @@ Values = dict[str, int | str]
 
 
 def serves_requests(server: ServerStatus) -> bool:
-    """Whether ZooKeeper would call itself serving: it has a leader, or read-only mode is configured and in effect."""
-    if not server.serving:
+    """Whether ZooKeeper would call itself serving: it has synced with a leader, or is in configured read-only mode."""
+    if not server.serving or server.backend.is_syncing:
         return False
     return server.config.words.read_only_mode if server.mode == READ_ONLY else server.has_leader
 

@@ -74,6 +74,11 @@ class ServerStatus:
         return self.backend.reaches_leader and not self._availability.turns_clients_away
 
     @property
+    def not_serving(self) -> str:
+        """Why it does not serve in its full role; empty if it does."""
+        return "" if self.has_leader and not self.backend.is_syncing else self.backend.why_not_serving()
+
+    @property
     def mode(self) -> str:
         """That of the back end, or `READ_ONLY`."""
         return READ_ONLY if self._availability.is_read_only else self.backend.mode

@@ -150,6 +150,13 @@ class BackendView(Protocol):
         """Whether it is standalone, leads, or keeps up with a leader."""
 
     @property
+    def is_syncing(self) -> bool:
+        """Whether it is a member that has yet to catch up with a leader that it has met, or to get its vote."""
+
+    def why_not_serving(self) -> str:
+        """The cause, while it does not serve."""
+
+    @property
     def outstanding(self) -> int:
         """Writes received and not answered yet."""
 

@@ -464,7 +464,7 @@ def test_a_member_that_waits_to_come_in_can_be_stopped(loop: Loop, member: Make,
     failures: list[Failure] = []
     second.peers.enter_cluster(table_of(member(1, cell=NO_CLUSTER), second)).addErrback(failures.append)
     if asked:
-        loop.run_until(lambda: second.peers._entering and second.peers._entering._why)
+        loop.run_until(lambda: second.peers.why_waiting)
     second.stop()
     assert [failure.check(CancelledError) for failure in failures] == [CancelledError]
     loop.settle()

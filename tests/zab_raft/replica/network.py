@@ -93,6 +93,9 @@ class Network:
 class SimulatedPeers:
     """The `Peers` of one member."""
 
+    why_waiting = ""
+    failed_handshakes: Mapping[int, str] = {}
+
     def __init__(self, network: Network, identity: Identity, path: str, handler: PeerHandler) -> None:
         self.incarnations = Incarnations(path, is_blank=identity.blank)
         self.network = network

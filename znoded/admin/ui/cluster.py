@@ -29,6 +29,7 @@ class ClusterView:
             "version": __version__,
             **server.backend.overview(),
             "serving": server.serving,
+            "not_serving": server.not_serving,
             "superuser": SUPER in call.viewer.identities,
         }
         if not server.serving:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -14,9 +14,11 @@ import click
 
 from znoded.addresses import Address, host_of, is_wildcard
 from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.diagnosis import diagnosis
-from znoded.cli.connection.kazoo_handler import CLOSED
+from znoded.cli.connection.diagnosis import NOT_SERVING, diagnosis
+from znoded.cli.connection.kazoo_handler import CLOSED, cause_in
+from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.output import printable, warn
 from znoded.status.health_warnings import ServerMetrics
 
 #: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.
@@ -28,6 +30,8 @@ _SRVR_KEYS = {
     "Node count": "znode_count",
     "Zookeeper version": "version",
 }
+#: For releases up to 0.6.0, which give no reason.
+_UNLISTED = "it waits to join its cluster or for a snapshot, or was removed; its log and /readyz say more"
 
 
 @dataclass(slots=True)
@@ -56,6 +60,10 @@ class MemberView:
     priority: int | None = None
     #: Why it is unfit. Unlike a member with a `problem`, it still counts towards the quorum.
     unfit: str = ""
+    #: Its own reason for not serving, which `problem` has too.
+    not_serving: str = ""
+    #: This command got no answer from its client port, which says nothing of its state.
+    is_unasked: bool = False
 
     @property
     def name(self) -> str:
@@ -101,7 +109,7 @@ class CellView:
 
 @dataclass(slots=True)
 class ClusterView:
-    """`term` is None unless an admin listener of a cluster was asked; then `members` may be incomplete."""
+    """At least one server. `term` is None unless a member has listed them; then `members` may be incomplete."""
 
     members: list[MemberView]
     term: int | None = None
@@ -115,6 +123,11 @@ class ClusterView:
     def leader(self) -> MemberView | None:
         """The leader, or the standalone server."""
         return next((each for each in self.members if each.mode in ("leader", "standalone")), None)
+
+    @property
+    def own(self) -> MemberView | None:
+        """The member whose admin listener was asked."""
+        return next((each for each in self.members if each.number is not None and each.number == self.asked), None)
 
     @property
     def has_only_proxies(self) -> bool:
@@ -156,7 +169,7 @@ def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
     else:
         try:
             view = _surveyed(admin, connection.uses_tls)
-        except (KeyError, TypeError, AttributeError) as error:
+        except (LookupError, TypeError, AttributeError) as error:
             raise click.ClickException(f"{admin.url} is not the admin listener of a znoded member") from error
     others = [each for each in view.members if not each.is_surveyed]
     with ThreadPoolExecutor(len(view.members)) as pool:
@@ -181,23 +194,70 @@ def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
     report = admin.json_if_found("GET", "/cluster")
     if report is None:
         return membership_of(admin)
-    if "members" in report:
+    if report.get("members"):
         view, servers = _listed(report), {each["name"]: each for each in report["servers"]}
         for member, listed in zip(view.members, report["members"], strict=True):
             if (server := servers.get(member.name)) and server["state"] != "older":
                 _take_report(member, server)
                 _take_address(member, listed, uses_tls)
+        if view.own is None:  # it was removed
+            view.members.append(_outsider(report, uses_tls))
+    elif "members" in report or is_starting(report):
+        view = ClusterView([member := _outsider(report, uses_tls)], asked=member.number)
     else:
         view = membership_of(admin)
         view.members[0].is_surveyed = view.term is None  # a standalone server or a proxy
+        _take_reason(view.members[0], "" if view.has_only_proxies else report["servers"][0].get("not_serving", ""))
     view.servers = list(map(ServerMetrics.from_report, report["servers"]))
     return view
+
+
+def is_starting(report: dict[str, Any]) -> bool:
+    """Whether an answer of `/cluster` is from a member that still loads its data or waits to join."""
+    own = report["servers"][0]
+    return own["member"] is not None and own.get("metrics") == {}
+
+
+def own_reason(report: dict[str, Any]) -> str:
+    """Why the member that gave this answer of `/cluster` is not among its `members`."""
+    return printable(report["servers"][0].get("not_serving") or _UNLISTED)
+
+
+def _outsider(report: dict[str, Any], uses_tls: bool) -> MemberView:
+    """The member that was asked, where it is in no list: it waits to join or for a snapshot, or was removed."""
+    own = report["servers"][0]
+    member = MemberView(own["member"], None, is_voter=False)
+    _take_report(member, own | {"not_serving": own_reason(report)})
+    _take_address(member, own | {"peer": ""}, uses_tls)
+    return member
+
+
+def _take_reason(member: MemberView, reason: str) -> None:
+    if reason:
+        member.not_serving = reason
+        member.problem = "; ".join(filter(None, (member.problem, f"not serving: {reason}")))
+
+
+def add_hosts_reasons(view: ClusterView, hosts: Mapping[Address, Server]) -> None:
+    """Add what members without a link to the one that was asked have told this command themselves."""
+    reasons = {each.member: each.not_serving for each in hosts.values() if not each.is_proxy}
+    for member in view.members:
+        if member.problem and not member.not_serving:
+            _take_reason(member, reasons.get(member.number, ""))
+
+
+def warn_of_outsiders(hosts: Mapping[Address, Server], shown: Container[int | None]) -> None:
+    """Warn of each member at `--hosts` that does not serve, unless its number is among those `shown` with a reason."""
+    for address, each in hosts.items():
+        if each.not_serving and not each.is_proxy and each.member not in shown:
+            warn(f"member {each.member} at {address} is not serving: {each.not_serving}")
 
 
 def _take_report(member: MemberView, server: dict[str, Any]) -> None:
     member.is_surveyed, member.release = True, server.get("release")
     member.figures = {key: str(value) for key, value in server.get("metrics", {}).items()}
     member.note = server["error"] or ""
+    _take_reason(member, printable(server.get("not_serving", "")))
     problem = _problem_in(member.figures) if member.figures or member.note else "not serving: starting or stopping"
     member.problem = member.problem or problem
 
@@ -288,6 +348,8 @@ def membership_of(admin: AdminClient) -> ClusterView:
 
 
 def _listed(answer: dict[str, Any]) -> ClusterView:
+    if not answer["members"]:
+        raise AdminError(f"member {answer['member']} is not serving: {_UNLISTED}")
     members = [
         MemberView(
             each["number"],
@@ -348,11 +410,13 @@ def _ask(connection: Connection, member: MemberView) -> None:
         member.release = release[1] if release else None
         member.is_proxy = member.number is None and _is_proxy(connection, member.address, member.figures)
     except OSError as error:
-        member.note = f"client port: {error.strerror or error}"
+        cause = cause_in(str(error.strerror or error))
     else:
-        member.note = (
-            "" if member.figures else f"client port: {diagnosis(member.address, CLOSED, connection.tls_context)}"
-        )
+        cause = "" if member.figures else CLOSED
+    if cause == CLOSED:
+        cause = diagnosis(member.address, CLOSED, connection.tls_context)
+    member.note = cause and f"client port: {cause}"
+    member.is_unasked = bool(cause) and not cause.startswith(NOT_SERVING)
     if member.number is None:
         member.mode = member.figures.get("server_state", "")
         member.is_voter = member.mode != "observer" and not member.is_proxy

@@ -22,6 +22,7 @@ from kazoo.protocol.states import KazooState
 
 from znoded.cli.cluster.cluster_view import ClusterView, MemberView, figures_of, look
 from znoded.cli.cluster.probe import run_probe
+from znoded.cli.cluster.status import why_unavailable
 from znoded.cli.cluster.transfer_leader import TRANSFER_TIMEOUT_S
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import NamedBy
@@ -212,7 +213,7 @@ def _require_redundancy(view: ClusterView) -> MemberView:
     if view.has_only_proxies:
         raise click.ClickException("refusing the drill: --admin names a proxy; give the admin listener of a member")
     if view.leader is None:
-        raise click.ClickException("refusing the drill: the cluster has no leader")
+        raise click.ClickException(f"refusing the drill: {why_unavailable(view)}")
     if view.is_changing:
         raise click.ClickException("refusing the drill: a membership change is in progress")
     if view.spare_voters < 1:

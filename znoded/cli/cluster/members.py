@@ -7,10 +7,13 @@ from typing import Any
 
 import click
 
+from znoded.addresses import Address
+from znoded.cli.cluster.cluster_view import is_starting, own_reason, warn_of_outsiders
 from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options, by_admin, connection_flags, connection_of, given_flags
-from znoded.cli.output import json_option, print_json
+from znoded.cli.connection.servers import Server
+from znoded.cli.output import json_option, print_json, printable, warn
 
 TIMEOUT_S = 5.0
 #: Longer than a member waits for its leader.
@@ -34,13 +37,16 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
         context.default_map = {context.invoked_subcommand: {"as_json": as_json}}
         return 0
     try:
-        client = by_admin(connection_of(given_flags())).admin
+        connection = by_admin(connection_of(given_flags()))
+        client = connection.admin
         client.find()
     except click.BadParameter as error:
         if error.param_hint != "--admin":
             raise
         raise click.ClickException(f"{error.message}; --admin names the URL of a member's admin listener") from error
     answer = client.json_if_found("GET", "/cluster")
+    if isinstance(answer, dict) and answer.get("servers"):
+        _explain_absences(answer, connection.cluster.servers)
     if not isinstance(answer, dict) or "members" not in answer:  # 0.5, or no member, and then `/members` says why
         answer = _ask(client, "GET", None, TIMEOUT_S)
     text = "\n".join(_lines(answer))
@@ -52,8 +58,19 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
         print()
         for member in answer["members"]:
             print(f"member {member['number']}: incarnation {member.get('incarnation') or 'not recorded'}")
-    has_fault = any(_blocks(each) if strict else each["blocks"] for each in answer["members"])
-    return int(has_fault or not _has_leader(answer))
+    has_fault = any(each["blocks"] or (strict and each.get("unfit")) for each in answer["members"])
+    return int(has_fault or not _has_leader(answer) or not answer["members"])
+
+
+def _explain_absences(report: dict[str, Any], hosts: Mapping[Address, Server]) -> None:
+    """Say why members do not serve that were asked and that the list cannot speak for. Raises if there is no list."""
+    number, listed = report["servers"][0]["member"], report.get("members", ())
+    warn_of_outsiders(hosts, {number, *(each["number"] for each in listed if each.get("not_serving"))})
+    reason = f"member {number} is not serving: {own_reason(report)}"
+    if is_starting(report):
+        raise click.ClickException(reason)
+    if "members" in report and all(each["number"] != number for each in listed):
+        warn(reason)
 
 
 @members.command()
@@ -133,7 +150,9 @@ def _table(listed: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
 
 
 def _blocks(member: Mapping[str, Any]) -> str:
-    return "; ".join(filter(None, (member["blocks"], member.get("unfit") and f"unfit: {member['unfit']}")))
+    faults = {"not serving": member.get("not_serving"), "unfit": member.get("unfit")}
+    texts = [member["blocks"], *(f"{kind}: {why}" for kind, why in faults.items() if why)]
+    return printable("; ".join(filter(None, texts)))
 
 
 def _row(member: Mapping[str, Any]) -> Sequence[str]:

@@ -16,10 +16,12 @@ from znoded.cli.cluster.cluster_view import (
     ClusterView,
     MemberView,
     ProxyView,
+    add_hosts_reasons,
     cells_of,
     look,
     proxies_of,
     unreachable,
+    warn_of_outsiders,
 )
 from znoded.cli.cluster.zones import Voter, placement_columns, survives_zone_loss, zone_summary
 from znoded.cli.connection.admin_client import AdminClient, AdminError
@@ -30,6 +32,7 @@ from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, 
 from znoded.feature_level import first_release
 from znoded.status.health_warnings import ServerMetrics, health_warnings
 from znoded.units import counted, rough_duration
+from znoded.zab_raft.causes import HANDSHAKE_FAILS, NO_LEADER
 
 
 class UpgradeState(NamedTuple):
@@ -167,10 +170,24 @@ def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
         if any(each.cluster_id for each in cluster.servers.values()) and not (view.leader or view.has_only_proxies):
             warn(f"showing only --hosts, since {error.message}")
         return view, None
+    if not is_given and view.term is None and view.own:
+        return _hosts_beside(view.own, connection), None
+    add_hosts_reasons(view, cluster.servers)
     has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
     if has_hosts and not any(each.problem for each in view.members):
         view.members += unreachable(connection, [each for each in connection.addresses if each not in members])
+    warn_of_outsiders(cluster.servers, {each.number for each in view.members if each.not_serving})
     return view, admin
+
+
+def _hosts_beside(waiting: MemberView, connection: Connection) -> ClusterView:
+    """The servers at the hosts, if the best admin listener is that of a member that knows no others."""
+    view = look(connection, None)
+    addresses = [address for address, each in connection.cluster.servers.items() if each.member == waiting.number]
+    for host in view.members:
+        if host.address in addresses:
+            host.mode, host.problem = "", waiting.problem
+    return view
 
 
 def _are_unlisted(failed: list[MemberView], connection: Connection, admin: AdminClient | None) -> bool:
@@ -262,13 +279,10 @@ def _headline(view: ClusterView, is_healthy: bool) -> str:
     if view.has_only_proxies:
         return _proxy_headline(view.members, is_healthy)
     leader = view.leader
-    if view.term is not None and view.spare_voters < 0 and (leader is None or not _reaches_quorum(view)):
-        voters = [member for member in view.members if member.is_voter]
-        found = f"{sum(not member.problem for member in voters)} of {counted(len(voters), 'voter')} in order"
-        return f"unavailable: no quorum: member {view.asked} sees {found}, and {len(voters) // 2 + 1} are needed"
-    if leader is None:
-        cause = "" if view.term is not None else " among these servers: no quorum, or the leader is not in --hosts"
-        return f"unavailable: no leader{cause}"
+    if leader is None or (view.term is not None and view.spare_voters < 0 and not _reaches_quorum(view)):
+        return f"unavailable: {why_unavailable(view)}"
+    if all(each.problem for each in view.members) and leader.not_serving:
+        return f"unavailable: {leader.name} is not serving: {leader.not_serving}"
     health = "healthy" if is_healthy else "degraded"
     if leader.mode == "standalone":
         return f"{health}: standalone server, no redundancy"
@@ -277,6 +291,36 @@ def _headline(view: ClusterView, is_healthy: bool) -> str:
     if spare is None:
         return headline
     return f"{headline}, tolerates {counted(spare, 'more failure')}" if spare else f"{headline}, no redundancy"
+
+
+def why_unavailable(view: ClusterView) -> str:
+    """Why no leader is in view. "No quorum" sends people to `znoded recover`, so it needs a server's own evidence."""
+    if (own := view.own) is None:
+        return _why_no_host_leads(view.members)
+    voters = [member for member in view.members if member.is_voter]
+    in_order, needed = sum(map(_can_vote, voters)), len(voters) // 2 + 1
+    refusing = sum(not each.mode and HANDSHAKE_FAILS in each.problem for each in voters)
+    if own.mode and in_order + refusing < needed:
+        found = f"{in_order} of {counted(len(voters), 'voter')} in order"
+        return f"no quorum: {own.name} sees {found}, and {needed} are needed"
+    return f"{own.name} is not serving: {own.not_serving}" if own.not_serving else "no leader"
+
+
+def _can_vote(member: MemberView) -> bool:
+    return not member.problem or member.problem.startswith(f"not serving: {NO_LEADER}")
+
+
+def _why_no_host_leads(hosts: list[MemberView]) -> str:
+    unasked = [each for each in hosts if each.is_unasked]
+    if len(unasked) == len(hosts):
+        first = max(unasked, key=lambda each: "certificate" in each.problem)
+        return f"no server could be asked, so the cluster's state is unknown: {first.name}: {first.problem}"
+    if any(each.mode in ("follower", "observer") for each in hosts):
+        return "no leader among these servers: it is not in --hosts" + ", or could not be asked" * bool(unasked)
+    if refusing := next((each for each in unasked if "certificate" in each.problem), None):
+        return f"no leader among the servers that could be asked: {refusing.name}: {refusing.problem}"
+    first = next(each for each in hosts if not each.is_unasked)
+    return f"no leader among these servers: {first.name}: {first.problem}"
 
 
 def _reaches_quorum(view: ClusterView) -> bool:

@@ -20,6 +20,7 @@ from znoded.addresses import Address
 from znoded.cli.connection.credentials import NEGOTIATE
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server, parse_server
+from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.cli.output import printable
 
@@ -173,6 +174,8 @@ class Listener:
             return f"; {option} gives its URL, and {option}-ca the CA of its certificate"
         if "WRONG_VERSION" in str(error):
             return f"; this listener does not use TLS: give {option} a URL with http://"
+        if cause := refused_certificate(str(error), f"{option}-cert"):
+            return f"; {cause}"
         if isinstance(error, ssl.SSLError):
             return f"; {option}-cert gives a client certificate, if it requires one"
         if not self.is_given:

@@ -9,12 +9,13 @@ from contextlib import suppress
 
 from znoded.addresses import Address
 from znoded.cli.connection.kazoo_handler import CLOSED, Problems, cause_in
+from znoded.cli.connection.servers import parse_server
 from znoded.cli.output import printable
-from znoded.word_client import ask_word
+from znoded.word_client import ASK_MEMBERS, ask_word
 
 DIAGNOSIS_TIMEOUT_S = 2.0
 NEEDS_TLS = "this port requires TLS; give --tls or --tls-ca"
-NO_QUORUM = "it is not serving: no quorum, or it is still starting"
+NOT_SERVING = "it is not serving"
 
 
 def connect_causes(addresses: list[Address], problems: Problems, context: ssl.SSLContext | None) -> str:
@@ -35,11 +36,12 @@ def _explained(seen: dict[Address, str], context: ssl.SSLContext | None) -> str:
     def cause(address: Address) -> str:
         return diagnosis(address, seen[address], context) if seen[address] in (CLOSED, "no answer") else seen[address]
 
-    hosts: dict[str, list[str]] = {NO_QUORUM: []}
+    hosts: dict[str, list[str]] = {}
     with ThreadPoolExecutor(len(seen)) as pool:
         for address, text in zip(seen, pool.map(cause, seen), strict=True):
             hosts.setdefault(text, []).append(str(address))
-    return printable("; ".join(f"{','.join(names)}: {text}" for text, names in hosts.items() if names))
+    texts = sorted(hosts, key=lambda text: not text.startswith(NOT_SERVING))
+    return printable("; ".join(f"{','.join(hosts[text])}: {text}" for text in texts))
 
 
 def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | None) -> str:
@@ -53,10 +55,10 @@ def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | Non
                 return NEEDS_TLS
         return "no answer within --timeout (host down, firewall, or a stalled process)"
     except OSError as error:
-        if "CERTIFICATE" in str(error) or "UNKNOWN_CA" in str(error):
-            return f"it refuses the client certificate, or requires one (--tls-cert): {error.strerror}"
+        if isinstance(error, ssl.SSLError) and (cause := cause_in(str(error))) != CLOSED:
+            return cause
     if "not currently serving" in answer or "Mode: read-only" in answer:
-        return NO_QUORUM
+        return why_not_serving(address, context)
     if "not in the whitelist" in answer:
         return f"{seen}, and does not allow srvr, which would tell why (see its log)"
     if "Mode: " in answer:
@@ -68,6 +70,15 @@ def diagnosis(address: tuple[str, int], seen: str, context: ssl.SSLContext | Non
         if not context and _speaks_tls(address):
             return NEEDS_TLS
     return f"{seen}: not a client port, a connection limit, or a refused client certificate (see its log)"
+
+
+def why_not_serving(address: tuple[str, int], context: ssl.SSLContext | None) -> str:
+    """The server's own reason. ZooKeeper gives none, nor does znoded up to 0.6.0 or where `conf` is not allowed."""
+    with suppress(OSError):
+        server = parse_server(ask_word(address, ASK_MEMBERS, DIAGNOSIS_TIMEOUT_S, context).encode(), address[0])
+        if server and server.not_serving:
+            return f"{NOT_SERVING}: {server.not_serving}"
+    return f"{NOT_SERVING}: no quorum, or it is still starting or catching up (see its log)"
 
 
 def _speaks_tls(address: tuple[str, int]) -> bool:

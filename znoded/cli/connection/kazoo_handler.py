@@ -18,6 +18,7 @@ from kazoo.handlers.threading import AsyncResult, KazooTimeoutError, SequentialT
 
 from znoded.addresses import Address
 from znoded.cli.connection.servers import Dial
+from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.output import printable
 
 #: For the first TCP connect to an address, and for the first handshake. It doubles with each timeout.
@@ -162,6 +163,6 @@ def cause_in(message: str) -> str:
     if "CERTIFICATE_VERIFY_FAILED" in message:
         option = "--tls-any-name skips this check" if "mismatch" in message else "--tls-ca names its CA"
         message = f"the server's certificate is not accepted ({option}): {message}"
-    elif "CERTIFICATE" in message or "UNKNOWN_CA" in message:
-        message = f"it requires a client certificate that it trusts (--tls-cert): {message}"
+    elif cause := refused_certificate(message, "--tls-cert"):
+        message = f"{cause}: {message}"
     return printable(message)

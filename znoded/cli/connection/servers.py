@@ -53,6 +53,8 @@ class Server:
     listeners: dict[str, Address] = field(default_factory=dict)
     admin_path: str = ""
     members: tuple[Server, ...] = ()
+    #: Why it does not serve, if it says so.
+    not_serving: str = ""
 
     def differs_from(self, other: Server) -> bool:
         """Whether the two are known to be of different clusters. In a migration, ZooKeeper counts as the same."""
@@ -96,6 +98,7 @@ def _from_entry(entry: Any, host: str) -> Server:
         listeners={kind: Address(str(at), int(port)) for kind, (at, port) in entry.get("listeners", {}).items()},
         admin_path=str(entry.get("admin_path", "")),
         members=tuple(_from_entry(each, "") for each in entry.get("members", ())),
+        not_serving=printable(str(entry.get("not_serving", ""))),
     )
 
 

@@ -27,7 +27,7 @@ from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy
 from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listener
 from znoded.cli.connection.credentials import authorization_of, operator_token, token_owner
-from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NO_QUORUM, connect_causes, failure_causes
+from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NOT_SERVING, connect_causes, failure_causes
 from znoded.cli.connection.discovery import Discovery, in_background
 from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, Handler, Problems
 from znoded.cli.connection.old_releases import session_route
@@ -520,7 +520,7 @@ class Connection:
             if client.connected and not isinstance(failed.error, KazooTimeoutError):
                 return failed  # as after a request that is too large
             causes = connect_causes(addresses, problems, self.tls_context)
-            if NO_QUORUM in causes or not client.connected:
+            if NOT_SERVING in causes or not client.connected:
                 return RequestFailed(failed.path, failed.error, f"{causes}; a write may have been applied")
         return self.explained(client, failed)
 

@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from znoded.config import Config
 from znoded.config.checks import listeners
+from znoded.config.loopback import loopback_warning
 from znoded.config.values import Place, place_of
 from znoded.config.znoded_data import holds_its_log, is_znoded_directory
 from znoded.volume import KEEP_LOG_FILE, contents_of
@@ -39,6 +40,8 @@ class Finding(NamedTuple):
 def machine_findings(config: Config) -> list[Finding]:
     """Leaves no file behind, and accepts no connection."""
     found = [*(() if config.is_proxy else _storage(config)), *_audit(config), *_listeners(config)]
+    if not config.is_proxy:
+        found.append(Finding("cluster.listen", loopback_warning(config)))
     return [each for each in found if each.message]
 
 

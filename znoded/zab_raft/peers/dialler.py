@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 from znoded.addresses import Address
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
-from znoded.zab_raft.causes import Cause
+from znoded.zab_raft.causes import HANDSHAKE_FAILS, Cause
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.gate import Gate, why_not_expected
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
@@ -135,6 +135,7 @@ class Dialled(PeerConnection):
                     self.refuse(why)  # without a verdict: the acceptor reads frames by now
                     return
                 self._dialler.gate.holders.add(self._raft_id, self.versions.process, self)
+            self._dialler.note_handshake(self._number, "")
             self.opened.callback(self)
 
     def _take_verdict(self, payload: bytes) -> None:
@@ -162,6 +163,8 @@ class Dialled(PeerConnection):
             self.why_ended = why
             self.on_ended(by_other)
         else:
+            has_answered = self.has_tls_error or (self._refusal and self.received_bytes)
+            self._dialler.note_handshake(self._number, str(self._refusal or why) if has_answered else "")
             self.opened.errback(self._refusal or ConnectionLost(why))
 
     def _check(self, payload: bytes) -> None:
@@ -191,6 +194,8 @@ class Dialler:
         self.gate = gate
         self.refusals = refusals
         self.random_bytes = random_bytes
+        #: By member number: why the latest handshake failed, if the member answered and one side refused the other.
+        self.failed_handshakes: dict[int, str] = {}
         self._connect = connect
 
     def dial(self, purpose: Purpose, raft_id: int, number: int, address: str) -> Deferred[Dialled]:
@@ -199,7 +204,18 @@ class Dialler:
             connecting = self._connect(address, _DialledFactory(self, purpose, raft_id, number, address))
         except ValueError as error:  # not "host:port"
             return fail(error)
-        return connecting.addCallback(lambda connection: connection.opened)
+        return connecting.addErrback(self._not_reached, number).addCallback(lambda connection: connection.opened)
+
+    def _not_reached(self, failure: Failure, number: int) -> Failure:
+        self.note_handshake(number, "")
+        return failure
+
+    def note_handshake(self, number: int, refusal: str) -> None:
+        """Keep `failed_handshakes` up to date. A member that is still empty refuses everybody, which is no fault."""
+        if refusal and Cause.of(refusal) is not Cause.NOT_JOINED_YET:
+            self.failed_handshakes[number] = f"{HANDSHAKE_FAILS}: {' '.join(refusal.split())}"
+        else:
+            self.failed_handshakes.pop(number, None)
 
 
 class _DialledFactory(Factory):

@@ -64,7 +64,8 @@ class Entering:
         self._asking: dict[int, Deferred[Any]] = {}
         self._connections: list[Dialled] = []
         self._call: DelayedCall | None = None
-        self._why = ""
+        #: What it waits for, as of the last round.
+        self.why = ""
         self._round = Backoff(ROUND_S, MAX_ROUND_S)
         self._learners_due_s: float | None = None
         self._told: set[tuple[int, str]] = set()
@@ -173,7 +174,7 @@ class Entering:
             return
         if has_met:
             self._on_met()
-        if decision.why != self._why:
-            self._why = decision.why
+        if decision.why != self.why:
+            self.why = decision.why
             log.info("waiting to bootstrap or join the cluster: {why}", why=decision.why)
         self._call = self._dialler.reactor.callLater(PAUSE_S * (1 + self._random()), self._begin_round)

@@ -22,6 +22,7 @@ from znoded.zab_raft.peers.identity import NO_RAFT_ID
 
 QUESTION = b"own line?"
 PAUSE_S = 0.2
+WAITS_FOR_LINE = "own host is a wildcard or loopback: waiting for another member whose file names this one"
 
 log = Logger()
 
@@ -50,7 +51,7 @@ class OwnLineQuery:
             self.answered.callback("")
             return
         if self._asked == len(self._others):
-            log.info("own host is a wildcard or loopback: waiting for another member whose file names this one")
+            log.info(WAITS_FOR_LINE)
         number, address = self._others[self._asked % len(self._others)]
         self._asked += 1
         self._step = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)

@@ -53,7 +53,7 @@ from znoded.zab_raft.peers.join import Entering
 from znoded.zab_raft.peers.lanes import LaneDialler, Receipts, has_two_lanes
 from znoded.zab_raft.peers.link import Link
 from znoded.zab_raft.peers.liveness import RESPONSES, SilenceWatch
-from znoded.zab_raft.peers.own_line import QUESTION, Listing, OwnLineQuery
+from znoded.zab_raft.peers.own_line import QUESTION, WAITS_FOR_LINE, Listing, OwnLineQuery
 from znoded.zab_raft.peers.pinning import Pinning
 from znoded.zab_raft.peers.placement import Placement
 from znoded.zab_raft.peers.proxies import ProxyDoor
@@ -196,6 +196,7 @@ class Peers:
         self.levels.on_raised = self._level_raised
         connect = connect or connector(reactor, tls.client if tls else None)
         self._dialler = Dialler(reactor, self._gate, self._refusals, connect, random_bytes)
+        self.failed_handshakes = self._dialler.failed_handshakes
         self.acceptor = Acceptor(reactor, self._gate, self._refusals, self, random_bytes)
         self._port: Listener | None = None
         self._links: dict[int, Link] = {}
@@ -214,6 +215,13 @@ class Peers:
     def identity(self) -> Identity:
         """Who this member is."""
         return self._gate.identity
+
+    @property
+    def why_waiting(self) -> str:
+        """For a blank member: what keeps it from bootstrapping or joining a cluster; empty before the first answers."""
+        if self._own_line is not None and not self._own_line.called:
+            return WAITS_FOR_LINE
+        return self._entering.why if self._entering else ""
 
     def start(self) -> Deferred[None]:
         """Listen. Fails with CannotListenError."""

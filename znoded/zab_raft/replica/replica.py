@@ -155,6 +155,24 @@ class Replica:
         return ""
 
     @property
+    def sync_fault(self) -> str:
+        """As `lacks_role`, and also while it catches up with a leader that it has just met."""
+        if self.reaches_leader and not self._joined.has_synced:
+            return ", and ".join(filter(None, (self.lacks_role, "it is catching up with the leader")))
+        return self.lacks_role
+
+    @property
+    def obstacles(self) -> list[str]:
+        """What is known to keep it from its cluster or from a leader. Some may be empty."""
+        if not self._is_open:
+            return []
+        peers, running = self._startup.peers, self._running
+        waits = [running.rollbacks.missing_entries] if running else [self._startup.why_unusable, peers.why_waiting]
+        listed = {each.number for each in self.membership.members.values()} or peers.failed_handshakes.keys()
+        failed = sorted(listed & peers.failed_handshakes.keys())
+        return [*(f"member {number}: {peers.failed_handshakes[number]}" for number in failed), *waits]
+
+    @property
     def has_leader(self) -> bool:
         return self._running is not None and self._running.node.leader != NOBODY
 

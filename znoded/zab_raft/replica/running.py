@@ -81,6 +81,7 @@ class RunningReplica:
         self._driver = driver
         self._reads = reads
         self._on_writable = on_writable
+        self._had_synced = False  # at the last tick
         self._tick_timer: IDelayedCall | None = None
         self._keep_alive_at_s = 0.0  # no heartbeat is missed before then
         timings.syncs = recovered.log.syncs
@@ -187,6 +188,15 @@ class RunningReplica:
     def reaches_leader(self) -> bool:
         return self.node.leader != NOBODY and self.members.is_connected(self.node.leader)
 
+    @property
+    def has_synced(self) -> bool:
+        """It has applied what its leader had committed when they met. Later lag does not count, as in ZooKeeper."""
+        node = self.node
+        return self._had_synced or (
+            node.applied_index >= self.rollbacks.committed_at(node.leader)
+            and node.raft.log.matches(node.applied_index, node.term)
+        )
+
     def has_begun_term(self) -> bool:
         return self.members.leads and not self.proposals.waiting and self.node.applied_index == self.node.last_index
 
@@ -228,6 +238,7 @@ class RunningReplica:
         node = self.node
         self._driver.guarded(node.tick)
         self._reads.tick()
+        self._had_synced = self.reaches_leader and self.has_synced
         self.log.notes.tick(node.durably_applied_index)
         if node.checkpoint_wanted and not self.checkpointer.is_stuck:
             self.checkpointer.begin()

@@ -59,7 +59,7 @@ export function membersOf(view) {
     return {
       ...member,
       lag_entries: member.lag_entries ?? reported.lag_entries,
-      blocks: member.blocks || reported.blocks,
+      blocks: [member.blocks || reported.blocks, reported.not_serving && `not serving: ${reported.not_serving}`].filter(Boolean).join("; "),
       client: member.client || [...reported.client_addresses, ...reported.secure_client_addresses].join(", "),
       metrics: report.servers.find((each) => each.name === `member ${member.number}`)?.metrics,
     };
@@ -81,7 +81,7 @@ function members(view) {
     return [
       [h("b", `Member ${member.number}`), isSelf && h("span.muted", " (this one)")],
       leads ? badge("leader", "accent") : badge(view.has_leader ? role : member.phase),
-      [member.connected ? badge("connected", "good") : badge("unreachable", "bad"), member.connected && member.blocks && ` ${member.blocks}`,
+      [member.connected ? badge("connected", "good") : badge("unreachable", "bad"), member.blocks && member.blocks !== "not connected" && ` ${member.blocks}`,
         ...(member.unfit ? [" ", badge("unfit", "warn"), ` ${member.unfit}`] : [])],
       ...more.map(([, valueOf]) => valueOf(member) ?? h("span.muted", "–")),
       member.lag_entries === null ? h("span.muted", "–") : `${count(member.lag_entries)} entries`,
@@ -142,7 +142,7 @@ function tiles(view) {
 function render(view) {
   if (!view) return note("Loading…");
   if (!view.serving && view.proxy) return [view.proxy.cells && cells(view), upstreams(view)];
-  if (!view.serving) return h("section.card", empty("Starting", "Members and charts appear when this member serves. Its log says what it waits for."));
+  if (!view.serving) return h("section.card", empty("Starting", "Members and charts appear when this member serves."));
   return [report?.warnings.length > 0 && warnings(), view.proxy?.cells && cells(view), tiles(view), view.proxy ? upstreams(view) : !view.standalone && members(view), view.proxies.length > 0 && proxies(view), h("div.charts",
     chart(`Requests per second ${here(view)}`, samples, { reads: (s) => s.reads.rate, writes: (s) => s.writes.rate }, rounded, 10),
     chart("Request latency, p99", samples, { reads: (s) => s.reads.p99, writes: (s) => s.writes.p99 }, latency, 0.001),

@@ -72,6 +72,21 @@ class RollbackGuard:
             return ""
         return self._describe(min(conflicts))
 
+    @property
+    def missing_entries(self) -> str:
+        """Says that no leader is elected since newer data exists; empty otherwise."""
+        if not self._lacking_ticks:
+            return ""
+        return (
+            f"another member has committed up to index {self._raft.known_commit.index}, and this member's log ends at "
+            f"{self._node.last_index}: waiting for a voter that has those entries. If only a learner has them, run "
+            "`znoded recover` on it. To lose them instead, stop the members that have them and restart the others"
+        )
+
+    def committed_at(self, raft_id: int) -> int:
+        """A member's commit index when its link or the term began; 0 if it has not said."""
+        return self._lineages[raft_id].committed.index if raft_id in self._lineages else 0
+
     def opened(self, raft_id: int) -> None:
         """There is a new link, perhaps to a process with an older directory.
 
@@ -122,9 +137,8 @@ class RollbackGuard:
         self._lacking_ticks = self._lacking_ticks + 1 if is_held_up else 0
         if self._lacking_ticks == WARNING_ELECTIONS * raft.options.election_ticks:
             _log.warn(
-                "another member has committed up to index {known}, and this member's log ends at {own}: waiting for a "
-                "voter that has those entries. If only a learner has them, run `znoded recover` on it. To lose them "
-                "instead, stop the members that have them and restart the others",
+                "{text}",
+                text=self.missing_entries,
                 event="newer_data_exists",
                 known=raft.known_commit.index,
                 own=node.last_index,

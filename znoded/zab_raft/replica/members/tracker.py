@@ -107,7 +107,8 @@ class MembershipTracker:
     def _fault(self, raft_id: int) -> str:
         if index := self._node.raft.conflicts.get(raft_id):
             return f"it has committed other entries than this member at index {index}, see the log"
-        return self._peers.fault(raft_id)
+        refusal = not self.is_connected(raft_id) and self._peers.failed_handshakes.get(self.number(raft_id))
+        return refusal or self._peers.fault(raft_id)
 
     # ---- changes
 

@@ -17,8 +17,6 @@ from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import (
-    RESTORE_BACKUP,
-    RESTORE_CLUSTER,
     CheckpointDamaged,
     DirectoryError,
     Excluded,
@@ -134,6 +132,11 @@ class Startup:
             self.close()
             raise
 
+    @property
+    def why_unusable(self) -> str:
+        """Why the member cannot run on the files that it found; empty if it can, or found none."""
+        return str(self._error) if self.facts.phase is Phase.REJOINING else ""
+
     def close(self) -> None:
         """Close the directory and the checkpoint, as far as they are open."""
         self._opened.close()
@@ -214,7 +217,7 @@ class Startup:
             renewal=self._renewal,
             error=self._error,
             for_copy=advice_for_copy(self.options),
-            restore=RESTORE_BACKUP if self.options.standalone else RESTORE_CLUSTER,
+            recover=self.options.storage.recover_command,
         )
         raise type(self._error)(message)
 
@@ -255,7 +258,7 @@ class Startup:
     def _open_directory(self) -> Facts:
         directory = self.directory
         directory.open(self.options.standalone)
-        if due := repair.read_repair(directory):
+        if due := repair.read_repair(directory.path, directory.meta.cell):
             self._repair, self.floor, self._error = due, due.promises.floor, LogDamaged(due.reason)
             if due.stage is repair.Stage.EXCLUDED:
                 self._error = Excluded(f"{directory.path} is excluded from its cluster: {due.reason}")
