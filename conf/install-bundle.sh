@@ -1,6 +1,7 @@
 #!/bin/sh
 # Installs a bundle of `znoded init` on this machine, and starts it under systemd. As root: sh install.sh [--replace]
-# A second run installs renewed certificates, and restarts nothing. Only --replace overwrites a configuration.
+# A second run installs renewed certificates and revocations, and restarts nothing.
+# Only --replace overwrites a configuration.
 set -eu
 
 NAME=@NAME@
@@ -28,6 +29,50 @@ put() {
     chgrp znoded "$ETC/$1.new"
     sync "$ETC/$1.new"
     mv "$ETC/$1.new" "$ETC/$1"
+}
+
+# pem FILE: its revocation lists as PEM.
+pem() {
+    case $(od -An -N2 -tx1 "$1") in
+        " 30 8"?) printf '%s\n' "-----BEGIN X509 CRL-----" "$(base64 -w 64 "$1")" "-----END X509 CRL-----" ;;
+        *) tr -d '\r' <"$1" && echo ;;
+    esac
+}
+
+# The installed lists that the bundle's do not replace: those with a further key, and those of another program.
+further_lists() {
+    { pem ca.crl && echo INSTALLED && pem "$ETC/ca.crl"; } | awk '
+        /^INSTALLED$/ { installed = 1; next }
+        !installed { bundled[$0]; next }
+        !NF { next }
+        { list = list $0 "\n" }
+        /^Revoked key / { has_keys = 1 }
+        !($0 in bundled) && (/^Revoked key / || !has_keys) { is_further = 1 }
+        /^-----END / { if (is_further) printf "%s", list; list = ""; has_keys = is_further = 0 }'
+}
+
+# Installs ca.crl so that an older bundle brings no revoked key back.
+put_list() {
+    further=
+    if [ -e "$ETC/ca.crl" ] && grep -q '^Revoked key ' ca.crl "$ETC/ca.crl"; then
+        further=$(further_lists)
+    fi
+    if [ -z "$further" ]; then
+        put ca.crl <ca.crl
+        return
+    fi
+    trial=$(mktemp -d)
+    ln -s "$PWD"/* "$trial"
+    rm "$trial/ca.crl"
+    printf '%s\n' "$further" "$(pem ca.crl)" >"$trial/ca.crl"
+    if "$PROGRAM" check-config --file-only "$trial/znoded.toml" >/dev/null 2>&1; then
+        put ca.crl <"$trial/ca.crl"
+        echo "$ETC/ca.crl has a revocation list that this bundle lacks; both now count."
+    else
+        put ca.crl <ca.crl
+        echo "$ETC/ca.crl was damaged, and is now this bundle's. If there is a newer bundle, install that."
+    fi
+    rm -r "$trial"
 }
 
 # Fails for a path that would fail the start. The unit has no --strict, so that it also starts earlier releases.
@@ -62,6 +107,7 @@ install -d -m 755 "$ETC"
 for file in *; do
     case $file in
         install.sh | znoded.service | znoded.toml) ;;
+        ca.crl) put_list ;;
         *) [ ! -f "$file" ] || put "$file" <"$file" ;;
     esac
 done

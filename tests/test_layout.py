@@ -224,7 +224,7 @@ ONE_OF_EACH = {
 
 
 def test_a_shared_part_has_no_second_copy() -> None:
-    """Use atomic_file, testing.certificates, addresses, word_client, lock_queue or backoff."""
+    """Use atomic_file, certificates, addresses, word_client, lock_queue or backoff."""
     texts = [(path.name, path.read_text()) for path in SOURCES]
     found = {pattern: {name for name, text in texts if re.search(pattern, text)} for pattern in ONE_OF_EACH}
     assert found == ONE_OF_EACH

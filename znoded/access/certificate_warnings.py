@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import cache
 
 from cryptography import x509
 from OpenSSL.crypto import X509
 
+from znoded.access.revocation_files import read_list_files
 from znoded.access.tls import settings_of
 from znoded.addresses import host_of, is_loopback
 from znoded.config import Config
@@ -27,10 +29,9 @@ from znoded.net.tls.key_stores import (
     is_binary_store,
     is_for,
     load_keys,
-    load_trusted,
     pem_certificates,
 )
-from znoded.net.tls.revocation import read_lists
+from znoded.net.tls.revocation import RevocationList, read_lists
 
 _ROLES = {AS_SERVER: "server authentication", AS_CLIENT: "client authentication"}
 
@@ -48,6 +49,7 @@ def certificate_warnings(config: Config) -> list[str]:
 def _checks(config: Config) -> Iterator[tuple[str, Iterator[str]]]:
     own = None if config.is_proxy else config.cell.members.get(config.member)
     peer_hosts = [host_of(own.peer)] if own else []
+    lists = cache(lambda: [each for file in read_list_files(config).values() for each in file])
     published = {
         "client": [host_of(own.client)] if own else [],
         "admin": list(config.admin.hosts),
@@ -64,6 +66,8 @@ def _checks(config: Config) -> Iterator[tuple[str, Iterator[str]]]:
             yield key, _name_faults(settings, [*_hosts_at(endpoint), *peer_hosts, *published.get(name, [])])
             for host in published.get(name, []):
                 yield key, _name_faults(settings, [host])
+    for name, table in config.tls_tables.items():
+        yield f"{name}.tls", _revocation_faults(settings_of(table), lists)
     if config.cell.tls:
         accepts = bool(own or config.proxy.listen)
         yield "cluster.tls", _peer_faults(config.cell.tls, accepts, bool(own or config.is_proxy), peer_hosts)
@@ -102,14 +106,19 @@ def _faults(settings: TlsSettings, roles: Sequence[x509.ObjectIdentifier]) -> It
                 yield f"{path} {why}, so the other end will refuse it"
             yield from (f"a CA's certificate in {path} {why}" for why in map(_why_not_valid, issuers) if why)
     if settings.ca and settings.client_auth != "none":
-        is_store = is_binary_store(settings.ca)
-        trusted = load_trusted(settings.ca, settings.ca_password.read()) if is_store else _pem(settings.ca)
+        trusted = settings.read_trusted()
         if trusted and all(map(_why_not_valid, trusted)):
             yield f"{settings.ca} {_why_not_valid(trusted[0])}, so every certificate will be refused"
         elif trusted and not any(map(_is_ca, trusted)):
             yield f"{settings.ca} has no CA, so only the very certificates in it will be accepted"
         if settings.crl and not all(each.is_current for each in read_lists(settings.crl)):
             yield f"{settings.crl} has an outdated revocation list; without a current one, its CA is refused"
+
+
+def _revocation_faults(settings: TlsSettings, lists: Callable[[], list[RevocationList]]) -> Iterator[str]:
+    for each in lists():
+        if any(each.issuer == own.issuer and each.revokes(own) for own, *_ in _chains(settings, AS_SERVER)):
+            yield f"{settings.certificate} is revoked, so members and proxies will refuse it; it needs a new key"
 
 
 def _name_faults(settings: TlsSettings, hosts: Sequence[str]) -> Iterator[str]:

@@ -366,6 +366,11 @@ class Config:
         return {name: table for name, table in tables.items() if table is not None}
 
     @property
+    def all_tls_tables(self) -> list[ServerTlsConfig | CellTlsConfig]:
+        """Those of the listeners, and of a proxy's cells."""
+        return [*self.tls_tables.values(), *(cell.tls for cell in self.proxy.cells.values() if cell.tls)]
+
+    @property
     def knows_x509(self) -> bool:
         """Whether a client can get an x509 identity."""
         return any(table is not None and table.client_ca is not None for table in (self.client.tls, self.api.tls))

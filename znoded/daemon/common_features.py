@@ -11,6 +11,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 
 from znoded.access import kerberos
+from znoded.access.revocation_files import start_revocations
 from znoded.admin.listeners import OperatorListeners
 from znoded.api.site import ApiSite
 from znoded.config import Config
@@ -41,7 +42,8 @@ def process_features(process: Process, memory: MemoryMonitor) -> list[Feature]:
     """Those that come before any listener."""
     garbage, keys = process.garbage, process.config.auth.kerberos
     collector = Feature(garbage.start, garbage.stop, metrics=[partial(garbage_metrics, garbage)])
-    features = [collector, Feature(memory.start, memory.stop, metrics=[memory.metrics])]
+    revocations = Feature(start=partial(start_revocations, process.config, process.reactor))
+    features = [revocations, collector, Feature(memory.start, memory.stop, metrics=[memory.metrics])]
     return [*features, Feature(start=partial(kerberos.prepare, keys))] if keys else features
 
 

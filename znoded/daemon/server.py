@@ -17,6 +17,7 @@ from znoded.daemon.front_end import BackendT, ClientPorts, FrontEnd, Role
 from znoded.http.reads import Reads
 from znoded.migrate.live.listener import MigrationListener
 from znoded.net.reactor.interface import Reactor
+from znoded.net.tls.shared_lists import revocations_of
 from znoded.proxy.cells.router import Router
 from znoded.proxy.feed.feed import Feed, feed_metrics
 from znoded.server.admission import Occupancy
@@ -116,7 +117,9 @@ class Server(Generic[BackendT]):
         )
         state.clients.register(partial(tenant_metrics, state.tree, self.tenancy))
         status.register(partial(feed_metrics, feed), partial(namespace_metrics, state))
-        status.register_in_mntr(CertificateExpiry(state.config).mntr_metrics)
+        certificates = CertificateExpiry(state.config)
+        status.register_in_mntr(certificates.mntr_metrics)
+        status.register(partial(certificates.revocation_metrics, revocations_of(reactor)))
         self.report = ClusterReport(status, self.survey, state.is_worker)
         self.addresses = ClientAddresses(state.sessions, self.survey)
 

@@ -20,6 +20,7 @@ from twisted.logger import FilteringLogObserver, Logger, LogLevel, LogLevelFilte
 from twisted.python.failure import Failure
 
 from znoded.access import kerberos
+from znoded.access.revocation_files import follow_lists
 from znoded.config import Config
 from znoded.config.memory import process_count
 from znoded.config.proxy_file import HISTORY_BYTES
@@ -141,6 +142,7 @@ class _Process:
         assert isinstance(config.auth.sasl_users, dict)
         self._sasl_users = config.auth.sasl_users
         self._garbage.start()
+        follow_lists(config, self._reactor, start.revocation_lists)
         if config.auth.kerberos:
             kerberos.prepare(config.auth.kerberos)
         hosting = Hosting(Listeners(self._reactor, self._ports), number=start.member_number, mark=start.mark)

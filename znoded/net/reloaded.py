@@ -31,8 +31,9 @@ class Reloaded(Generic[Value]):
         clock: Callable[[], float] = time.monotonic,
         is_outdated: Callable[[Value], bool] = lambda value: False,
         subject: str = "",
+        fallback: Value | None = None,
     ) -> None:
-        """`load` raises ValueError if the files are unusable; this first call passes that on.
+        """`load` raises ValueError if the files are unusable; this first call passes that on, or takes `fallback`.
 
         A value that `is_outdated` is made again although its files are the same. `subject` names it in the log,
         if it is only a part of the files.
@@ -42,9 +43,14 @@ class Reloaded(Generic[Value]):
         self._subject = subject or ", ".join(dict.fromkeys(paths))
         self._load = load
         self._clock = clock
-        self._loaded = self._stamps()
+        self._loaded: list[Stamp] | None = self._stamps()
         self._reported: list[Stamp] | None = None
-        self._value = load()
+        try:
+            self._value = load()
+        except ValueError:
+            if fallback is None:
+                raise
+            self._value, self._loaded = fallback, None
         self._checked_s = clock()
 
     def current(self) -> Value:

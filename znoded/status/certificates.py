@@ -1,12 +1,16 @@
-"""When the certificates that a member is configured with expire."""
+"""When the certificates that a member is configured with expire, and how many its CAs have revoked."""
 
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
 from operator import attrgetter
+
+from cryptography import x509
+from cryptography.hazmat.primitives.hashes import SHA256
 
 from znoded.access.tls import settings_of
 from znoded.config import Config
@@ -14,6 +18,10 @@ from znoded.input_files import read_pem_or_der
 from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.key_stores import Password, is_binary_store, load_keys, load_trusted, pem_certificates
+from znoded.net.tls.shared_lists import Revocations
+
+#: A system's trust store has hundreds.
+MAX_REPORTED_CAS = 16
 
 
 class CertificateExpiry:
@@ -22,6 +30,7 @@ class CertificateExpiry:
     def __init__(self, config: Config) -> None:
         self._files = list(dict.fromkeys(_configured(config)))
         self._read: dict[tuple[str, bool], tuple[tuple[int, int, int], int]] = {}
+        self._trusted: dict[str, list[x509.Certificate]] = {}
 
     def metrics(self) -> Iterator[Metric]:
         """One for each file. A file that cannot be read keeps its last value: its old certificates stay in use."""
@@ -44,27 +53,41 @@ class CertificateExpiry:
         by_use = {each.labels["use"]: each for each in sorted(self.metrics(), key=attrgetter("value"), reverse=True)}
         return (replace(each, labels={"key": use}) for use, each in sorted(by_use.items()))
 
+    def revocation_metrics(self, revocations: Revocations) -> Iterator[Metric]:
+        """One for each trusted CA, so that only servers with the same CA are compared."""
+        for use, path, password in self._files:
+            self._refresh(path, password, is_ca=use.endswith("_ca"))
+        lists, counts = revocations.stored(), Counter[str]()
+        for ca in dict.fromkeys(ca for trusted in self._trusted.values() for ca in trusted):
+            with suppress(ValueError):  # a malformed name
+                serials = set[int]().union(*(each.serials for each in lists if each.is_of(ca)))
+                counts[ca.fingerprint(SHA256())[:4].hex()] = len(serials)
+        for name, count in counts.most_common(MAX_REPORTED_CAS):
+            yield gauge("certificate_revocations", count, "certificates", "Entries in a CA's lists", PARENT, key=name)
+
     def _refresh(self, path: str, password: Password, *, is_ca: bool) -> None:
         try:
             status = os.stat(path)
             version = (status.st_ino, status.st_mtime_ns, status.st_size)
             if (path, is_ca) in self._read and self._read[path, is_ca][0] == version:
                 return
-            self._read[path, is_ca] = (version, int(_expiry(path, password, is_ca=is_ca).timestamp()))
+            chains = _chains(path, password, is_ca=is_ca)
+            # A chain fails with its first expired link. A file often holds the old CA or key beside its successor.
+            expiry = max(min(each.not_valid_after_utc for each in chain) for chain in chains)
+            self._read[path, is_ca] = (version, int(expiry.timestamp()))
+            if is_ca:
+                self._trusted[path] = [chain[0] for chain in chains]
         except (OSError, ValueError):
             return
 
 
-def _expiry(path: str, password: Password, *, is_ca: bool) -> datetime:
-    """A chain fails with its first expired link. A file often holds the old CA or key beside its successor."""
+def _chains(path: str, password: Password, *, is_ca: bool) -> list[list[x509.Certificate]]:
     if not is_binary_store(path):
         certificates = list(pem_certificates(read_pem_or_der(path)))
-        chains = [[each] for each in certificates] if is_ca else [certificates]
-    elif is_ca:
-        chains = [[each] for each in load_trusted(path, password.read())]
-    else:
-        chains = [key.chain for key in load_keys(path, password.read())]
-    return max(min(each.not_valid_after_utc for each in chain) for chain in chains)
+        return [[each] for each in certificates] if is_ca else [certificates]
+    if is_ca:
+        return [[each] for each in load_trusted(path, password.read())]
+    return [key.chain for key in load_keys(path, password.read())]
 
 
 def _configured(config: Config) -> Iterator[tuple[str, str, Password]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from operator import methodcaller
 from typing import Any, NamedTuple
 
 from rich.filesize import decimal
@@ -21,10 +22,11 @@ CERTIFICATE_LEFT_S = 14 * DAY_S
 #: A scheduled backup may take as long as its interval, within these bounds.
 BACKUP_MIN_S, BACKUP_MAX_S = 10, 3_600
 _EXPIRY = "_certificate_expiry_timestamp_seconds"
+_REVOKED = "_certificate_revocations"
 
 
 class HealthWarning(NamedTuple):
-    """`kind` is `backup`, `certificate`, `disk`, `memory`, `keyspace`, `backpressure` or `unchecked`."""
+    """`kind` is `backup`, `certificate`, `revocation`, `disk`, `memory`, `keyspace`, `backpressure` or `unchecked`."""
 
     kind: str
     message: str
@@ -68,6 +70,7 @@ def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[Heal
     messages = {
         "backup": [*_scheduled_backups(servers), *_requested_backups(servers, now_s)],
         "certificate": [message for each in servers for message in _certificates(each, now_s)],
+        "revocation": _revocations(servers),
         "disk": [message for each in servers for message in _disk(each)],
         "memory": _memory(newest, servers),
         "keyspace": _keyspace(newest),
@@ -111,6 +114,19 @@ def _certificates(server: ServerMetrics, now_s: float) -> Iterator[str]:
     for end_s, names in sorted(uses.items()):
         ends = f"expires in {rough_duration(int(end_s - now_s))}," if end_s > now_s else "expired"
         yield f"a certificate of {server.name} ({', '.join(dict.fromkeys(names))}) {ends} at {_time(end_s)}; renew it"
+
+
+def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
+    """Compare the lists of each CA. A server that does not trust it reports nothing, nor does a release before 0.7."""
+    keys = sorted({key for each in servers for key in each.values if key.endswith(_REVOKED)})
+    longest = {key: max(servers, key=methodcaller("number", key)) for key in keys}
+    for each in servers:
+        ahead = [other for key, other in longest.items() if key in each.values and each.number(key) < other.number(key)]
+        if ahead:
+            yield (
+                f"{each.name} lacks the revocation list that {ahead[0].name} has, and may accept a revoked key; "
+                "install the newest bundle or list on each server"
+            )
 
 
 def _disk(server: ServerMetrics) -> Iterator[str]:

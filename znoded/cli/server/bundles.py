@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterable, Mapping
 from importlib import metadata
@@ -10,11 +11,13 @@ from pathlib import Path
 import click
 
 from znoded.addresses import Address, is_ip_address, is_loopback
-from znoded.cli.server.pki import ANY_PROXY
+from znoded.cli.server.pki import ANY_PROXY, write_file
 
 CLIENT_PORT, PEER_PORT, ADMIN_PORT, METRICS_PORT, API_PORT = 2281, 2888, 8080, 7000, 2380
 ADMIN, PROMETHEUS = "admin", "prometheus"
 CONFIG_FILE = "znoded.toml"
+INSTALLER = "install.sh"
+_INSTALLER_0_6_SHA256 = "165c7aef5a2101a3dcfe4d1f9b8b7abe997716a9b6b81f31828844f58088099d"
 #: The CAs that the metrics port trusts.
 METRICS_TRUST_FILE = "metrics-clients.crt"
 
@@ -125,8 +128,19 @@ listen = "{_listener(host, METRICS_PORT)}"
 client_ca = "{METRICS_TRUST_FILE}"
 """
     unit = packaged("znoded.service").partition("\n\n")[2].replace("znoded serve ", f"znoded {command} ")
-    script = packaged("install-bundle.sh").replace("@NAME@", name)
-    return {CONFIG_FILE: config, "znoded.service": unit, "install.sh": script}
+    return {CONFIG_FILE: config, "znoded.service": unit, INSTALLER: _installer(name)}
+
+
+def _installer(name: str) -> str:
+    return packaged("install-bundle.sh").replace("@NAME@", name)
+
+
+def update_installer(bundle: Path) -> None:
+    """Replace the unedited installer of 0.6.0, which would put an older revocation list over a newer one."""
+    path = bundle / INSTALLER
+    template = path.read_bytes().replace(bundle.name.encode(), b"@NAME@") if path.exists() else b""
+    if hashlib.sha256(template).hexdigest() == _INSTALLER_0_6_SHA256:
+        write_file(path, _installer(bundle.name).encode(), 0o755)
 
 
 def _listener(host: str, port: int) -> str:

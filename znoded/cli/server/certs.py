@@ -1,14 +1,17 @@
-"""`znoded certs`: makes and renews a cluster's certificates."""
+"""`znoded certs`: makes, renews and revokes a cluster's certificates."""
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 
 import click
 
 from znoded.cli.output import stacked
 from znoded.cli.seconds import Days
+from znoded.cli.server.bundles import update_installer
 from znoded.cli.server.pki import ANY_PROXY, CA, CA_DAYS, Pki, client_names, server_names
+from znoded.net.tls.revocation import LIST_FILE
 
 DEFAULT_CLIENTS = ["client", "admin"]
 
@@ -30,6 +33,7 @@ certificate_options = stacked(
 @click.command()
 @certificate_options
 @click.option("--renew", is_flag=True, help="Replace the named certificates, or else all. The keys and the CA stay.")
+@click.option("--revoke", metavar="NAME,...", multiple=True, help="Revoke the keys of these clients or servers.")
 @click.option("--pkcs12", is_flag=True, help="Also write the clients' NAME.p12 and ca.p12, for Java and browsers.")
 def certs(
     directory: Path,
@@ -38,29 +42,42 @@ def certs(
     clients: list[str] | None,
     days: int,
     renew: bool,
+    revoke: tuple[str, ...],
     pkcs12: bool,
 ) -> None:
-    """Make or renew the certificates of members, proxies and clients.
+    """Make, renew or revoke the certificates of members, proxies and clients.
 
     DIRECTORY, which may be that of `znoded init`, gets NAME.crt and NAME.key (PEM) for ca, member-1, member-2, ... and
     each client. A client's identity is x509:CN=NAME; with --hosts, the default clients are client and admin. Only
     --renew replaces files: run it again with --clients alone, or with more hosts, and the same CA signs the new ones.
     In a directory with bundles, `znoded init` adds the hosts.
+
+    --revoke writes ca.crl, also into every bundle. A revoked client or server gets a new key when you name it again.
     """
     pki = Pki(directory)
+    if revoke and (hosts or proxies or clients or renew or pkcs12):
+        raise click.UsageError("--revoke takes no other option; it prints the command that makes a new key")
     if (renew or not hosts) and not pki.has(CA):
         raise click.UsageError(f"{directory} has no {CA}.crt: give the directory of the CA, or --hosts to make one")
-    if renew or not (hosts or proxies or clients):
+    if revoke:
+        _revoke(directory, [name.strip() for name in ",".join(revoke).split(",")])
+        return
+    has_names = bool(hosts or proxies or clients)
+    if renew or not has_names:
         wanted = _existing(pki, [*(names[0] for names in (*hosts, *proxies)), *(clients or ())])
     else:
         wanted = _to_add(pki, hosts, proxies, DEFAULT_CLIENTS if hosts and clients is None else clients or [])
     if not pki.has(CA):
         pki.add_ca(CA)
         click.echo(f"{pki.path(CA)}: the CA; keep {CA}.key away from the members")
+    pki.copy_list()
     for name, names in wanted.items():
-        if not pki.has(name):
+        if pki.needs_key(name):
+            if not has_names:
+                click.echo(_as_revoked(directory, name))
+                continue
+            state = " (a new key in place of the revoked one)" if pki.has(name) else ""
             pki.add(name, names, days)
-            state = ""
         elif renew:
             pki.renew(name, days)
             state = f" (renewed until {pki.expiry(name):%Y-%m-%d})"
@@ -70,6 +87,36 @@ def certs(
         if pkcs12 and not names:
             pki.add_pkcs12(name)
             click.echo(f"{pki.path(name, 'p12')}: its password is in {pki.path(name, 'password')}")
+
+
+def _revoke(directory: Path, named: list[str]) -> None:
+    """A server may be named by a host that no other has."""
+    pki = Pki(directory)
+    names: list[str] = []
+    if not all(named):
+        raise click.BadParameter("a name is empty", param_hint="--revoke")
+    for name in named:
+        found = _existing(pki, [name])
+        if name not in found and len(found) > 1:
+            raise click.ClickException(f"{name} is a host of {', '.join(found)}; name the one to revoke")
+        names += [name] if name in found else found
+    for bundle in pki.bundles:
+        update_installer(bundle)
+    pki.revoke(names)
+    for name in dict.fromkeys(names):
+        click.echo(_as_revoked(directory, name))
+    if pki.has_bundles:
+        click.echo(f"{directory / LIST_FILE} is in every bundle. Run install.sh again on each member and proxy.")
+    else:
+        click.echo(f"Copy {directory / LIST_FILE} to each member and proxy, into the directory of its CA file.")
+    click.echo("None needs a restart, but releases before 0.7 do not look for this file: upgrade them.")
+
+
+def _as_revoked(directory: Path, name: str) -> str:
+    pki = Pki(directory)
+    option = "--hosts" if pki.hosts_of(name) else "--clients"
+    command = shlex.join(["znoded", "certs", str(directory), "--renew", option, name])
+    return f"{pki.path(name)}: its key is revoked; for a new one: {command}"
 
 
 def _existing(pki: Pki, named: list[str]) -> dict[str, list[str]]:

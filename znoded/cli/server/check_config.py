@@ -8,6 +8,7 @@ import click
 
 from znoded.access import viewer
 from znoded.access.certificate_warnings import certificate_warnings
+from znoded.access.revocation_files import read_list_files
 from znoded.access.tls import settings_of
 from znoded.addresses import Address
 from znoded.backup.schedule import check_backup_config
@@ -62,10 +63,11 @@ def check_config(
         overrides["proxy.upstream"] = " ".join(upstream).replace(",", " ").split()
     try:
         config, notes = load_zoo_cfg(file, overrides) if zoo_cfg else _load_toml(file, overrides)
-        for table in filter(None, (*config.tls_tables.values(), *(cell.tls for cell in config.proxy.cells.values()))):
+        for table in config.all_tls_tables:
             make_contexts(settings_of(table))
         for settings in filter(None, (endpoint_tls(endpoint) for _, endpoint in listeners(config))):
             make_contexts(settings)
+        read_list_files(config)
         if config.backup and not config.is_proxy:
             check_backup_config(config.backup)
         findings = [] if file_only or (convert and not strict) else machine_findings(config)

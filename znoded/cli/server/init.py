@@ -52,8 +52,8 @@ def init(
     """Write the files of a production cluster, with mutual TLS, a superuser and backups.
 
     DIRECTORY gets a bundle for each machine (member-N, proxy-N, prometheus), the superuser's profile admin.toml, and
-    the certificate of the client app, or those of --clients. Run it again to add hosts: no file is replaced. For a
-    trial on one machine, give --hosts 127.0.0.1,127.0.0.2,127.0.0.3.
+    the certificate of the client app, or those of --clients. Run it again to add hosts: only revoked keys are
+    replaced. For a trial on one machine, give --hosts 127.0.0.1,127.0.0.2,127.0.0.3.
     """
     pki = Pki(directory)
     if pki.has("member-1") and not pki.has_bundles:
@@ -75,7 +75,7 @@ def init(
     clients = [ADMIN, *([FIRST_CLIENT] if clients is None and is_first_run else clients or [])]
     certificates = _certificates(pki, servers, clients)
     files = _files(servers, members, proxy_hosts)
-    new = [name for name in certificates if is_first_run or not pki.has(name)]
+    new = [name for name in certificates if is_first_run or pki.needs_key(name)]
 
     _write(directory, certificates, files, days)
     for name in new:
@@ -200,10 +200,11 @@ def _write(directory: Path, certificates: dict[str, list[str]], files: dict[str,
             files[name][f"{CA}.crt"] = trusted
         if hosts:
             files[name][bundles.METRICS_TRUST_FILE] = trusted + pki.path(METRICS_CA).read_text()
-        if not pki.has(name):
+        if pki.needs_key(name):
             pki.add(name, hosts, days, METRICS_CA if name == PROMETHEUS else CA)
         if name not in files:
             pki.add_pkcs12(name)
+    pki.copy_list()
     for folder, texts in files.items():
         for name, text in texts.items():
             if not (path := directory / folder / name).exists():

@@ -5,8 +5,8 @@ from __future__ import annotations
 import ipaddress
 import re
 import secrets
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -19,8 +19,11 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from znoded.addresses import is_ip_address
 from znoded.atomic_file import atomic_file
+from znoded.certificates import CA_CONSTRAINTS, END_CONSTRAINTS, Pair, certificate_pem, issue, key_pem, renewed
+from znoded.cli.server.list_file import lists_pem, with_revoked
 from znoded.input_files import read_pem_or_der, read_text
-from znoded.testing.certificates import CA_CONSTRAINTS, END_CONSTRAINTS, Pair, certificate_pem, issue, key_pem, renewed
+from znoded.net.tls.revocation import LIST_FILE, RevocationList, read_lists
+from znoded.platforms import IS_POSIX, lock_file
 
 CA = "ca"
 #: Signs Prometheus' certificate. Only the metrics ports trust it, so a monitoring host cannot read or change znodes.
@@ -38,6 +41,7 @@ SERVER_USES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 CA_USAGE = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
 END_USAGE = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
 
+_BUNDLE = re.compile(r"(member|proxy)-[0-9]+|prometheus")
 _LOOPBACK = ("localhost", "127.0.0.1")
 _HOST_NAME = re.compile(r"(?=.{1,253}$)(?![0-9.]+$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
 _CLIENT_NAME = re.compile(rf"(?!{CA}$|{METRICS_CA}$|member-[0-9]+$)\w[\w.-]{{0,63}}", re.ASCII)
@@ -96,6 +100,55 @@ class Pki:
         """Whether there is a certificate of this name."""
         return self.path(name).exists()
 
+    @property
+    def bundles(self) -> list[Path]:
+        """The directories of the members, the proxies and Prometheus."""
+        folders = sorted(self._directory.glob("*/")) if self.has_bundles else []
+        return [each for each in folders if _BUNDLE.fullmatch(each.name) and each.is_dir()]
+
+    def needs_key(self, name: str) -> bool:
+        """Whether a name has no certificate, or one that `revoke` or the CA's own list has revoked."""
+        if not self.has(name):
+            return True
+        ca, own = self._certificate(self._issuer_of(name)), self._certificate(name)
+        return any(each.is_of(ca) and each.revokes(own) for each in _lists_in(self._list_files))
+
+    def revoke(self, names: Sequence[str]) -> None:
+        """Add the keys of these holders to the list. Their files stay until they get new ones."""
+        with self._locked():
+            lists = _lists_in(self._list_files)
+            for ca in CA, METRICS_CA:
+                if revoked := [self._certificate(name) for name in names if self._issuer_of(name) == ca]:
+                    lists = with_revoked(lists, self._pair(ca), revoked)
+            lists.sort(key=lambda each: not each.is_of(self._certificate(CA)))  # some programs read only the first
+            for path in self._list_files:
+                write_file(path, lists_pem(lists))
+
+    def copy_list(self) -> None:
+        """Write the list wherever a revoked key is missing: in a new bundle, or after an interrupted `revoke`."""
+        keys = _keys_in(self._list_files)
+        for path in self._list_files:
+            if _keys_in([path]) != keys:
+                with self._locked():
+                    write_file(path, lists_pem(_lists_in(self._list_files)))
+
+    @property
+    def _list_files(self) -> list[Path]:
+        """All copies of the list. Each counts, since one may have been lost, or be the operator's own."""
+        return [folder / LIST_FILE for folder in (self._directory, *self.bundles)]
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        """Keep two commands from overwriting each other's revocations, on systems that have file locks."""
+        with self.path(CA).open() as file:
+            with suppress(OSError):
+                try:
+                    if IS_POSIX:
+                        lock_file(file.fileno())
+                except BlockingIOError:
+                    raise click.ClickException(f"another command is writing {LIST_FILE}; run this again") from None
+            yield
+
     def holders(self) -> list[str]:
         """The names of all certificates that the CAs have signed."""
         names = {each.name.removesuffix(".crt") for each in self._directory.glob("*")}
@@ -122,7 +175,7 @@ class Pki:
             self._issuer_of(name)
             if set(wanted[name]) != set(self.hosts_of(name)):
                 raise click.ClickException(f"{path} is for other hosts; delete it and its key to get a new one")
-            if self.expiry(name) < datetime.now(UTC):
+            if self.expiry(name) < datetime.now(UTC) and not self.needs_key(name):
                 raise click.ClickException(f"{path} has expired; renew it with `znoded certs --renew`")
 
     def check_client_names(self, wanted: Mapping[str, Sequence[str]]) -> None:
@@ -140,7 +193,8 @@ class Pki:
         self._write(name, issue(subject, None, CA_CONSTRAINTS, CA_USAGE, until=until, with_key_ids=True))
 
     def add(self, name: str, hosts: Sequence[str], days: int, ca: str = CA) -> None:
-        """Make a server's key and certificate, or without `hosts` a client's."""
+        """Make a server's key and certificate, or without `hosts` a client's. They replace revoked ones."""
+        ca = self._issuer_of(name) if self.has(name) else ca
         uses = x509.ExtendedKeyUsage(SERVER_USES if hosts else CLIENT_USES)
         extensions: list[x509.ExtensionType] = [END_CONSTRAINTS, END_USAGE, uses]
         if hosts:
@@ -191,7 +245,7 @@ class Pki:
         return min(datetime.now(UTC) + timedelta(days=days), self.expiry(ca))
 
     def _write(self, name: str, pair: Pair) -> None:
-        if self.path(name, "key").exists():
+        if self.path(name, "key").exists() and not self.has(name):
             raise click.ClickException(f"{self.path(name)} is missing: put it back, or delete its key to get a new one")
         write_file(self.path(name, "key"), key_pem(pair.key), PRIVATE)
         write_file(self.path(name), certificate_pem(pair.certificate))
@@ -220,6 +274,18 @@ class Pki:
             if isinstance(key, ec.EllipticCurvePrivateKey):
                 return key
         raise _foreign(self.path(name, "key"))
+
+
+def _lists_in(paths: Sequence[Path]) -> list[RevocationList]:
+    try:
+        lists = {each.signature: each for path in paths if path.exists() for each in read_lists(str(path))}
+    except ValueError as error:
+        raise click.ClickException(f"{error}; replace it with the copy of a bundle or server") from error
+    return list(lists.values())
+
+
+def _keys_in(paths: Sequence[Path]) -> set[bytes]:
+    return {key for each in _lists_in(paths) for key in each.keys}
 
 
 def _general_name(host: str) -> x509.GeneralName:

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from cryptography.x509 import load_pem_x509_certificates
+from cryptography.x509 import Certificate, load_pem_x509_certificates
 from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator
 from zope.interface import implementer
@@ -87,6 +87,14 @@ class TlsSettings:
         """All files that the context is made from."""
         stores = (self.certificate, self.private_key, self.ca, self.chain, self.dh_parameters, self.crl)
         return [path for path in (*stores, self.password.path, self.ca_password.path) if path]
+
+    def read_trusted(self) -> list[Certificate]:
+        """The certificates in `ca`. Raises TlsFilesError."""
+        if self.ca is None:
+            return []
+        if is_binary_store(self.ca):
+            return load_trusted(self.ca, self.ca_password.read())
+        return list(pem_certificates(_load(read_pem_or_der, self.ca, "the CA certificates to trust")))
 
 
 class Contexts(NamedTuple):
@@ -218,8 +226,8 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
         return
     store = context.get_cert_store()
     assert store is not None
+    certificates = settings.read_trusted()
     if is_binary_store(settings.ca):
-        certificates = load_trusted(settings.ca, settings.ca_password.read())
         try:
             for certificate in certificates:
                 store.add_cert(crypto.X509.from_cryptography(certificate))
@@ -229,12 +237,7 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
     else:
         _load(context.load_verify_locations, settings.ca, "the CA certificates to trust")
         context.load_client_ca(os.fsencode(settings.ca))
-        certificates = list(pem_certificates(_load(read_pem_or_der, settings.ca, "the CA certificates to trust")))
-    try:
-        lists = read_lists(settings.crl) if settings.crl else []
-    except (OSError, ValueError) as error:
-        why = error.strerror if isinstance(error, OSError) else error
-        raise TlsFilesError(f"{settings.crl} cannot be used for TLS: {why}") from error
+    lists = read_lists(settings.crl) if settings.crl else []
     trust = Trust(store, certificates, lists, points if settings.crl_distribution_points else None)
     context.set_app_data(trust)
     context.set_verify(VERIFY_MODES.get(settings.client_auth, SSL.VERIFY_PEER), trust.verify)

@@ -19,10 +19,14 @@ from urllib.parse import unquote, urlsplit
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import Encoding
 from twisted.logger import Logger
 
 from znoded.input_files import read_pem_or_der
+from znoded.net.tls.key_stores import TlsFilesError
 
+#: `znoded certs --revoke` writes it, and a server looks for it beside each CA file.
+LIST_FILE = "ca.crl"
 LIST_BYTES_MOST = 32 << 20
 URLS_MOST = 64
 #: As Java's own cache of lists.
@@ -33,6 +37,8 @@ FETCH_TIMEOUT_S = 15.0
 CLOCK_SKEW_S = 900
 
 _PEM_LIST = re.compile(rb"-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----")
+#: The OID of the subject key identifier, in DER.
+_KEY_ID_OID = bytes.fromhex("0603551d0e")
 
 log = Logger()
 
@@ -41,21 +47,39 @@ class RevocationList:
     """One CRL, parsed once."""
 
     def __init__(self, parsed: x509.CertificateRevocationList) -> None:
-        self._parsed = parsed
-        self._issuer = parsed.issuer
+        self.parsed = parsed
+        self.issuer = parsed.issuer
+        self.signature = parsed.signature
+        self.keys = frozenset(_key_ids(parsed))
         self.serials = frozenset(entry.serial_number for entry in parsed)
         extensions = {type(extension.value): extension.value for extension in parsed.extensions}
+        self.number: int = extensions.get(x509.CRLNumber, x509.CRLNumber(0)).crl_number
         self._is_delta = x509.DeltaCRLIndicator in extensions
         self._scope: Any = extensions.get(x509.IssuingDistributionPoint)
         self._signed_by: dict[x509.Certificate, bool] = {}
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Pickle it, for a worker."""
+        return _from_der, (self.parsed.public_bytes(Encoding.DER),)
+
+    def revokes(self, certificate: x509.Certificate) -> bool:
+        """Whether it has the serial number or the key of a certificate of its CA."""
+        return certificate.serial_number in self.serials or bool(self.keys and key_id(certificate).value in self.keys)
+
+    def succeeds(self, old: RevocationList) -> bool:
+        """Whether it can take the place of another. A CA may drop a serial number, but a key stays revoked."""
+        return self.issuer == old.issuer and self.keys >= old.keys
+
     def is_of(self, issuer: x509.Certificate) -> bool:
         """Whether this CA signed it."""
-        if issuer.subject != self._issuer:
+        if issuer.subject != self.issuer:
             return False
         if issuer not in self._signed_by:
-            key: Any = issuer.public_key()
-            self._signed_by[issuer] = self._parsed.is_signature_valid(key)
+            try:
+                key: Any = issuer.public_key()
+                self._signed_by[issuer] = self.parsed.is_signature_valid(key)
+            except (TypeError, UnsupportedAlgorithm):
+                return False
         return self._signed_by[issuer]
 
     def covers(self, certificate: x509.Certificate) -> bool:
@@ -72,13 +96,36 @@ class RevocationList:
     @property
     def is_current(self) -> bool:
         """Whether its successor is not overdue."""
-        due = self._parsed.next_update_utc
+        due = self.parsed.next_update_utc
         return due is None or (datetime.now(UTC) - due).total_seconds() <= CLOCK_SKEW_S
 
 
+def key_id(certificate: x509.Certificate) -> x509.UnrecognizedExtension:
+    """The extension by which an entry of a list revokes every certificate for this one's key.
+
+    Nobody knows the serial numbers from before a renewal. Other programs ignore the extension.
+    """
+    identifier = x509.SubjectKeyIdentifier.from_public_key(certificate.public_key())
+    return x509.UnrecognizedExtension(identifier.oid, identifier.public_bytes())
+
+
+def _key_ids(parsed: x509.CertificateRevocationList) -> Iterator[bytes]:
+    if _KEY_ID_OID in parsed.tbs_certlist_bytes:  # another CA's list may have a million entries
+        extensions = (extension for entry in parsed for extension in entry.extensions)
+        yield from (each.value.public_bytes() for each in extensions if each.oid == x509.SubjectKeyIdentifier.oid)
+
+
+def _from_der(der: bytes) -> RevocationList:
+    return RevocationList(x509.load_der_x509_crl(der))
+
+
 def read_lists(path: str) -> list[RevocationList]:
-    """The lists in a PEM or DER file. Raises OSError or ValueError."""
-    return _parse(read_pem_or_der(path, LIST_BYTES_MOST))
+    """The lists in a PEM or DER file. Raises TlsFilesError."""
+    try:
+        return _parse(read_pem_or_der(path, LIST_BYTES_MOST))
+    except (OSError, ValueError) as error:
+        why = error.strerror if isinstance(error, OSError) else error
+        raise TlsFilesError(f"{path} cannot be used for TLS: {why}") from error
 
 
 def _parse(data: bytes) -> list[RevocationList]:
@@ -107,6 +154,10 @@ class DistributionPoints:
         """Those that are at hand. What is missing or old is fetched for the next time."""
         urls = [name.value for name in _points(certificate) if isinstance(name, x509.UniformResourceIdentifier)]
         return [each for url in urls if url.startswith(("http://", "file:")) for each in self._lists_at(url)]
+
+    def all_lists(self) -> list[RevocationList]:
+        """The same for all certificates that were asked about."""
+        return [each for url in list(self._downloads) for each in self._lists_at(url)]
 
     def _lists_at(self, url: str) -> list[RevocationList]:
         download = self._downloads.pop(url, _Download([]))
@@ -149,11 +200,8 @@ def _fetch(url: str) -> list[RevocationList]:
 
 def why_refused(certificate: x509.Certificate, issuer: x509.Certificate, lists: Iterable[RevocationList]) -> str:
     """What stands against a certificate, as the end of a sentence about it; empty if nothing does."""
-    try:
-        issued = [each for each in lists if each.is_of(issuer)]
-    except (TypeError, UnsupportedAlgorithm):
-        issued = []
-    if any(certificate.serial_number in each.serials for each in issued):
+    issued = [each for each in lists if each.is_of(issuer)]
+    if any(each.revokes(certificate) for each in issued):
         return "is revoked"
     covering = [each for each in issued if each.covers(certificate)]
     if not covering:

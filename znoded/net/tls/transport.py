@@ -22,6 +22,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.net.tls.contexts import TlsConnection, explained
 from znoded.net.tls.records import Records, UnwantedRequestError
+from znoded.net.tls.shared_lists import revocations_of
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 
 #: A connection that sends more before it is answered does not wait in the handshake queue.
@@ -61,6 +62,7 @@ class TlsTransport(ProtocolWrapper):
 
     def makeConnection(self, transport: Any) -> None:
         self.transport, self._send = transport, transport.write
+        self.factory.revocations.connections.add(self)
         self._read_with(self._shake_hands if self.factory.dials else self._greet)
         super().makeConnection(transport)  # type: ignore[no-untyped-call]
         if self.factory.dials:
@@ -187,6 +189,12 @@ class TlsTransport(ProtocolWrapper):
         self._stop()
         self.transport.abortConnection()
 
+    def close_if_revoked(self) -> None:
+        """Close at once if the other end's certificate was revoked after it was verified."""
+        if why := self._connection.why_revoked():
+            self.factory.complain(self.transport, why)
+            self.abortConnection()
+
     def _stopped(self, error: Exception) -> None:
         if isinstance(error, SSL.ZeroReturnError):
             # The requests in front of the close_notify are served first, as those in front of a FIN are.
@@ -221,6 +229,7 @@ class TlsTransport(ProtocolWrapper):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._stop()
+        self.factory.revocations.connections.discard(self)
         self.connected = False
         self._send = _discard
         # A connection that never sent a byte is a TCP health check, not a failed handshake.
@@ -312,6 +321,7 @@ class TlsFactory(WrappingFactory):
         self.reactor, self.answer_plain = reactor, answer_plain
         self._complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
         self.scheduler = scheduler_of(reactor)
+        self.revocations = revocations_of(reactor)
         #: With their timeouts, oldest first.
         self.silent: dict[Undecided, Any] = {}
         self.accepts_plain = accepts_plain
@@ -333,6 +343,7 @@ class TlsFactory(WrappingFactory):
         else:
             connection = self._context.serverConnectionForTLS(None)
             connection.set_accept_state()
+        connection.revocations = self.revocations
         return connection
 
     def complain(self, transport: Any, why: str) -> None:

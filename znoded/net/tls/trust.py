@@ -13,7 +13,9 @@ from OpenSSL._util import lib
 
 from znoded.net.tls.distinguished_name import subject_of, subject_rfc2253
 from znoded.net.tls.revocation import DistributionPoints, RevocationList, why_refused
+from znoded.net.tls.shared_lists import Revocations
 
+MALFORMED = "its certificate is malformed"
 UNTRUSTED = "is not signed by a trusted CA"
 #: OpenSSL's usual verification errors, by their numbers.
 VERIFY_ERRORS = {9: "is not valid yet", 10: "has expired", 26: "is not made for this use (extended key usage)"}
@@ -34,6 +36,18 @@ class TlsConnection(SSL.Connection):
     refusal = ""
     #: Whether the other end asked to renegotiate, which is always refused.
     tried_renegotiation = False
+    #: The verified chain of the other end, its own certificate first.
+    chain: Sequence[crypto.X509] = ()
+    #: Those of the whole process.
+    revocations: Revocations | None = None
+
+    def why_revoked(self) -> str:
+        """Name the certificate of the other end that a list of any port revokes; empty if there is none."""
+        revoked = self.revocations.revoked_in(self.chain) if self.revocations else None
+        try:
+            return _refusal(revoked, "is revoked") if revoked else ""
+        except Exception:  # as in `Trust.verify`
+            return MALFORMED
 
 
 class Trust:
@@ -50,17 +64,16 @@ class Trust:
         subjects = {certificate: subject_of(certificate.tbs_certificate_bytes) for certificate in trusted}
         counts = Counter(subjects.values())
         self._namesakes = [_store_of(certificate) for certificate, name in subjects.items() if counts[name] > 1]
+        self._trusted = trusted
         self._lists = lists
         self._points = points
 
     def verify(self, connection: Any, shown: crypto.X509, error: int, depth: int, is_valid: int) -> bool:
         """OpenSSL calls this with each error, and with each certificate that has passed, from the CA down."""
-        if is_valid and not (self._namesakes or self._lists or self._points):
-            return True
         try:
             connection.refusal = self._step(connection, shown, error, depth, bool(is_valid))
         except Exception:  # OpenSSL parses certificates that `cryptography` refuses, with errors of many classes
-            connection.refusal = "its certificate is malformed"
+            connection.refusal = MALFORMED
         return not connection.refusal
 
     def accepts(self, own: crypto.X509, others: Sequence[crypto.X509]) -> bool:
@@ -80,13 +93,21 @@ class Trust:
             return _refusal(shown, _meaning(error))
         if depth > 0:
             return ""
-        if not connection.needs_namesake:
-            return self._why_revoked(connection.passed)
-        chain, error = _verified_chain(self._namesakes, shown, connection.passed)
-        return self._why_revoked(chain) if chain else _refusal(shown, _meaning(error))
+        connection.chain = connection.passed
+        if connection.needs_namesake:
+            connection.chain, error = _verified_chain(self._namesakes, shown, connection.passed)
+            if not connection.chain:
+                return _refusal(shown, _meaning(error))
+        return self._why_revoked(connection.chain) or connection.why_revoked()
+
+    def _has_list_for(self, chain: Sequence[crypto.X509]) -> bool:
+        """Whether a list has the name of a CA in the chain, and is not that of a trusted namesake."""
+        cas = [each.to_cryptography() for each in chain[1:]] if self._lists else []
+        named = ((ca, each) for ca in cas for each in self._lists if each.issuer == ca.subject)
+        return any(each.is_of(ca) or not any(map(each.is_of, self._trusted)) for ca, each in named)
 
     def _why_revoked(self, chain: Sequence[crypto.X509]) -> str:
-        if not self._lists and self._points is None:
+        if self._points is None and not self._has_list_for(chain):
             return ""
         for issuer, shown in pairwise(reversed(chain)):
             certificate = shown.to_cryptography()

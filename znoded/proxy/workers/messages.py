@@ -16,6 +16,7 @@ from twisted.python.failure import Failure
 
 from znoded.config import Config
 from znoded.net.reactor.interface import Reactor
+from znoded.net.tls.revocation import RevocationList
 from znoded.status.worker_report import Lists, Report
 
 #: The descriptors at which a worker finds its `Channel`, its `Mailbox` and the shared memory.
@@ -33,6 +34,8 @@ class Start(NamedTuple):
     member_number: int
     mark: int
     log_level: str
+    #: Those in force, by their files, which may be missing or damaged by now.
+    revocation_lists: dict[str, list[RevocationList]]
 
 
 class Settings(NamedTuple):

@@ -20,6 +20,7 @@ from znoded.config.inherited import settings_of
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.tls.shared_lists import revocations_of
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.listener import proxy_acceptor
 from znoded.proxy.feed.wire import WORKER
@@ -194,7 +195,8 @@ class Pool:
         log.info("started worker {worker} as process {pid}", worker=slot.number, pid=child.pid)
         child.mailbox.start_reading(self._reactor, partial(self._dialled, child))
         config = replace(self._config, auth=replace(self._config.auth, sasl_users=self._settings.sasl_users))
-        child.send(Start(config, self._cells[0].state.number, mark, self._settings.log_level))
+        lists = revocations_of(self._reactor).by_file()
+        child.send(Start(config, self._cells[0].state.number, mark, self._settings.log_level, lists))
 
     def _restart_later(self, slot: _Slot, what: str) -> None:
         slot.is_new = False

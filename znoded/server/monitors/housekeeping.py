@@ -7,6 +7,7 @@ from functools import partial
 from twisted.internet.interfaces import IDelayedCall
 
 from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
+from znoded.net.tls.shared_lists import revocations_of
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.limiter import Limiter
@@ -45,7 +46,6 @@ class Housekeeping:
         self._ages: Ages
         self._next_sweep_step: IDelayedCall | None = None
         self._wall_offset_ms = 0  # from the monotonic clock, at the start
-        state.tree.history.log.aged_revision = -1  # no age is known before `start`
         tree = state.config.tree
         self._timers = (
             (looping_call(reactor, self._end_delays), DELAYS_LOOK_S),
@@ -61,6 +61,7 @@ class Housekeeping:
         self._ages = Ages(self._state.tree.zxid, now_ms, 0 if self._backend.standalone else SKEW_MS)
         for timer, interval_s in self._timers:
             timer.start(interval_s, now=False)
+        self._sample_ages()
         self._look_at_tree()
 
     def stop(self) -> None:
@@ -79,13 +80,18 @@ class Housekeeping:
             self._propose_sweeps(over)
 
     def _sample_ages(self) -> None:
-        """Every member samples, so that the next leader knows the age of each TTL node without trusting a clock."""
+        """Sample the applied zxid, and expire the history.
+
+        Every member samples, so that the next leader knows the age of each TTL node without trusting a clock.
+        """
         state = self._state
         ages = self._ages
         now_ms = state.monotonic_ms()
         ages.sample(state.tree.zxid, now_ms)
         aged = ages.newest_older_than(state.config.history.retention_ms, now_ms)
-        state.tree.history.log.aged_revision = max(aged, ages.recovered_zxid) if self._backend.standalone else aged
+        if self._backend.standalone:
+            aged = max(aged, ages.recovered_zxid)
+        state.tree.history.expire(max(wall_ms(), state.tree.time_ms), aged)
 
     def _sweep(self) -> None:
         """Begin a round, unless the last one goes on."""
@@ -117,6 +123,7 @@ class Housekeeping:
         state = self._state
         state.client_log.end_period()
         self._limiter.report()
+        revocations_of(self._reactor).close_revoked()
         self._look_at_tree()
         for connection in state.admission.overstayed(state.monotonic_ms()):
             if connection.has_ended:

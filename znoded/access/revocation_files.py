@@ -1,0 +1,46 @@
+"""Finds the revocation lists of a configuration: each `crl`, and the file ca.crl beside each CA file."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Mapping
+
+from znoded.access.tls import settings_of
+from znoded.config import Config
+from znoded.config.tls_tables import TlsTable
+from znoded.net.reactor.interface import Reactor
+from znoded.net.tls.key_stores import TlsFilesError
+from znoded.net.tls.revocation import LIST_FILE, RevocationList, read_lists
+from znoded.net.tls.shared_lists import revocations_of
+
+
+def start_revocations(config: Config, reactor: Reactor) -> None:
+    """Put the lists in force at the first start of a member or proxy in this process. Raises TlsFilesError."""
+    if not revocations_of(reactor).by_file():
+        follow_lists(config, reactor, read_list_files(config))
+
+
+def follow_lists(config: Config, reactor: Reactor, files: Mapping[str, list[RevocationList]]) -> None:
+    """Put these lists in force, and reload their files from now on."""
+    downloads = any(table.crl_distribution_points for table in config.all_tls_tables)
+    revocations_of(reactor).follow(files, downloads, time.monotonic)
+
+
+def read_list_files(config: Config) -> dict[str, list[RevocationList]]:
+    """The lists by their files, which need not all exist. Raises TlsFilesError."""
+    files = {path: read_lists(path) for path in {table.crl for table in config.all_tls_tables} if path}
+    for table in config.all_tls_tables:
+        if table.trusted and not files.get(path := os.path.join(os.path.dirname(table.trusted), LIST_FILE)):
+            files[path] = _beside_ca(path, table)
+    return files
+
+
+def _beside_ca(path: str, table: TlsTable) -> list[RevocationList]:
+    """Beside a CA that znoded did not make, an unusable file may be another program's, and stops no start."""
+    try:
+        return read_lists(path) if os.path.exists(path) else []
+    except TlsFilesError as error:
+        if any(ca.subject.rfc4514_string().startswith("CN=znoded ") for ca in settings_of(table).read_trusted()):
+            raise TlsFilesError(f"{error}; copy it again from the directory of `znoded certs`") from error
+        return []

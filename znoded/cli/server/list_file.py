@@ -1,0 +1,50 @@
+"""The content of ca.crl, as `znoded certs --revoke` writes it: one standard CRL for each CA."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from znoded.certificates import BACKDATED, Pair
+from znoded.net.tls.revocation import RevocationList, key_id
+
+
+def with_revoked(
+    lists: Sequence[RevocationList], ca: Pair, revoked: Iterable[x509.Certificate]
+) -> list[RevocationList]:
+    """Merge the lists of a CA into one that also revokes the keys of these certificates, and ends with the CA."""
+    now = datetime.now(UTC)
+    own = [each for each in lists if each.is_of(ca.certificate)]
+    # Of two entries for one certificate, the one with a key stays.
+    old = sorted((entry for each in own for entry in each.parsed), key=_has_key)
+    entries = {entry.serial_number: entry for entry in old}
+    for certificate in revoked:
+        entry = x509.RevokedCertificateBuilder(certificate.serial_number, now - BACKDATED)
+        entries[certificate.serial_number] = entry.add_extension(key_id(certificate), critical=False).build()
+    builder = x509.CertificateRevocationListBuilder(
+        ca.certificate.subject,
+        now - BACKDATED,
+        ca.certificate.not_valid_after_utc,
+        revoked_certificates=list(entries.values()),
+    )
+    number = x509.CRLNumber(max((each.number for each in own), default=0) + 1)
+    for extension in number, x509.AuthorityKeyIdentifier.from_issuer_public_key(ca.key.public_key()):
+        builder = builder.add_extension(extension, critical=False)
+    return [RevocationList(builder.sign(ca.key, hashes.SHA256())), *(each for each in lists if each not in own)]
+
+
+def _has_key(entry: x509.RevokedCertificate) -> bool:
+    return any(extension.oid == x509.SubjectKeyIdentifier.oid for extension in entry.extensions)
+
+
+def lists_pem(lists: Iterable[RevocationList]) -> bytes:
+    """Write the lists, each below a line for each of its keys. By those lines, install.sh tells which is newer."""
+    content = b""
+    for each in lists:
+        content += "".join(f"Revoked key {key.hex()}\n" for key in sorted(each.keys)).encode()
+        content += each.parsed.public_bytes(Encoding.PEM)
+    return content
