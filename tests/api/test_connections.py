@@ -167,7 +167,7 @@ def test_an_internal_error_shows_no_traceback(house: ApiHouse, monkeypatch: pyte
     def fail(*_: object) -> None:
         raise ZeroDivisionError("secret")
 
-    monkeypatch.setattr(type(house.member.tree.history), "node_at", fail)
+    monkeypatch.setattr(type(house.member.tree.history), "present", fail)
     status, content = house.ask("get", {"key": "/"})
     assert (status, content["error"]["code"]) == (500, "internal")
     assert "secret" not in json.dumps(content)

@@ -39,13 +39,11 @@ def test_a_clock_that_jumps_ahead_drops_no_young_history() -> None:
     house = World(TreeOptions(history_retention_ms=1000))
     history, client = house.tree.history, house.session()
     history.log.block_changes = history.log.segment_bytes = 1
-    history.log.aged_revision = 0
     for number in range(5):
         client.create(b"/n%d" % number)
     house.now_ms += YEAR_MS
     client.create(b"/late")
-    house.tree.take_changes()
+    history.expire(house.now_ms, 0)
     assert history.oldest == 0
-    history.log.aged_revision = 4
-    house.tree.take_changes()
+    history.expire(house.now_ms, 4)
     assert history.oldest == 4

@@ -250,8 +250,9 @@ def test_changes_older_than_the_retention_go_with_the_next_checkpoint() -> None:
     house.now_ms += 11_000
     for _ in range(5_000):
         client.set(b"/a")
+    house.tree.history.expire(house.now_ms, house.tree.zxid)
     store(house, checkpoint)
-    assert old - 3_000 < house.tree.history.oldest <= old, "whole segments go at once"
+    assert house.tree.history.oldest == old
     assert value_at(house.tree.history, b"/a", house.tree.history.oldest) is not None
 
 
@@ -261,6 +262,7 @@ def test_a_clock_that_is_set_back_drops_nothing() -> None:
     oldest = house.tree.history.oldest
     house.now_ms -= 1_000_000
     client.set(b"/a")
+    house.tree.history.expire(house.now_ms, house.tree.zxid)
     store(house, checkpoint)
     assert house.tree.history.oldest == oldest
 
@@ -417,7 +419,7 @@ def test_what_no_segment_has_yet_goes_when_it_is_older_than_the_retention() -> N
     begin = house.tree.history.oldest
     house.now_ms += 20_000
     client.set(b"/a")
-    house.tree.take_changes()
+    house.tree.history.expire(house.now_ms, house.tree.zxid)
     assert house.tree.history.oldest > begin
 
 

@@ -83,6 +83,10 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         self.client.set(path, data)
         self.remember()
 
+    @rule(young=st.integers(0, 40))
+    def expire(self, young: int) -> None:
+        self.house.tree.history.expire(1 << 62, self.house.tree.zxid - young)
+
     @rule()
     def pack_ahead(self) -> None:
         self.house.tree.history.log.pack_ahead()

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial
 from http import HTTPStatus
 
 from znoded.admin.sessions import session_text
 from znoded.admin.znodes import version_fields
 from znoded.http.errors import RouteError
-from znoded.http.reads import Reads, history_errors, may_read_version
+from znoded.http.reads import Reads, history_errors
 from znoded.http.route import Answer, Call
 from znoded.net.reactor.interface import wall_ms
-from znoded.tree.acl import Identities
 from znoded.tree.history.authors import decode_author
-from znoded.tree.history.block import Block, ChangeKind
-from znoded.tree.history.history import PastNode
+from znoded.tree.history.block import CREATED, Block, ChangeKind
 from znoded.tree.history.log import NEWEST
+from znoded.tree.history.rights import PastRights, Version
 from znoded.tree.history.segment import OF_CHILDREN, first_revision
-from znoded.tree.tree import Tree
 
 PAGE_CHANGES = 100
 PAGE_CHANGES_MOST = 1_000
@@ -65,10 +61,7 @@ class Changes:
     def _until_ms(self, revision: int | None, now_ms: int) -> int | None:
         if revision is None or not self._tree.history.oldest <= revision <= self._tree.zxid:
             return None
-        for block in self._tree.history.log.blocks_after(revision):
-            if (place := block.first_after(revision)) < len(block.kinds):
-                return block.time_ms(place)
-        return now_ms
+        return self._tree.history.next_change_ms(revision) or now_ms
 
     async def history(self, call: Call) -> Answer:
         """A page of changes, newest first."""
@@ -84,9 +77,10 @@ class Changes:
         self._reads.require_role(path, identities)
         history, revision = tree.history, tree.zxid
         oldest = max(history.oldest, tree.moves.oldest_revision(path))
-        before = before or revision + 1
-        page = _Page(path, partial(may_see, tree, identities=identities), before, limit, call.is_operator)
+        before = min(before or revision + 1, revision + 1)
         with history_errors():
+            rights = await self._reads.past_rights(identities, [(path, oldest)])
+            page = _Page(path, rights, before, limit, call.is_operator)
             touches = history.log.touches_of(path, oldest)
             for key in reversed(dict.fromkeys(touch.key for touch in touches if touch.how != OF_CHILDREN)):
                 if key == NEWEST or first_revision(key) < before:
@@ -108,11 +102,9 @@ class Changes:
 class _Page:
     """One page of a znode's changes, newest first. It ends between two revisions."""
 
-    def __init__(
-        self, path: bytes, may_see: Callable[[Block, int], bool], before: int, limit: int, is_operator: bool
-    ) -> None:
+    def __init__(self, path: bytes, rights: PastRights, before: int, limit: int, is_operator: bool) -> None:
         self._path = path
-        self._may_see = may_see
+        self._rights = rights
         self._is_operator = is_operator
         self._limit = limit
         self._size_bytes = 0
@@ -136,7 +128,7 @@ class _Page:
                 self.is_full = True
                 return
             self.last_revision = block.revisions[place]
-            if not self._may_see(block, place):
+            if not may_see(self._rights, block, place):
                 self.hidden += 1
                 continue
             if len(self.changes) == MAX_LISTED:
@@ -146,13 +138,15 @@ class _Page:
             self.changes.append(change_fields(block, place, self._is_operator))
 
 
-def may_see(tree: Tree, block: Block, place: int, identities: Identities) -> bool:
-    """Whether these identities may read a znode as it was before a change, and after it."""
-    path, acl = block.paths[place], block.acl(place)
-    if acl is None and path not in tree.acls:
-        return tree.roles_let_read(path, identities)
-    versions = block.before(place), block.after(place)
-    return all(may_read_version(tree, PastNode(path, node, acl), identities) for node in versions)
+def version_of(block: Block, place: int) -> Version:
+    """The older of the versions that a change shows."""
+    revision = block.revisions[place]
+    return block.paths[place], revision if block.kinds[place] == CREATED else revision - 1
+
+
+def may_see(rights: PastRights, block: Block, place: int) -> bool:
+    """Whether a znode may be read as it was before a change, and after it."""
+    return rights.allow(*version_of(block, place), block.acl(place))
 
 
 def change_fields(block: Block, place: int, is_operator: bool) -> Answer:

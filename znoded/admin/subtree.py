@@ -6,15 +6,14 @@ import json
 import posixpath
 from collections.abc import Sequence
 
+from znoded.admin.changes import may_see, version_of
 from znoded.admin.znodes import known_identities, znode_fields
 from znoded.http.errors import bad_request
-from znoded.http.reads import SLICE_ZNODES, Reads, history_errors, may_read_version
+from znoded.http.reads import SLICE_ZNODES, Reads, history_errors
 from znoded.http.route import Answer, Call
 from znoded.tree.acl import Identities, size_bytes
-from znoded.tree.history.block import DELETED
-from znoded.tree.history.history import PastNode
+from znoded.tree.history.block import DELETED, Block
 from znoded.tree.paths import check_path, parent_of
-from znoded.tree.tree import Tree
 from znoded.tree.znode import created_count, parsed_stat
 
 PAGE_ZNODES = 1_000
@@ -40,8 +39,8 @@ class Subtree:
 
     async def _page(self, call: Call, root: bytes, revision: int, limit: int) -> Answer:
         reads, identities = self._reads, call.viewer.identities
-        reads.znode(root, identities, revision)
-        listing, known = _Listing(self._tree, root, revision, identities), known_identities(call)
+        await reads.znode_at(root, identities, revision)
+        listing, known = _Listing(reads, root, revision, identities), known_identities(call)
         page: list[Answer] = []
         answer = {"path": root.decode(), "revision": revision, "znodes": page}
         page_bytes = 0
@@ -50,16 +49,18 @@ class Subtree:
         while reached is not None:
             with history_errors():
                 nodes, reached, unsorted = self._tree.history.range_slice(root, revision, reached, SLICE_ZNODES, wide)
+                readable = await reads.readable(nodes, identities, revision)
                 for found in nodes:
-                    if listing.hidden_at(parent_of(found.path)) is not None:
+                    if await listing.hidden_at(parent_of(found.path)) is not None:
                         continue
                     if len(page) == limit or page_bytes >= PAGE_BYTES:
                         return {**answer, "more": True}
-                    is_shown = listing.shows(found)
+                    is_shown = found.path in readable
+                    listing.note(found.path, is_shown)
                     fields = znode_fields(self._tree, found, identities, known) if is_shown else {"denied": True}
                     page.append({"path": found.path.decode(errors="replace"), **fields})
                     page_bytes += len(found.path) + (len(found.node) + size_bytes(found.acl or ())) * is_shown
-                if nodes and reached == nodes[-1].path and (hidden := listing.hidden_at(parent_of(reached))):
+                if nodes and reached == nodes[-1].path and (hidden := await listing.hidden_at(parent_of(reached))):
                     reached = hidden + b"/\xff"
             if unsorted is not None:
                 wide[unsorted] = await reads.sorted_children(unsorted, revision)
@@ -85,33 +86,36 @@ class Subtree:
                     continue
                 if block.revisions[-1] <= after:
                     break
-                for place in () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds)):
-                    if block.kinds[place] != DELETED or (path := block.paths[place]) not in paths:
-                        continue
-                    deleted = PastNode(path, block.before(place), block.acl(place))
-                    known = highest.get(path.decode(), 0)
-                    if (counter := created_count(parsed_stat(deleted.node))) and known is not None:
-                        is_shown = may_read_version(tree, deleted, identities)
-                        highest[path.decode()] = max(known, counter) if is_shown else None
+                counters = _deleted_counters(block, paths, max(after, tree.history.oldest))
+                rights = await self._reads.past_rights(identities, (version_of(block, place) for place in counters))
+                for place, counter in counters.items():
+                    path = block.paths[place].decode()
+                    if (known := highest.get(path, 0)) is not None:
+                        highest[path] = max(known, counter) if may_see(rights, block, place) else None
         return {"counters": highest, "oldest_revision": tree.history.oldest}
+
+
+def _deleted_counters(block: Block, paths: set[bytes], after: int) -> dict[int, int]:
+    """By place, the sequence counters above 0 that these paths were deleted with after a revision."""
+    places = () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds))
+    deletions = (place for place in places if block.kinds[place] == DELETED and block.paths[place] in paths)
+    return {place: counter for place in deletions if (counter := created_count(parsed_stat(block.before(place))))}
 
 
 class _Listing:
     """What a viewer finds by listing from `root`, which it may read."""
 
-    def __init__(self, tree: Tree, root: bytes, revision: int, identities: Identities) -> None:
-        self._tree = tree
+    def __init__(self, reads: Reads, root: bytes, revision: int, identities: Identities) -> None:
+        self._reads = reads
         self._revision = revision
         self._identities = identities
         self._hidden_at: dict[bytes, bytes | None] = {root: None}
 
-    def shows(self, found: PastNode) -> bool:
-        """Whether a znode may be read, given that its parent may."""
-        is_shown = may_read_version(self._tree, found, self._identities)
-        self._hidden_at[found.path] = None if is_shown else found.path
-        return is_shown
+    def note(self, path: bytes, is_shown: bool) -> None:
+        """Remember whether a znode may be read, given that its parent may."""
+        self._hidden_at[path] = None if is_shown else path
 
-    def hidden_at(self, path: bytes) -> bytes | None:
+    async def hidden_at(self, path: bytes) -> bytes | None:
         """The topmost znode from the root down to `path` that may not be read."""
         unknown = []
         while path not in self._hidden_at:
@@ -120,8 +124,10 @@ class _Listing:
         hidden = self._hidden_at[path]
         for path in reversed(unknown):
             if hidden is None:
-                found = self._tree.history.node_at(path, self._revision)
-                hidden = None if found and self.shows(found) else path
+                found = self._reads.tree.history.node_at(path, self._revision)
+                hidden = (
+                    None if found and await self._reads.readable([found], self._identities, self._revision) else path
+                )
             self._hidden_at[path] = hidden
         return hidden
 

@@ -8,21 +8,29 @@ page to leave those out.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from functools import partial
 from operator import itemgetter
 
-from znoded.admin.changes import PAGE_BYTES, PAGE_CHANGES, PAGE_CHANGES_MOST, author_fields, change_fields, may_see
+from znoded.admin.changes import (
+    PAGE_BYTES,
+    PAGE_CHANGES,
+    PAGE_CHANGES_MOST,
+    author_fields,
+    change_fields,
+    may_see,
+    version_of,
+)
 from znoded.admin.znodes import known_identities, znode_fields
 from znoded.http.errors import bad_request
 from znoded.http.reads import Reads, history_errors
 from znoded.http.route import Answer, Call
-from znoded.tree.acl import READ, SUPER, Acls, Identities, allowed, size_bytes
+from znoded.tree.acl import SUPER, Acls, Identities, size_bytes
 from znoded.tree.history.block import CREATED, DELETED, NOBODY, Block
 from znoded.tree.history.history import Compacted, PastNode
+from znoded.tree.history.rights import PastRights
 from znoded.tree.paths import parent_of
-from znoded.tree.tree import Tree
 from znoded.tree.znode import aversion_of, czxid_of, parsed_stat
 
 #: Fewer deletions than this are listed one by one.
@@ -64,9 +72,9 @@ class SubtreeChanges:
     async def _page(self, call: Call, path: bytes, cursor: bytes, limit: int) -> Answer:
         reads, tree = self._reads, self._reads.tree
         reads.require_role(path, call.viewer.identities)
-        history, revision, below = tree.history, tree.zxid, path.rstrip(b"/") + b"/"
+        history, revision = tree.history, tree.zxid
         start, taken, *listed = map(int, cursor.split(b",")) if cursor else (revision, 0)
-        rights = _Rights(tree, path, call.viewer.identities)
+        rights = _Rights(reads, path, call.viewer.identities)
         after, has_hidden = call.number("deleted_after"), False
         folds, fields = call.text("fold") != b"false", partial(self._fields, call)
         with history_errors():
@@ -84,16 +92,12 @@ class SubtreeChanges:
                 if block is not None:
                     if after is not None and block.revisions[-1] <= after:
                         break
-                    for place in page.places(block, max(history.oldest, after or 0)):
-                        changed = block.paths[place]
-                        if changed == path or changed.startswith(below):
-                            is_shown = rights.show(block, place)
-                            is_selected = after is None or _deletes_persistent(block, place)
-                            has_hidden |= is_selected and not is_shown
-                            if is_selected and is_shown:
-                                page.add(block, place)
-                        if rights.is_turn_over():
-                            await reads.pause()
+                    places = page.places(block, max(history.oldest, after or 0))
+                    async for place, is_shown in rights.verdicts(block, places):
+                        is_selected = after is None or _deletes_persistent(block, place)
+                        has_hidden |= is_selected and not is_shown
+                        if is_selected and is_shown:
+                            page.add(block, place)
                 if page.is_done:
                     break
                 await reads.pause()
@@ -120,38 +124,61 @@ def _deletes_persistent(block: Block, place: int) -> bool:
 
 
 class _Rights:
-    """A change is shown if the viewer could read it, and could have listed its way there from the root at that time.
+    """A change is shown if the viewer may read it, and may list its way there from the root at that revision.
 
     It sees the changes newest first, so each tells the ACL that its znode had until then.
     """
 
-    def __init__(self, tree: Tree, root: bytes, identities: Identities) -> None:
-        self._tree = tree
+    def __init__(self, reads: Reads, root: bytes, identities: Identities) -> None:
+        self._reads = reads
+        self._tree = reads.tree
         self._root = root
         self._identities = identities
         self._parent_acls: dict[bytes, Acls | None] = {}
         self._work = 0
 
-    def show(self, block: Block, place: int) -> bool:
-        if SUPER in self._identities:
-            return True
+    async def verdicts(self, block: Block, places: range) -> AsyncIterator[tuple[int, bool]]:
+        """Those of the places that are in the subtree, each with whether it is shown."""
+        below = self._root.rstrip(b"/") + b"/"
+        for start in range(0, len(places), TURN_WORK):
+            part = places[start : start + TURN_WORK]
+            inside = [place for place in part if (block.paths[place] + b"/").startswith(below)]
+            await self._count_work(len(part) - len(inside))
+            rights = None if SUPER in self._identities else await self._look_up(block, inside)
+            for place in inside:
+                yield place, rights is None or self._shows(rights, block, place)
+                await self._count_work(1)
+
+    async def _look_up(self, block: Block, places: list[int]) -> PastRights:
+        """The rights to these changes and to their ancestors."""
+        versions = [version_of(block, place) for place in reversed(places)]
+        ancestors: dict[bytes, int] = {}
+        for path, revision in versions:
+            while path != self._root and (path := parent_of(path)) not in ancestors:
+                ancestors[path] = revision
+                await self._count_work(1)
+        return await self._reads.past_rights(self._identities, [*versions, *ancestors.items()])
+
+    def _shows(self, rights: PastRights, block: Block, place: int) -> bool:
         path = block.paths[place]
         if path in self._parent_acls or block.kinds[place] == DELETED:
             self._remember(path, block.acl(place))
-        return may_see(self._tree, block, place, self._identities) and self._may_find(path, block.revisions[place])
+        return may_see(rights, block, place) and self._may_find(rights, block, place)
 
-    def is_turn_over(self) -> bool:
-        self._work = self._work + 1 if self._work < TURN_WORK else 0
-        return not self._work
+    async def _count_work(self, work: int) -> None:
+        self._work += work
+        if self._work > TURN_WORK:
+            self._work = 0
+            await self._reads.pause()
 
-    def _may_find(self, path: bytes, revision: int) -> bool:
-        tree, identities = self._tree, self._identities
+    def _may_find(self, rights: PastRights, block: Block, place: int) -> bool:
+        path, revision = version_of(block, place)
         while path != self._root:
             path = parent_of(path)
-            acl = self._parent_acls[path] if path in self._parent_acls else self._acl_at(path, revision)
+            acl = self._parent_acls[path] if path in self._parent_acls else self._acl_at(path, block.revisions[place])
             self._remember(path, acl)
             self._work += 1
-            if not (tree.may_read(path, acl, identities) and allowed(tree.acls.get(path), READ, identities)):
+            if not rights.allow(path, revision, acl):
                 return False
         return True
 

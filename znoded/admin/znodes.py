@@ -31,7 +31,7 @@ class Znodes:
         path, revision = call.znode_path(), call.number("revision")
         await (self._reads.barrier() if revision is None else self._reads.past_revision(revision))
         revision = self._tree.zxid if revision is None else revision
-        return self._reads.znode(path, call.viewer.identities, revision), revision
+        return await self._reads.znode_at(path, call.viewer.identities, revision), revision
 
     async def znode(self, call: Call) -> Answer:
         """Value, Stat and ACL."""
@@ -47,12 +47,14 @@ class Znodes:
         names: list[str] = []
         size_bytes = 0
 
-        def take(child: PastNode) -> bool:
+        async def take(children: list[PastNode]) -> bool:
             nonlocal size_bytes
-            if has_room := len(names) < limit and size_bytes < PATHS_BYTES:
+            for child in children:
+                if len(names) == limit or size_bytes >= PATHS_BYTES:
+                    return False
                 names.append(child.path[len(prefix) :].decode(errors="replace"))
                 size_bytes += len(child.path) - len(prefix)
-            return has_room
+            return True
 
         async with self._reads.large_page():
             more = await self._reads.children(path, revision, prefix + call.text("after"), take)
@@ -66,10 +68,10 @@ def known_identities(call: Call) -> Identities:
 
 def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Identities) -> Answer:
     """The value, the Stat, the ACL and the kind of a znode that these identities may read, in JSON."""
-    acl = _acl(found.acl, tree.may_see_hashes(found.path, found.acl, identities), known)
+    is_admin = all(tree.may_see_hashes(found.path, acl, identities) for acl in (found.acl, tree.acls.get(found.path)))
     return {
         **version_fields(found.node),
-        "acl": acl,
+        "acl": _acl(found.acl, is_admin, known),
         "container": found.kind == CONTAINER,
         "ttl_ms": found.kind or None,
     }

@@ -193,11 +193,10 @@ class Api(Resource):
         self._backend.require_role(path, identities)
         if after is not None and after > self._backend.revision:
             raise errors.future_revision(self._backend.revision)
-        oldest = max(self._backend.history.oldest, self._backend.tree.moves.oldest_revision(path, "prefix" in asked))
-        if after is not None and after < oldest:
-            raise errors.compacted(oldest)
         if after is not None and self._backend.state.tree.jumps.is_lost(after):
             raise errors.compacted(self._backend.revision)  # no event takes back a write that is lost
+        if after is not None:
+            after = await self._feed.past.start_of(path, "prefix" in asked, after)
         form = form_of(request, asked)
         self._backend.tenants.count_stream(path, request.on_end)
         self._begin(

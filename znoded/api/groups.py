@@ -157,8 +157,8 @@ class ChangeGroup(Group):
     """Watches a key, or a key and all below it."""
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Those that may be read become a line. It is the same for all addresses, unless an ACL names one."""
-        if any(change.is_by_address for change in changes):
+        """Those that may be read become a line. If the group cannot judge one, each stream replays them."""
+        if any(change.needs_replay for change in changes):
             self.catch_up()
             return
         encoded = revision.line(self.form, changes, self.identities)

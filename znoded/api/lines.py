@@ -8,13 +8,12 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from znoded.api.items import Fields, text_of, value_of, with_text
-from znoded.http.reads import present_acl
 from znoded.login_schemes import IP
-from znoded.tree.acl import READ, Acls, Identities, allowed
+from znoded.tree.acl import Acls, Identities
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change
 from znoded.tree.tree import Tree
-from znoded.tree.znode import parsed_stat
+from znoded.tree.znode import czxid_of, parsed_stat
 
 SSE_TYPE = b"text/event-stream"
 #: The kinds of changes that are told; a change of an ACL is none.
@@ -50,36 +49,41 @@ def _names_address(acl: Acls | None) -> bool:
     return any(entry.scheme == IP.name for entry in acl or ())
 
 
+def _may_have_new_acl(tree: Tree, change: Change) -> bool:
+    """Whether the value of a change may have been protected in the moment since it was applied."""
+    live, acl = tree.nodes.get(change.path), tree.acls.get(change.path)
+    is_gone = live is None or czxid_of(live) > change.revision
+    return change.current is not None and (
+        acl not in (None, change.acl) or (is_gone and tree.history.last_acl_revision > change.revision)
+    )
+
+
 class EncodedChange:
     """A change, and its JSON, which is made once for all who are told of it."""
 
     def __init__(self, tree: Tree, change: Change) -> None:
         self._tree = tree
         self.path = change.path
-        #: A replayed event must not give away a value that is still current.
-        self._present_acl = present = present_acl(tree, change.path, change.current)
-        #: Whether all may read it.
-        self.is_open = change.acl is None and present is None and tree.roles_let_read(change.path, ())
-        #: Whether it depends on the address of who asks.
-        self.is_by_address = (
+        #: Whether all may read it, by the ACL that it had.
+        self.is_open = change.acl is None and tree.roles_let_read(change.path, ())
+        #: Whether each stream has to judge it by itself: by its address, or by an ACL that the path has got since.
+        self.needs_replay = (
             _names_address(change.acl)
-            or _names_address(present)
             or (tree.tenants is not None and tree.tenants.may_name_addresses(change.path))
+            or (change.revision < tree.zxid and _may_have_new_acl(tree, change))
         )
         self._change = change
         self._verdicts: dict[Identities, bool] = {}
         self._json: dict[bool, bytes] = {}
 
     def may_be_told(self, identities: Identities) -> bool:
-        """Whether it is an event, and one that who has these identities may read."""
+        """Whether it is an event, and its own ACL lets these identities read it."""
         change = self._change
         if self.is_open:
             return change.kind in EVENTS
         if identities not in self._verdicts:
-            self._verdicts[identities] = (
-                change.kind in EVENTS
-                and allowed(self._present_acl, READ, identities)
-                and self._tree.may_read(change.path, change.acl, identities)
+            self._verdicts[identities] = change.kind in EVENTS and self._tree.may_read(
+                change.path, change.acl, identities
             )
         return self._verdicts[identities]
 

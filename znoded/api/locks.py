@@ -100,8 +100,6 @@ class Locks:
 
     def _has_gone(self, attempt: Attempt, after: int) -> bool:
         history = self._backend.history
-        if after < history.oldest:
-            return False
         with suppress(Unreadable):
             for block in map(
                 history.log.block, history.log.blocks_about([attempt.wish.lock], after, CATCH_UP_BYTES) or ()

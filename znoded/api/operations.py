@@ -17,7 +17,6 @@ from znoded.api.waiting import PATIENCE_S
 from znoded.config.memory import buffer_bytes
 from znoded.feature_level import Level
 from znoded.http.errors import RouteError
-from znoded.http.reads import may_read_version
 from znoded.jute.ops import CreateFlags
 from znoded.login_schemes import IP
 from znoded.tree.acl import Identities
@@ -88,28 +87,29 @@ class Operations:
     async def get(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """One key, now or as it was."""
         told = await self._read(asked, allowance)
-        past = self._readable(asked, told, identities)
+        past = await self._readable(asked, told, identities)
         allowance.spend(len(past.node))
         return {"item": item_of(past.path, past.node), **told}
 
     async def list(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
         """A page of the children of a key, now or as they were."""
         told = await self._read(asked, allowance)
-        count = parsed_stat(self._readable(asked, told, identities).node).num_children
+        count = parsed_stat((await self._readable(asked, told, identities)).node).num_children
         parent, after = asked["key"].encode(), asked.get("after", "").encode()
         page = _Page(asked, self._page_bytes, allowance)
 
-        def take(child: PastNode) -> bool:
-            return page.take(child, may_read_version(self._reads.tree, child, identities))
+        async def take(children: list[PastNode]) -> bool:
+            readable = await self._reads.readable(children, identities, told["revision"])
+            return all(page.take(child, child.path in readable) for child in children)
 
         with named_errors():
             more = await self._reads.children(parent, told["revision"], after, take)
         children = [_child(path, node, asked["keys_only"]) for path, node in page.nodes.items()]
         return {"children": children, "child_count": count, "more": more, **told}
 
-    def _readable(self, asked: Fields, told: Fields, identities: Identities) -> PastNode:
+    async def _readable(self, asked: Fields, told: Fields, identities: Identities) -> PastNode:
         try:
-            return self._reads.znode(asked["key"].encode(), identities, told["revision"])
+            return await self._reads.znode_at(asked["key"].encode(), identities, told["revision"])
         except RouteError as error:
             if error.code == "no_node":
                 raise errors.not_there(asked["key"], told["revision"], told["consistency"]) from None
@@ -128,7 +128,8 @@ class Operations:
                 nodes, resume_after, unsorted = self._backend.history.range_slice(
                     prefix, told["revision"], resume_after, min(limit + 1 - len(page.nodes), SLICE_KEYS), children
                 )
-            more = not all(page.take(past) for past in nodes if may_read_version(self._reads.tree, past, identities))
+                readable = await self._reads.readable(nodes, identities, told["revision"])
+            more = not all(page.take(past) for past in nodes if past.path in readable)
             if more:
                 break
             if unsorted is not None:

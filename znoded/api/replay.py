@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Sequence
 from itertools import groupby, islice
 from operator import attrgetter
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.errors import named_errors
 from znoded.api.groups import Group
-from znoded.api.lines import EncodedChange, events_line
+from znoded.api.lines import EVENTS, EncodedChange, events_line
 from znoded.config.memory import buffer_bytes
+from znoded.http.reads import SLICE
 from znoded.net.http.backpressure import Unread
 from znoded.tree.acl import Identities
 from znoded.tree.history.history import Change, LargeRevision
+from znoded.tree.history.rights import PastRights
+from znoded.tree.paths import parent_of
+from znoded.tree.znode import last_zxid_of, mzxid_of, pzxid_of
 
 #: Changes looked at for one portion, and the bytes after which it is complete earlier.
 CHANGES = 500
@@ -36,47 +40,106 @@ class Portion(NamedTuple):
     reached: int
 
 
+#: A portion, and whether all identities are told the same in it.
+Made = tuple[Portion, bool]
+
+
 class Past:
     """What has happened, as those watch it who were not there."""
 
     def __init__(self, backend: Backend, unread: Unread) -> None:
         self._tree = backend.tree
+        self._reads = backend.reads
         self._line_limit_bytes = buffer_bytes(backend.state.config, LINE_BYTES)
-        #: Whether the line of a large revision is being made. There is memory for one at a time.
+        #: Whether a portion is being made in steps. There is memory for one at a time.
         self._is_busy = False
         self._unread = unread
         self._portions: OrderedDict[object, Portion] = OrderedDict()
+        #: For those of `portion`, the last revision at which their events were known to be readable.
+        self._checked: dict[object, int] = {}
         self._is_used = False
+
+    async def start_of(self, path: bytes, is_prefix: bool, after: int) -> int:
+        """Where a watch after a revision begins: at the history's start, if it has missed nothing until there.
+
+        Raises compacted.
+        """
+        history, moved = self._tree.history, self._tree.moves.oldest_revision(path, is_prefix)
+        oldest = max(history.oldest, moved)
+        with named_errors():
+            if after < oldest and (after < moved or await self._may_have_changed(path, is_prefix, after, oldest)):
+                raise errors.compacted(oldest)
+        return max(after, oldest)
+
+    async def _may_have_changed(self, path: bytes, is_prefix: bool, after: int, revision: int) -> bool:
+        """Whether the Stats at `revision` leave room for an event after the revision `after`."""
+        history = self._tree.history
+        found = history.node_at(path, revision)
+        if found is None:
+            parent = history.node_at(parent_of(path), revision)
+            return parent is None or pzxid_of(parent.node) > after
+        if not is_prefix:
+            return mzxid_of(found.node) > after
+        wide: dict[bytes, Sequence[bytes]] = {}
+        reached: bytes | None = b""
+        while reached is not None:
+            nodes, reached, unsorted = history.range_slice(path, revision, reached, SLICE, wide)
+            if any(last_zxid_of(each.node) > after for each in nodes):
+                return True
+            if unsorted is not None:
+                wide[unsorted] = await self._reads.sorted_children(unsorted, revision)
+            await self._reads.pause()
+        return False
 
     def portion(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, Portion]:
         """What one of the group with these identities is told of the first changes after a revision.
 
-        It yields between the steps of a large revision. Raises as `named_errors`.
+        It yields between the steps of a large revision, or of a search for ACLs. Raises as `named_errors`.
         """
         self._is_used = True
-        tenants = self._tree.tenants
-        for_all = (group.watched, after, tenants and tenants.changed_zxid, self._tree.history.last_acl_revision)
+        tenants, checked = self._tree.tenants, self._tree.zxid
+        for_all = (group.watched, after, tenants and tenants.changed_zxid)
         for_these = (*for_all, identities)
-        found = self._portions.get(for_all) or self._portions.get(for_these)
-        if found is not None:
-            return found
+        with named_errors():
+            found = self._still_readable(group, for_all) or self._still_readable(group, for_these)
+            if found is not None:
+                return found
+            made = yield from self._one_at_a_time(self._made(group, identities, after, up_to))
+        if made is None:
+            return Portion(b"", after)  # another stream may have made the same portion
+        portion, may_all_read = made
+        key = for_all if may_all_read else for_these
+        self._keep(key, portion)
+        self._checked[key] = checked
+        return portion
+
+    def _still_readable(self, group: Group, key: object) -> Portion | None:
+        """The portion that is kept under this key, unless a watched path may have got an ACL since."""
+        checked = self._checked.get(key, self._tree.zxid)
+        if checked < self._tree.zxid:
+            if self._tree.history.may_have_protected(checked, group.watches):
+                self._forget(key)
+            else:
+                self._checked[key] = self._tree.zxid
+        return self._portions.get(key)
+
+    def _one_at_a_time(self, making: Generator[None, None, Made]) -> Generator[None, None, Made | None]:
+        """Make a portion. If it takes steps while another one does, give it up and wait for that one."""
         try:
-            portion, may_all_read = self._made(group, identities, after, up_to)
-        except LargeRevision as large:
-            revision = large.revision
-        else:
-            return self._keep(for_all if may_all_read else for_these, portion)
-        if self._is_busy or after < revision - 1:
+            next(making)
+        except StopIteration as done:
+            return cast(Made, done.value)
+        if self._is_busy:
+            making.close()
             while self._is_busy:
                 yield
-            return Portion(b"", revision - 1)  # from here, another stream may have made the same portion
+            return None
         self._is_busy = True
         try:
-            with named_errors():
-                portion, may_all_read = yield from self._made_in_steps(group, identities, revision)
+            yield
+            return (yield from making)
         finally:
             self._is_busy = False
-        return self._keep(for_all if may_all_read else for_these, portion)
 
     def shared(self, key: object, make: Callable[[], Portion]) -> Portion:
         """The portion that is kept under this key, or else a new one."""
@@ -86,7 +149,7 @@ class Past:
     def _keep(self, key: object, portion: Portion) -> Portion:
         portions, room_bytes = self._portions, max(self._line_limit_bytes - len(portion.data), 0)
         while len(portions) >= PORTIONS or sum(len(each.data) for each in portions.values()) > room_bytes:
-            self._forget_oldest()
+            self._forget(next(iter(portions)))
         if portions.setdefault(key, portion) is portion:
             self._unread.hold(portion.data)
         return portion
@@ -94,12 +157,12 @@ class Past:
     def forget_unused(self) -> None:
         """Keep nothing that nobody has asked for since the last call."""
         while self._portions and not self._is_used:
-            self._forget_oldest()
+            self._forget(next(iter(self._portions)))
         self._is_used = False
 
-    def _forget_oldest(self) -> None:
-        _, portion = self._portions.popitem(last=False)
-        self._unread.release(portion.data)
+    def _forget(self, key: object) -> None:
+        self._checked.pop(key, None)
+        self._unread.release(self._portions.pop(key).data)
 
     def _skip_unwatched(self, group: Group, after: int, up_to: int) -> int:
         """A revision up to which nothing that is watched has changed.
@@ -118,55 +181,79 @@ class Past:
                 skipped = block.revisions[start + len(paths) - 1] - 1  # it may go on in the next block
         return skipped
 
-    def _made(self, group: Group, identities: Identities, after: int, up_to: int) -> tuple[Portion, bool]:
-        """A portion, and whether all identities are told the same in it. Raises LargeRevision."""
-        with named_errors():
-            begin = self._skip_unwatched(group, after, up_to)
+    def _made(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, Made]:
+        begin = self._skip_unwatched(group, after, up_to)
+        try:
             changes = self._tree.history.changes(begin, up_to, CHANGES if begin == after else SPARSE_CHANGES)
-        reached = up_to
+        except LargeRevision as large:
+            revision = large.revision
+        else:
+            return (yield from self._made_of(changes, group, identities, up_to))
+        if after < revision - 1:
+            return Portion(b"", revision - 1), True  # from there, streams share the portion
+        return (yield from self._made_in_steps(group, identities, revision))
+
+    def _made_of(
+        self, changes: list[Change], group: Group, identities: Identities, up_to: int
+    ) -> Generator[None, None, Made]:
+        """The portion of these changes, or of the first ones."""
+        told, may_all_read = yield from self._readable(
+            [each for each in changes if group.watches(each.path)], identities
+        )
         lines: list[bytes] = []
         lines_bytes = 0
-        may_all_read = True
-        for reached, of_revision in groupby(changes, attrgetter("revision")):
-            events, is_open = self._events(group, identities, of_revision)
-            may_all_read &= is_open
-            if events:
-                lines.append(events_line(group.form, reached, events))
-                lines_bytes += len(lines[-1])
-                if lines_bytes > PORTION_BYTES:
-                    break
-        return Portion(b"".join(lines), reached), may_all_read
+        for revision, of_revision in groupby(told, attrgetter("revision")):
+            lines.append(events_line(group.form, revision, self._events(group, of_revision)))
+            lines_bytes += len(lines[-1])
+            if lines_bytes > PORTION_BYTES:
+                return Portion(b"".join(lines), revision), may_all_read
+        return Portion(b"".join(lines), changes[-1].revision if changes else up_to), may_all_read
 
-    def _made_in_steps(
-        self, group: Group, identities: Identities, revision: int
-    ) -> Generator[None, None, tuple[Portion, bool]]:
-        """The portion of one large revision, and whether all identities are told the same in it."""
+    def _made_in_steps(self, group: Group, identities: Identities, revision: int) -> Generator[None, None, Made]:
+        """The portion of one large revision."""
         parts: list[bytes] = []
         line_bytes, may_all_read = 0, True
         for changes in self._tree.history.changes_of(revision, group.path, group.watches):
-            events, is_open = self._events(group, identities, reversed(changes), line_bytes)
+            told, is_open = yield from self._readable(changes[::-1], identities)
             may_all_read &= is_open
-            if events:
-                parts.append(b",".join(events))
+            if told:
+                parts.append(b",".join(self._events(group, told, line_bytes)))
                 line_bytes += len(parts[-1])
             yield
         return Portion(events_line(group.form, revision, parts[::-1]) if parts else b"", revision), may_all_read
 
-    def _events(
-        self, group: Group, identities: Identities, changes: Iterable[Change], line_bytes: int = 0
-    ) -> tuple[list[bytes], bool]:
-        """The JSON of the watched changes that these identities may read, and whether all may read them.
+    def _readable(
+        self, changes: list[Change], identities: Identities
+    ) -> Generator[None, None, tuple[list[Change], bool]]:
+        """The events among the changes that these identities may read, and whether anybody may read them all."""
+        events = [each for each in changes if each.kind in EVENTS]
+        if all(each.acl is None for each in events) and len((yield from self._allowed(events, ()))) == len(events):
+            return events, True
+        return (yield from self._allowed(events, identities)), False
 
-        `line_bytes` is what their line has already. Raises compacted if it gets too long.
-        """
-        events, may_all_read = [], True
-        for change in (each for each in changes if group.watches(each.path)):
+    def _allowed(self, events: list[Change], identities: Identities) -> Generator[None, None, list[Change]]:
+        """Those that may be read. A deletion shows no value and needs only its own ACL, or caches would keep it."""
+        tree, rights = self._tree, PastRights(self._tree, identities)
+        yield from rights.look_up((each.path, each.revision) for each in events if each.current)
+        if events:
+            tree.history.check(events[0].revision)
+        return [
+            each
+            for each in events
+            if (
+                rights.allow(each.path, each.revision, each.acl)
+                if each.current
+                else tree.may_read(each.path, each.acl, identities)
+            )
+        ]
+
+    def _events(self, group: Group, changes: Iterable[Change], line_bytes: int = 0) -> list[bytes]:
+        """Encode the changes. `line_bytes` is what their line has already. Raises compacted if it gets too long."""
+        events = []
+        for change in changes:
             if line_bytes > self._line_limit_bytes:
                 message = f"the events of revision {change.revision} take more than {self._line_limit_bytes} bytes"
                 raise errors.compacted(change.revision, message)
-            encoded = EncodedChange(self._tree, change)
-            may_all_read &= encoded.is_open
-            if encoded.may_be_told(identities):
-                events.append(encoded.json(group.form.with_text))
-                line_bytes += len(events[-1])
-        return events, may_all_read
+            events.append(EncodedChange(self._tree, change).json(group.form.with_text))
+            line_bytes += len(events[-1])
+        return events

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from heapq import merge
 from http import HTTPStatus
@@ -20,8 +20,9 @@ from znoded.http.turns import Turns
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled
 from znoded.status.server_view import AvailabilityView
-from znoded.tree.acl import READ, Acls, Identities, allowed
+from znoded.tree.acl import Identities
 from znoded.tree.history.history import Compacted, FutureRevision, PastNode
+from znoded.tree.history.rights import PastRights, Version
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES
@@ -128,22 +129,45 @@ class Reads:
         if not self.tree.roles_let_read(path, identities):
             raise _no_auth("this identity has no role in the tenant for this path", path)
 
-    def znode(self, path: bytes, identities: Identities, revision: int | None = None) -> PastNode:
-        """A znode that these identities may read, now or at a revision."""
+    def znode(self, path: bytes, identities: Identities) -> PastNode:
+        """A present znode that these identities may read."""
         tree = self.tree
         self.require_role(path, identities)
-        if revision is None:
-            revision = tree.zxid
-            found = tree.history.present(path, tree.nodes[path]) if path in tree.nodes else None
-        else:
-            with history_errors():
-                found = tree.history.node_at(path, revision)
-        if found is None:
-            message = f"no such znode at revision {revision}"
-            raise RouteError(HTTPStatus.NOT_FOUND, "no_node", message, key=path.decode(errors="replace"))
-        if not may_read_version(tree, found, identities):
+        if path not in tree.nodes:
+            raise _no_node(path, tree.zxid)
+        found = tree.history.present(path, tree.nodes[path])
+        if not tree.may_read(path, found.acl, identities):
             raise _no_auth("the znode's ACL does not let this identity read it", path)
         return found
+
+    async def znode_at(self, path: bytes, identities: Identities, revision: int) -> PastNode:
+        """A znode at a revision that these identities may read."""
+        if revision == self.tree.zxid:
+            return self.znode(path, identities)
+        self.require_role(path, identities)
+        with history_errors():
+            found = self.tree.history.node_at(path, revision)
+        if found is None:
+            raise _no_node(path, revision)
+        if not await self.readable([found], identities, revision):
+            raise _no_auth("the znode's ACL does not let this identity read it, then or since", path)
+        return found
+
+    # ---- rights
+
+    async def readable(self, nodes: Sequence[PastNode], identities: Identities, revision: int) -> set[bytes]:
+        """The paths of those znodes of a revision that these identities may read."""
+        with history_errors():
+            rights = await self.past_rights(identities, [(each.path, revision) for each in nodes])
+            self.tree.history.check(revision)
+        return {each.path for each in nodes if rights.allow(each.path, revision, each.acl)}
+
+    async def past_rights(self, identities: Identities, versions: Iterable[Version]) -> PastRights:
+        """What these identities may read of these versions. Raises as `PastRights.look_up`."""
+        rights = PastRights(self.tree, identities)
+        for _ in rights.look_up(versions):
+            await self.pause()
+        return rights
 
     async def findable(self, viewer: Viewer, paths: Iterable[bytes]) -> list[bytes]:
         """The paths that a viewer could find by listing from the root."""
@@ -158,8 +182,10 @@ class Reads:
 
     # ---- children
 
-    async def children(self, parent: bytes, revision: int, after: bytes, take: Callable[[PastNode], bool]) -> bool:
-        """Give `take` the children at a revision whose paths sort behind `after`. Returns whether it refused one.
+    async def children(
+        self, parent: bytes, revision: int, after: bytes, take: Callable[[list[PastNode]], Awaitable[bool]]
+    ) -> bool:
+        """Give `take` slices of the children at a revision behind the path `after`. Returns whether it refused any.
 
         It is a range read that skips the descendants of each child. The caller has checked READ on the parent.
         """
@@ -169,7 +195,7 @@ class Reads:
         while reached is not None:
             with history_errors():
                 nodes, reached, unsorted = self.tree.history.range_slice(parent, revision, reached, SLICE_ZNODES, wide)
-            if not all(take(child) for child in nodes if child.path.find(b"/", start) < 0):
+            if not await take([child for child in nodes if child.path.find(b"/", start) < 0]):
                 return True
             if unsorted is not None:
                 wide[unsorted] = await self.sorted_children(parent, revision) if unsorted == parent else ()
@@ -221,21 +247,9 @@ def first_paths(paths: Iterable[bytes], limit: int) -> list[bytes]:
     return first[: bisect_left(list(accumulate(map(len, first))), PATHS_BYTES) + 1]
 
 
-def present_acl(tree: Tree, path: bytes, node: bytes | None) -> Acls | None:
-    """The znode's present ACL if it still has the value of `node`, a past version; otherwise None, the open ACL."""
-    acl = tree.acls.get(path)
-    return acl if acl is not None and node and has_same_value(node, tree.nodes[path]) else None
-
-
 def has_same_value(node: bytes, other: bytes) -> bool:
     """Whether two znodes have equal values. Neither is copied."""
     return node is other or (len(node) == len(other) and other.startswith(memoryview(node)[4:-STAT_BYTES], 4))
-
-
-def may_read_version(tree: Tree, version: PastNode, identities: Identities) -> bool:
-    """A version needs READ by the ACL that it had. While its value is current, it needs it by the present ACL too."""
-    path, node, acl, _ = version
-    return tree.may_read(path, acl, identities) and allowed(present_acl(tree, path, node), READ, identities)
 
 
 @contextmanager
@@ -251,6 +265,11 @@ def history_errors() -> Iterator[None]:
         raise RouteError(HTTPStatus.BAD_REQUEST, "future_revision", message, revision=error.current) from error
     except Unreadable as error:
         raise unavailable("the history is busy; retry") from error
+
+
+def _no_node(path: bytes, revision: int) -> RouteError:
+    message = f"no such znode at revision {revision}"
+    return RouteError(HTTPStatus.NOT_FOUND, "no_node", message, key=path.decode(errors="replace"))
 
 
 def _no_auth(message: str, path: bytes) -> RouteError:

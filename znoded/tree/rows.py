@@ -45,14 +45,14 @@ def _encoded(table: bytes, values: Mapping[bytes, V], encode: Callable[[V], byte
 def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
     """Newest first, so that the history simply begins later if a stored segment is dropped before it is read."""
     history = tree.history
-    segments, blocks = history.log.kept()
+    (segments, blocks), oldest = history.log.kept(), history.oldest
 
     def rows() -> Iterator[Row]:
         room_bytes = limit_bytes
         while blocks:
             block = blocks.pop()
             if room_bytes < 0:
-                yield from _history_begins_after(block)
+                yield from _history_begins_after(block, oldest)
                 return
             room_bytes -= block.size_bytes
             yield TAIL, block.key, block.data
@@ -61,7 +61,7 @@ def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
             stored = history.log.read_stored(BLOCKS, segment.key, _WHOLE) if room_bytes >= 0 else None
             directory = stored and history.log.read_stored(DIRECTORIES, segment.key, _WHOLE)
             if not stored or not directory:
-                yield from _history_begins_after(segment)
+                yield from _history_begins_after(segment, oldest)
                 return
             yield BLOCKS, segment.key, stored
             yield DIRECTORIES, segment.key, directory
@@ -70,6 +70,6 @@ def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
     return rows()
 
 
-def _history_begins_after(last: Segment | TailBlock) -> Iterator[Row]:
-    yield tables.META, tables.HISTORY_OLDEST, LONG.pack(last.last_revision)
+def _history_begins_after(last: Segment | TailBlock, oldest: int) -> Iterator[Row]:
+    yield tables.META, tables.HISTORY_OLDEST, LONG.pack(max(last.last_revision, oldest))
     yield tables.META, tables.HISTORY_TIME, LONG.pack(last.last_time_ms)

@@ -223,7 +223,7 @@ def restore_changes(tree: Tree, changes: Changes) -> None:
     dirty.sessions.update(LONG.unpack(key)[0] for key in changes[SESSIONS])
     dirty.parent_bytes += sum(len(node or b"") for path, node in changes[NODES].items() if path in tree.children)
     tree.history.log.restore()
-    items = chain.from_iterable(changes[table].items() for table in COMPARED)
+    items = chain.from_iterable(changes[table].items() for table in (*COMPARED, META))
     tree.dirty_bytes += sum(len(key) + len(value or b"") for key, value in items)
 
 

@@ -215,6 +215,13 @@ class Block:
         value: int | None = self._lifetimes[place]
         return value
 
+    def with_acl(self, kind: int) -> Iterator[tuple[int, Acls]]:
+        """The place and the ACL of each change of this kind whose ACL is not the open one, the last one first."""
+        place = len(self.kinds)
+        while (place := self.kinds.rfind(kind, 0, place)) >= 0:
+            if (acl := self.acl(place)) is not None:
+                yield place, acl
+
     def touched(self) -> Touched:
         """The paths whose znodes changed, their children included."""
         if self.kinds.count(DATA_CHANGED) == len(self.kinds):

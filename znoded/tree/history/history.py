@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from heapq import heappop, heappush, heapreplace, merge
 from itertools import chain, groupby
 from operator import attrgetter
@@ -16,8 +17,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.feature_level import Level
 from znoded.jute.ops import Perm
+from znoded.jute.primitives import LONG
 from znoded.tree.acl import Acls, Identities, allowed, size_bytes
-from znoded.tree.history.block import DELETED, NOBODY, Block, ChangeKind, with_end
+from znoded.tree.history.block import CREATED, DELETED, NOBODY, Block, ChangeKind, with_end
 from znoded.tree.history.log import HistoryLog
 from znoded.tree.history.segment import ABSENT, CHANGED, OF_CHILDREN, ReadStored, Touch, Unreadable, first_revision
 from znoded.tree.memory import spare_bytes
@@ -43,6 +45,8 @@ STEP_CHANGES = 500
 CATCH_UP_BYTES = 64 * 1024 * 1024
 #: How far back deletions are looked for, which a client may ask for again and again.
 LOOK_BACK_BYTES = 8 * 1024 * 1024
+#: So many blocks are searched for new znodes with an ACL.
+RECENT_BLOCKS = 4
 _BEHIND_SLASH = b"0"
 #: Above so many children, a range needs them sorted: sorting them takes longer than a slice may.
 WIDE = 2_000
@@ -169,12 +173,27 @@ class History:
 
     # ---- times
 
+    def expire(self, now_ms: int, aged_revision: int) -> None:
+        """End the retention, see `HistoryLog.expire`, and leave the next checkpoint something to store."""
+        oldest = self.oldest
+        with suppress(Unreadable):  # the next call goes on
+            self.log.expire(now_ms, aged_revision)
+        if self.oldest > oldest:
+            self._tree.dirty_bytes += LONG.size
+
     def oldest_time_ms(self) -> int:
         """Since when the tree is known."""
-        first = next(self.log.blocks_after(self.oldest), None)
-        if first is None:
+        first_ms = self.next_change_ms(self.oldest)
+        if first_ms is None:
             return self.log.dropped_time_ms or self._tree.time_ms
-        return min(self.log.dropped_time_ms or first.time_ms(0), first.time_ms(0))
+        return min(self.log.dropped_time_ms or first_ms, first_ms)
+
+    def next_change_ms(self, revision: int) -> int | None:
+        """When the tree first changed after a revision that is kept; None if it has not."""
+        for block in self.log.blocks_after(revision):
+            if (place := block.first_after(revision)) < len(block.kinds):
+                return block.time_ms(place)
+        return None
 
     def revision_at(self, time_ms: int) -> int:
         """The revision just before the first change that was made after `time_ms`, which is not too old."""
@@ -188,7 +207,7 @@ class History:
 
     def node_at(self, path: bytes, revision: int) -> PastNode | None:
         """The znode at `revision`, None if it was not there. Raises Compacted, FutureRevision."""
-        self._check(revision, self._tree.moves.oldest_revision(path))
+        self.check(revision, self._tree.moves.oldest_revision(path))
         live = self._tree.nodes.get(path)
         if live is not None and self._is_unchanged(live, revision):
             return self.present(path, live)
@@ -198,7 +217,8 @@ class History:
         """A znode with the ACL and the kind that its path has now."""
         return PastNode(path, node, self._tree.acls.get(path), self._tree.kinds.get(path))
 
-    def _check(self, revision: int, oldest: int = 0) -> None:
+    def check(self, revision: int, oldest: int = 0) -> None:
+        """Raise Compacted or FutureRevision unless a revision can be read, and is not before `oldest`."""
         if revision < (oldest := max(oldest, self.oldest)):
             raise Compacted(oldest)
         if revision > self._tree.zxid:
@@ -248,7 +268,7 @@ class History:
         `sorted_children` has the children of znodes with more than WIDE of them, sorted, as they were at `revision` or
         at any time since: what has changed is known from the history.
         """
-        self._check(revision, self._tree.moves.oldest_revision(prefix, with_descendants=True))
+        self.check(revision, self._tree.moves.oldest_revision(prefix, with_descendants=True))
         nodes: list[PastNode] = []
         work = 0
         reached = start_after
@@ -331,8 +351,8 @@ class History:
         A portion ends with a revision, and its size in bytes is limited too: the next one begins after its last
         change, and only an empty one says that there are no more. Raises Compacted, FutureRevision, LargeRevision.
         """
-        self._check(after)
-        self._check(up_to)
+        self.check(after)
+        self.check(up_to)
         changes: list[Change] = []
         portion_bytes = 0
         for block in self.log.blocks_after(after):
@@ -363,14 +383,24 @@ class History:
                 continue
             places = range(block.first_after(revision - 1), block.first_after(revision))[::-1]
             for start in range(0, len(places), STEP_CHANGES):
-                self._check(revision - 1)  # so that a dropped block is freed
+                self.check(revision - 1)  # so that a dropped block is freed
                 wanted = (place for place in places[start : start + STEP_CHANGES] if is_wanted(block.paths[place]))
                 yield [_change(block, place, stat_of) for place in wanted]
             if block.revisions[0] < revision:
                 break
         if self._tree.nodes is not nodes:
             raise Unreadable("a snapshot has replaced the history")
-        self._check(revision - 1)
+        self.check(revision - 1)
+
+    def may_have_protected(self, after: int, is_wanted: Callable[[bytes], bool]) -> bool:
+        """Whether a wanted path may have got an ACL after a revision. It reads only a few blocks."""
+        if after < max(self.last_acl_revision, self.oldest):
+            return True
+        for count, block in enumerate(self.log.blocks_after(after)):
+            created = (place for place, _ in block.with_acl(CREATED) if block.revisions[place] > after)
+            if count == RECENT_BLOCKS or any(is_wanted(block.paths[place]) for place in created):
+                return True
+        return False
 
     def deletions_below(self, parent: bytes, revision: int) -> Iterator[Deletion] | None:
         """The deletions of children of `parent` after `revision`, the last one first, as far back as they are kept.

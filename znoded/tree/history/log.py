@@ -66,6 +66,9 @@ SEARCHED_PATHS = 16
 #: Stands for the key of the changes that are in no block yet.
 NEWEST = b""
 
+#: The ACLs that a block's znodes were deleted with, but for the open one, each with the common start of their paths.
+DeletionSummary = tuple[tuple[Acls, bytes], ...]
+
 
 def nothing_stored(table: bytes, key: bytes, part: slice) -> bytes | None:
     """The checkpoint of a tree that has none."""
@@ -93,8 +96,6 @@ class HistoryLog:
         #: Backpressure keeps the blocks in memory below this. Should they also use up `spare_bytes()`, the oldest go.
         self.memory_bytes = limit_bytes
         self._spare_bytes = spare_bytes
-        #: Later revisions are not dropped for their age, whatever their times say: a leader's clock may be wrong.
-        self.aged_revision = LAST_REVISION
         #: When a block and a segment are full.
         self.block_changes = BLOCK_CHANGES
         self.segment_bytes = min(SEGMENT_BYTES, limit_bytes // SEGMENTS_LEAST)
@@ -131,6 +132,8 @@ class HistoryLog:
         # For the next search.
         self._unpacked: OrderedDict[bytes, Block] = OrderedDict()
         self._newest_block: Block | None = None
+        #: By key, of the blocks that `PastRights` has read.
+        self.deletion_summaries: dict[bytes, DeletionSummary] = {}
 
     # ---- recording
 
@@ -253,17 +256,37 @@ class HistoryLog:
     def _is_out_of_memory(self) -> bool:
         return self._tail_bytes > self.memory_bytes + max(0, self._spare_bytes() - self._pinned_bytes)
 
-    def compact(self, now_ms: int | None = None) -> None:
-        """Drop the oldest segments while there is too much; given the time, also those beyond the retention."""
+    def expire(self, now_ms: int, aged_revision: int) -> None:
+        """End the retention of the changes that are too old. Raises Unreadable.
+
+        Those after `aged_revision` stay, whatever their times say: a leader's clock may be wrong. `oldest` becomes the
+        revision of a change, so whoever has seen the last change can still go on from it.
+        """
+
+        def is_expired(revision: int, time_ms: int) -> bool:
+            return revision <= aged_revision and time_ms < now_ms - self._retention_ms
+
+        while (last := self._oldest_end()) is not None and is_expired(last.last_revision, last.last_time_ms):
+            self._drop_oldest()
+        changes = (
+            (block.revisions[place], block.time_ms(place))
+            for block in (self.blocks_after(self.oldest) if self.oldest < aged_revision else ())
+            for place in range(block.first_after(self.oldest), len(block.kinds))
+        )
+        for revision, time_ms in takewhile(lambda change: is_expired(*change), changes):
+            self.oldest, self.dropped_time_ms = revision, time_ms
+        # Only a whole segment is deleted, so one that has an expired change takes no more.
+        if self._newest and self._newest[0][0] <= self.oldest:
+            self._close_newest()
+        if self._unsealed and first_revision(self._unsealed[0]) <= self.oldest:
+            self._seal()
+
+    def compact(self) -> None:
+        """Drop the oldest segments while there is too much."""
         while (last := self._oldest_end()) is not None and (
             self.size_bytes > self._limit_bytes
-            or last.last_revision <= self.oldest  # the rest of a revision whose beginning is dropped
+            or last.last_revision <= self.oldest  # expired, or the rest of a revision that is dropped
             or self._is_out_of_memory
-            or (
-                now_ms is not None
-                and last.last_time_ms < now_ms - self._retention_ms
-                and last.last_revision <= self.aged_revision
-            )
         ):
             self._drop_oldest()
 
@@ -294,8 +317,11 @@ class HistoryLog:
                 self._sealed_in_flight -= 1
                 self._pinned_bytes += segment.size_bytes
         self._dropped.append(segment)
+        for key in segment.keys:
+            self.deletion_summaries.pop(key, None)
         self.size_bytes -= segment.size_bytes
-        self.oldest, self.dropped_time_ms = max(self.oldest, segment.last_revision), segment.last_time_ms
+        if segment.last_revision >= self.oldest:
+            self.oldest, self.dropped_time_ms = segment.last_revision, segment.last_time_ms
 
     def _take_from_memory(self) -> Segment:
         """The first of the segments that are in memory, which is there no longer."""
@@ -316,7 +342,7 @@ class HistoryLog:
         """What the checkpoint does not have, by table. What was taken before is stored, unless it was `restore`d."""
         self.stored()
         self.pack_if_long()
-        self.compact(now_ms)
+        self.compact()
         self.dropped_time_ms = self.dropped_time_ms or now_ms
         self._sealed_in_flight = len(self._sealed)
         self._dropped_in_flight, self._dropped = self._dropped, []
@@ -427,18 +453,23 @@ class HistoryLog:
 
         Others may have their turn between two items: it ends where the history has been dropped meanwhile.
         """
-        below, stored, tail = path.rstrip(b"/"), list(self._stored), list(self._tail)
+        for key in self.keys_newest_first(path, self.oldest, lambda key: first_revision(key) < before):
+            yield None if key is None else self.block(key)
+
+    def keys_newest_first(self, path: bytes, after: int, is_wanted: Callable[[bytes], bool]) -> Iterator[bytes | None]:
+        """As `newest_first`, but the keys, and back to a revision. `is_wanted` chooses among those of packed blocks."""
+        below, stored, tail = path.rstrip(b"/"), self._stored_after(after), self._tail_after(after)
         if self._newest:
-            yield self._of_newest()
+            yield NEWEST
         needles = SEPARATOR + below + SEPARATOR, SEPARATOR + below + b"/"
         for block in reversed(tail):
-            if block.last_revision > self.oldest and first_revision(block.key) < before:
-                yield self.block(block.key) if any(needle in block.touched for needle in needles) else None
+            if block.last_revision > self.oldest and is_wanted(block.key):
+                yield block.key if any(needle in block.touched for needle in needles) else None
         for segment in reversed(stored):
-            if segment.last_revision > self.oldest and first_revision(segment.key) < before:
-                for key in sorted(segment.blocks_about(below, self.read_stored), reverse=True):
-                    if segment.last_revision > self.oldest and first_revision(key) < before:
-                        yield self._stored_block(key)
+            if segment.last_revision > self.oldest and (wanted := set(filter(is_wanted, segment.keys_after(after)))):
+                for key in sorted(wanted & segment.blocks_about(below, self.read_stored), reverse=True):
+                    if segment.last_revision > self.oldest:
+                        yield key
                 yield None
 
     def author_at(self, revision: int) -> bytes | None:

@@ -323,7 +323,8 @@ class Checkpoint:
     def _write(self, changes: Changes, index: int, term: int) -> None:
         changes = self._store_ahead(changes)
         parts = Portions(changes)
-        groups = _transactions(_stored(parts))
+        # A start finishes only an increment with a higher index, so one that repeats the index is a single transaction.
+        groups = iter([list(_stored(parts))]) if 0 < index == self.index else _transactions(_stored(parts))
         first, second = next(groups, []), next(groups, [])
         if second or os.path.exists(self._increment_path):
             everything = itertools.chain(first, second, itertools.chain.from_iterable(groups))

@@ -201,6 +201,11 @@ class Checkpointer:
         if self._is_due and not self.is_stuck:
             self.begin()
 
+    def has_work(self, index: int) -> bool:
+        """Whether there is anything to store of the state at `index`. A machine may drop old data without a command."""
+        is_changed = index == self.store.index and self._machine.dirty_bytes > 0
+        return index > self.store.index or is_changed or bool(self.store.damage)
+
     @property
     def _is_due(self) -> bool:
         machine, options = self._machine, self._options

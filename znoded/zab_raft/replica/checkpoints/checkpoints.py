@@ -72,6 +72,8 @@ class Checkpoints:
     def store_applied(self) -> Generator[Deferred[Any], Any, None]:
         """Fires when all that is applied now is in the checkpoint, for a backup. Fails with `CheckpointFailed`."""
         index = self._node.applied_index
+        if self._store.index == index and not self.arrival and self.checkpointer.has_work(index):
+            yield self._store_now()  # if it fails, the backup only has more history
         while self._store.index < index:
             if self.arrival:
                 raise CheckpointFailed("no backup was made: a snapshot of the leader is put in place just now")
@@ -97,7 +99,7 @@ class Checkpoints:
 
     def next_increment(self) -> Increment | None:
         snapshot = self._node.snapshot() if self._driver.error is None else None
-        if snapshot is None or (snapshot.index <= self._store.index and not self._store.damage):
+        if snapshot is None or not self.checkpointer.has_work(snapshot.index):
             return None
         self._timings.checkpoint_began()
         log = self._node.raft.log
