@@ -33,7 +33,7 @@ from znoded.feature_level import UpgradeNeeded
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.txns import decode_txn
-from znoded.member.offline_tree import read_stopped
+from znoded.member.offline_tree import read_copy, read_stopped
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_snapshot, to_tree
 from znoded.migrate.files.data_dir import chunks_of
@@ -110,7 +110,7 @@ def _ours(folder):
             with new_seed(path, Origin.RESTORE):
                 Path(path, name).write_bytes(data)
             salvage(os.path.join(path, "log"))
-            read_stopped(path, is_fresh=not name.endswith(DATA_FILE))
+            (read_stopped if name.endswith(DATA_FILE) else read_copy)(path)
 
     def checkpoint_content(data):
         tables, parts = {table: {} for table in changes}, iter(data.split(SEPARATOR))
@@ -119,7 +119,7 @@ def _ours(folder):
                 tables[table][key] = value
         with tempfile.TemporaryDirectory(dir=folder) as path:
             write_seed(path, tables, Origin.RESTORE, loose_tables=LOOSE_TABLES)
-            read_stopped(path, is_fresh=True)
+            read_copy(path)
 
     def increment_content(data):
         start = struct.pack(">8sII", increment.MAGIC, increment.FORMAT, crc32c(data))

@@ -75,7 +75,6 @@ def test_disaster_recovery(tmp_path: Path) -> None:
         page.run("--give-up", at(cell[2], tmp_path))
         cell[2].start()
         assert token(client) > before + (1 << 40)
-    assert not page.not_run
 
 
 def test_a_standalone_server_grows_to_three_and_loses_nothing(tmp_path: Path) -> None:

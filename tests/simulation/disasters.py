@@ -243,7 +243,7 @@ class Disasters:
         tree: Any = partial(ObservedOfflineTree, self._simulation.clusters, machine)
         process = Process(self._world, "recover", 1.0, machine.wall_offset_s, lambda: None)
         with (
-            patch.multiple(recover, OfflineTree=tree, look_for=lambda _member: None),
+            patch.multiple(recover, OfflineTree=tree, signs_of=lambda _members: []),
             redirect_stdout(said),
             redirect_stderr(said),
         ):

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import random
+from contextlib import closing
 from pathlib import Path
 
 from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.segment import SegmentReader
+from znoded.zab_raft.storage.sync_note import read_note
 
 
 def flip_byte(path: Path, offset: int) -> None:
@@ -41,3 +44,18 @@ def flip_stored_value(store: Checkpoint, chance: random.Random, table: bytes = b
         at = chance.randrange(len(value))
         transaction.put(key, value[:at] + bytes([value[at] ^ 1 << chance.randrange(8)]) + value[at + 1 :])
     return True
+
+
+def lose_log_tail(log: Path, text: bytes) -> None:
+    """As a power cut does to a disk's cache: the newest segment reads as zeros from the record with this text on."""
+    path = max(log.glob("*.log"))
+    with closing(SegmentReader(str(path))) as reader:
+        records = list(reader.records())
+    offset = next(record.offset for record in records if text in record.payload)
+    zero_bytes(path, offset, records[-1].end - offset)
+
+
+def is_noted(log: Path, text: bytes) -> bool:
+    """Whether the sync note says that the record with this text is durable."""
+    note = read_note(str(log))
+    return note is not None and text in max(log.glob("*.log")).read_bytes()[: note.end]

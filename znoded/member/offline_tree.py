@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import os
 import sys
 import time
 from collections.abc import Callable, Collection
@@ -18,13 +19,16 @@ from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_roster
 from znoded.tree.reconfig import clear_membership
 from znoded.tree.tree import Tree
+from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.standing import has_been_member
 from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES
 from znoded.zab_raft.replica.startup.from_seed import StoredState
 from znoded.zab_raft.storage.checkpoint import Checkpoint, ReadTable
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
 from znoded.zab_raft.storage.increment import Changes
+from znoded.zab_raft.storage.recovery import Recovery, read_log
 from znoded.zab_raft.storage.seed import write_seed
 
 log = Logger()
@@ -47,7 +51,7 @@ class OfflineTree:
 
     @property
     def membership(self) -> Membership:
-        return Membership.decode(self.tree.membership)
+        return Membership.decode(self.tree.membership) if self.tree.membership else Membership()
 
     @property
     def loose_tables(self) -> Collection[bytes]:
@@ -117,18 +121,31 @@ class OfflineTree:
             tree.history.log.drop_all(zxid)  # the change of /zookeeper/config has no revision of its own
 
 
-def read_stopped(path: str, *, is_fresh: bool = False) -> Tree:
-    """The tree of a stopped member or a seed, with its whole log applied. Raises StorageError or OSError.
-
-    `is_fresh`: this process has just written the checkpoint, so its pages can be trusted.
-    """
+def read_stopped(path: str) -> Tree:
+    """The tree of a stopped member or a seed, with its whole log applied. Raises StorageError or OSError."""
     machine = OfflineTree()
     with closing(DataDirectory.existing(path)) as directory:
-        if not is_fresh:
-            probe(directory.state_path)
+        probe(directory.state_path)
         with closing(Checkpoint(directory.state_path, loose_tables=LOOSE_TABLES)) as store:
-            StoredState(directory, store, machine)
+            state = StoredState(store, read_log(directory, store), machine)
+    if not state.last_index and has_been_member(path):
+        raise DirectoryError(f"{path} lacks its cluster's data; `znoded restore` reads files that were set aside")
     return machine.tree
+
+
+def read_copy(path: str, *, stores_log: bool = False) -> OfflineTree:
+    """The tree of the `state` and `log` that this process has put into `path`. Raises StorageError or OSError.
+
+    `stores_log`: the checkpoint has all of it afterwards.
+    """
+    machine = OfflineTree()
+    with closing(Checkpoint(os.path.join(path, "state"), loose_tables=LOOSE_TABLES)) as store:
+        recovery = Recovery(os.path.join(path, "log"), store.index, store.term)
+        recovery.read()
+        state = StoredState(store, recovery, machine)
+        if stores_log:
+            state.store_all()
+    return machine
 
 
 def seed_from_import(path: str, tree: Tree, member: int | None = None, beside: Collection[str] = ()) -> None:

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-#: What to do with damaged data of a standalone server, and of a cluster's only voter. Other members heal themselves.
-RESTORE_BACKUP = "restore the data directory from a backup"
-RESTORE_CLUSTER = "no other voter has the data: start a new cluster from a backup, or recover a learner"
-
 
 class StorageError(Exception):
     """The data directory cannot be used."""
@@ -13,6 +9,10 @@ class StorageError(Exception):
 
 class DirectoryError(StorageError):
     """It belongs to another member, cluster or process, or its meta file is damaged."""
+
+
+class DirectoryLocked(DirectoryError):
+    """Another process has it."""
 
 
 class FileDamaged(DirectoryError):

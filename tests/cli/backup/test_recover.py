@@ -21,7 +21,7 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_for_text, wait_for_value
 from tests.tree.tables import Checkpoint
 from tests.tree.world import World
-from znoded.cli.backup.recover import look_for
+from znoded.cli.backup.other_members import look_for
 from znoded.command import main
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.options import TreeOptions

@@ -16,7 +16,7 @@ from tests.zab_raft.replica.recovery.quorum_loss import lose_majority, recover, 
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import Heartbeat, LogEnd, Partner, VoteRequest
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.errors import RESTORE_CLUSTER, DirectoryError
+from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import Standing, read_standing
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
@@ -59,8 +59,9 @@ def test_the_only_voter_keeps_its_files_whatever_its_file_lists(quick_path: Path
         change(cell, 3, "2L", "3")
         cell.run_until(lambda: cell[3].replica.configuration.deciders == {3})
         cell[3].kill()
-    assert damage(cell[3]).endswith(RESTORE_CLUSTER)
-    assert refusal(cell[3]).endswith(RESTORE_CLUSTER)
+    for message in damage(cell[3]), refusal(cell[3]):
+        assert "no other voter has the data" in message
+        assert f"`znoded recover {cell[3].directory} --accept-loss`" in message
     assert not list(cell[3].directory.glob("*/damaged"))
 
 
@@ -124,12 +125,12 @@ def test_a_survivor_needs_recovery_until_the_removal_of_the_other_voter_has_take
         assert (stopped.needs_others, list(stopped.others)) == ((False, []) if is_committed else (True, [2]))
 
 
-def test_a_member_that_waits_for_its_repair_is_no_survivor(quick_path: Path) -> None:
+def test_a_member_that_waits_for_its_repair_is_not_recovered_in_place(quick_path: Path) -> None:
     cell = Cell(quick_path).start()
     lose_majority(cell)
     damage(cell[3])
     cell[3].start().kill()
-    with pytest.raises(DirectoryError, match="recover another survivor"):
+    with pytest.raises(DirectoryError, match="has not received its cluster's data"):
         survivor(cell[3].directory)
 
 

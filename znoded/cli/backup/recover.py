@@ -1,87 +1,63 @@
-"""`znoded recover`: what one member has after a loss of quorum, and a new cluster out of it if that is wanted.
+"""`znoded recover`: shows what a stopped server has, and makes a new cluster of it if that is wanted.
 
-It works on the data directory of a member that is stopped. What it does there is in `zab_raft.replica.quorum_loss`.
-
-First it checks that the lost members answer neither at their peer address nor at their client address.
+A member's whole files are recovered in place, by `QuorumLossRecovery`. Of damaged files, or those that were set aside,
+what is usable is copied and recovered, and then replaces them. Data that is no cluster member's becomes a seed.
 """
 
 from __future__ import annotations
 
 import os
-import pwd
+import shutil
 import socket
 import sys
-import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import replace
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 import click
 
 from znoded import __version__
-from znoded.addresses import Address
-from znoded.member.offline_tree import OfflineTree
+from znoded.cli.backup.file_sets import file_sets, is_server_directory, meta_if_whole
+from znoded.cli.backup.other_members import signs_of, still_there
+from znoded.cli.backup.replacement import Replacement, check_owner, user_name, when_unlocked
+from znoded.cli.backup.usable_data import UsableData, accept_loss_option, age, copy_usable, say, tree_report
+from znoded.cli.signals import interrupted_by_sigterm
+from znoded.feature_level import UpgradeNeeded
+from znoded.member.offline_tree import OfflineTree, read_copy
 from znoded.tree.commands import HEAD, HEAD_BYTES
-from znoded.word_client import ask_word, mode_in
-from znoded.zab_raft.errors import DirectoryError, StorageError
+from znoded.zab_raft.errors import CheckpointDamaged, FileDamaged, LogDamaged, StorageError
+from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Member
-from znoded.zab_raft.replica.recovery.quorum_loss import By, QuorumLossRecovery
-from znoded.zab_raft.replica.recovery.records import Renewal
-from znoded.zab_raft.replica.recovery.repair import read_repair
-
-#: More than the second after which a lost packet of a connection is sent again.
-TIMEOUT_S = 3.0
-
-
-@dataclass(frozen=True, slots=True)
-class Sign:
-    """What was found of a member: `peer_answers`, and how it calls itself to clients, empty if it does not say.
-
-    What listens at the clients' address and does not say what it is may be something else, such as a balancer.
-    """
-
-    member: Member
-    peer_answers: bool
-    mode: str
-
-    @property
-    def text(self) -> str:
-        """A line for the operator."""
-        signs = []
-        if self.peer_answers:
-            signs.append(f"something answers at {self.member.peer}")
-        if self.mode:
-            signs.append(f"at {self.member.client} it says that it is a {self.mode}")
-        return f"member {self.member.number}: {', and '.join(signs)}"
-
-
-def look_for(member: Member) -> Sign | None:
-    """What is found of a member; None if it does not answer. It may be well, and the network be in the way."""
-    sign = Sign(member, _listens(member.peer), _mode(member.client) if member.client else "")
-    return sign if sign.peer_answers or sign.mode else None
-
-
-def _listens(address: str) -> bool:
-    try:
-        ask_word(Address.parse(address), b"", TIMEOUT_S)
-    except OSError:
-        return False
-    return True
-
-
-def _mode(address: str) -> str:
-    """What the word `srvr` tells; empty if nobody knows it there."""
-    with suppress(OSError):
-        return mode_in(ask_word(Address.parse(address), b"srvr", TIMEOUT_S))
-    return ""
-
-
-MS_PER_S = 1000
+from znoded.zab_raft.membership.standing import read_standing
+from znoded.zab_raft.replica.recovery import records
+from znoded.zab_raft.replica.recovery.quorum_loss import By, NoSurvivor, QuorumLossRecovery
+from znoded.zab_raft.storage.directory import Meta, Origin, empty_member
+from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.options import StorageOptions
 
 
 class RecoveryRefused(Exception):
     """Nothing was done; the message says why."""
+
+
+class Request(NamedTuple):
+    """The command's arguments."""
+
+    path: str
+    give_up: str | None
+    accepts_loss: bool
+    log_dir: str | None
+
+    @property
+    def only_shows(self) -> bool:
+        return self.give_up is None and not self.accepts_loss
+
+    def command(self, others: Iterable[Member] = (), accepts_loss: bool = True) -> str:
+        """The line that goes on."""
+        shows, numbers = StorageOptions(self.path, log_dir=self.log_dir).recover_command, _numbers(others)
+        return f"  {shows}{numbers and f' --give-up {numbers}'}{' --accept-loss' if accepts_loss else ''}"
 
 
 @click.command()
@@ -91,133 +67,180 @@ class RecoveryRefused(Exception):
     metavar="NUMBERS",
     help="The numbers of all other members, such as 1,2: start a new cluster without them. They can never rejoin it.",
 )
-def recover(path: str, give_up: str | None) -> int:
-    """After the loss of a quorum: show what a stopped member has, or go on with it alone."""
-    tree = OfflineTree()
+@accept_loss_option
+@click.option("--log-dir", metavar="DIR", help="The server's log.dir. [default: the one that DATA_DIR records]")
+def recover(path: str, give_up: str | None, accept_loss: bool, log_dir: str | None) -> int:
+    """After a lost quorum or damage: show what a stopped server has, or go on with it alone."""
+    request = Request(os.path.abspath(path), give_up, accept_loss, log_dir and os.path.abspath(log_dir))
     try:
-        _check_owner(path)
-        with closing(QuorumLossRecovery(path, tree)) as survivor:
-            if give_up is None:
-                print("\n".join(_shown(survivor, tree)))
-            else:
-                print("\n".join(_done(_new_cell(survivor, give_up))))
-    except (RecoveryRefused, StorageError, OSError) as error:
+        check_owner(path)
+        with interrupted_by_sigterm():
+            _recover(request)
+    except (RecoveryRefused, StorageError, UpgradeNeeded, OSError) as error:
         print(error, file=sys.stderr)
         return 1
     return 0
 
 
-def _new_cell(survivor: QuorumLossRecovery, give_up: str) -> Renewal:
-    """Raises RecoveryRefused, StorageError or OSError."""
-    if not survivor.unfinished:
-        _check(survivor, give_up)
-    now = datetime.now(UTC)
-    by = By(now.isoformat(timespec="seconds"), socket.gethostname(), _user(), __version__)
-    return survivor.begin_new_cell(by)
+def _recover(request: Request) -> None:
+    path, tree = request.path, OfflineTree()
+    if is_server_directory(path) and not os.path.exists(os.path.join(path, "meta")):
+        return _recover_copy(request, FileDamaged(f"{path}/meta is missing"))
+    try:
+        survivor = when_unlocked(lambda: QuorumLossRecovery(path, tree, log_dir=request.log_dir))
+    except (NoSurvivor, FileDamaged, LogDamaged, CheckpointDamaged) as error:
+        del tree  # it may be large
+        return _recover_copy(request, error.with_traceback(None))
+    with closing(survivor):
+        if request.only_shows:
+            say(_shown(request, survivor, tree))
+            say(_other_sets(request, path))
+        return say(_go_on_alone(request, survivor, has_loss=False))
 
 
-def _check(survivor: QuorumLossRecovery, give_up: str) -> None:
-    """Raise RecoveryRefused unless it needs others, exactly all of them are given up, and none of them answers."""
-    if not survivor.needs_others:
-        raise RecoveryRefused(f"member {survivor.meta.member} is the only voter and needs no recovery; start it")
-    others = _others(survivor)
-    numbers = ",".join(str(member.number) for member in others)
-    if sorted(give_up.replace(" ", "").split(",")) != sorted(numbers.split(",")):
-        raise RecoveryRefused(f"--give-up must list exactly the other members: {numbers}, not {give_up}")
-    if signs := _signs(others):
-        raise RecoveryRefused("\n".join(_still_there(signs)))
+def _recover_copy(request: Request, cause: StorageError) -> None:
+    """`cause` is why the directory cannot be recovered as it is."""
+    with closing(Replacement(request.path, request.log_dir)) as replacement:
+        if not replacement.is_interrupted:
+            replacement.begin()
+            outcome = _make_draft(request, replacement.draft, cause)
+        elif request.only_shows:
+            outcome = ["An earlier recovery or restore was interrupted. To finish it:", request.command()]
+        else:
+            outcome = ["The recovery or restore that was interrupted is finished. Start the server."]
+        places = [] if request.only_shows else replacement.install()
+    say(outcome)
+    say(f"The old files are kept in {place}." for place in places)
 
 
-def _signs(others: list[Member]) -> list[Sign]:
-    return [sign for member in others if (sign := look_for(member)) is not None]
+def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
+    """Show what is usable, and recover it in `draft` if that is wanted. Returns what to say at the end."""
+    data = copy_usable(request.path, file_sets(request.path, request.log_dir), draft, "recover")
+    if not data.faults and not isinstance(cause, NoSurvivor):
+        data.faults.append(str(cause))
+    home = data.source.home
+    stored = read_copy(draft)
+    membership, report = stored.membership, list(tree_report(stored.tree))
+    del stored
+    meta = meta_if_whole(home) or _lost_meta(home, membership)
+    own = meta_if_whole(request.path)
+    if meta is None or meta.raft_id not in membership.members or (own and own.cell not in ("", meta.cell)):
+        origin = Origin.IMPORT if meta and meta.seed is Origin.IMPORT else Origin.RESTORE
+        _write_meta(draft, Meta("", meta.member if meta else 1, initialised=False, seed=origin))
+        say([*data.report(), *report, *_other_sets(request, data.source.place)])
+        return _go_on_as_seed(request, draft, data, cause)
+    _write_meta(draft, meta)
+    with suppress(FileDamaged, FileNotFoundError):
+        records.Renewals(home)  # which verifies them
+        shutil.copy(os.path.join(home, records.FILE_NAME), draft)
+    tree = OfflineTree()
+    with closing(QuorumLossRecovery(draft, tree)) as survivor:
+        say([*_shown(request, survivor, tree), *data.report(), *_other_sets(request, data.source.place)])
+        return _go_on_alone(request, survivor, has_loss=bool(data.faults))
 
 
-def _still_there(signs: list[Sign]) -> Iterator[str]:
-    """What was found of the others, and what that means."""
-    yield "Some other members are still running:"
-    yield from (f"  {sign.text}" for sign in signs)
-    leaders = [str(sign.member.number) for sign in signs if sign.mode == "leader"]
-    if leaders:
-        yield (
-            f"Member {' and '.join(leaders)} is the leader: the cluster has a quorum and needs no recovery. Start this"
-        )
-        yield "member and it will catch up. A recovery would replace the working cluster."
-        return
-    yield "If a majority of the voters can start, the cluster needs no recovery: start this member too, and check"
-    yield "znoded members. Otherwise, first stop the running members permanently."
+def _lost_meta(home: str, membership: Membership) -> Meta | None:
+    """The `meta` of the one voter that `standing` does not list."""
+    standing = read_standing(home, None)
+    if not standing or not standing.cell or len(own := membership.voters - set(standing.other_voters)) != 1:
+        return None
+    (raft_id,) = own
+    return replace(empty_member(membership.members[raft_id].number), cell=standing.cell, raft_id=raft_id)
 
 
-def _shown(survivor: QuorumLossRecovery, tree: OfflineTree) -> Iterator[str]:
-    meta, state = survivor.meta, survivor.hard_state
-    yield f"{survivor.directory.path}: member {meta.member}, raft id {meta.raft_id}, of cluster {meta.cell}"
+def _write_meta(path: str, meta: Meta) -> None:
+    Files().replace(os.path.join(path, "meta"), meta.encode())
+
+
+# ---- going on; each returns what to say, or raises RecoveryRefused
+
+
+def _go_on_as_seed(request: Request, draft: str, data: UsableData, cause: StorageError) -> list[str]:
+    if request.accepts_loss:
+        read_copy(draft, stores_log=True)
+        return [
+            "",
+            "Start the server: it begins a new cluster with this data, and with zxids above all earlier ones.",
+            "If its configuration lists other members, start those with new data directories.",
+        ]
+    if not data.faults and not data.source.is_set_aside:
+        raise RecoveryRefused(f"{cause} and needs no recovery; start it. If it refuses:\n{request.command()}")
+    return _advised(request, ["To go on with this data; the old files are kept:", request.command()])
+
+
+def _go_on_alone(request: Request, survivor: QuorumLossRecovery, has_loss: bool) -> list[str]:
+    if survivor.unfinished and request.only_shows:
+        return ["", "An earlier recovery was interrupted: run this command again with the same options."]
+    if not survivor.unfinished and (advice := _advice(request, survivor, has_loss)):
+        return _advised(request, advice)
+    by = By(datetime.now(UTC).isoformat(timespec="seconds"), socket.gethostname(), _user(), __version__)
+    record = survivor.begin_new_cell(by)
+    what = "what is left" if has_loss else "all"
+    return [
+        f"Member {record.member} is now the only voter of a new cluster, {record.new_cell}, with {what} of its data.",
+        "Start it. Then add any other members one at a time with `znoded members add`, and start each of them.",
+    ]
+
+
+def _advised(request: Request, advice: list[str]) -> list[str]:
+    if not request.only_shows:
+        raise RecoveryRefused("\n".join(advice))
+    return ["", *advice]
+
+
+def _advice(request: Request, survivor: QuorumLossRecovery, has_loss: bool) -> list[str]:
+    """Empty if exactly all other members are given up, none of them answers, and any loss is accepted."""
+    others = sorted(survivor.others.values(), key=lambda member: member.number)
+    if not (survivor.needs_others or has_loss or request.accepts_loss):
+        alone = f"member {survivor.meta.member} is the only voter and needs no recovery; start it. If it refuses:"
+        return [alone, request.command(others)]
+    command, numbers = request.command(others, has_loss or request.accepts_loss), _numbers(others)
+    is_named = sorted((request.give_up or "").replace(" ", "").split(",")) == sorted(numbers.split(","))
+    if request.give_up is not None and not is_named:
+        return [f"--give-up must list exactly the other members: {numbers or 'none'}, not {request.give_up}", command]
+    if signs := signs_of(others):
+        return list(still_there(signs))
+    if is_named and not request.only_shows and (request.accepts_loss or not has_loss):
+        return []
+    if not others:
+        return ["To go on with this data; the old files are kept:", command]
+    return [
+        "No other member is reachable from here.",
+        "If several members survived, recover the one whose last entry has the highest term, then the highest index.",
+        "Read docs/operate/disaster-recovery.md. To continue with this member alone and drop the others permanently:",
+        command,
+    ]
+
+
+# ---- texts
+
+
+def _shown(request: Request, survivor: QuorumLossRecovery, tree: OfflineTree) -> Iterator[str]:
+    meta, state, command = survivor.meta, survivor.hard_state, survivor.last_command
+    yield f"{request.path}: member {meta.member}, raft id {meta.raft_id}, of cluster {meta.cell}"
     yield f"term           {state.term}"
     yield f"last entry     index {survivor.last_index} of term {survivor.last_term}"
     yield f"committed      up to index {state.commit}, as known to this member"
-    yield f"last command   {_age(survivor.last_command)}"
+    yield f"last command   {age(HEAD.unpack_from(command)[0] if len(command) >= HEAD_BYTES else tree.tree.time_ms)}"
     yield f"resulting tree {len(tree.tree.nodes)} znodes, {len(tree.tree.sessions)} sessions, and these members:"
     for member in sorted(survivor.membership.members.values(), key=lambda member: member.number):
         yield f"  {member.line}"
-    yield ""
-    if repair := read_repair(survivor.directory):
-        yield f"Prefer another survivor: this one may lack writes or have wrong data. It stopped with: {repair.reason}"
+    if repair := survivor.repair:
         yield ""
-    if survivor.unfinished:
-        yield "An earlier recovery was interrupted: run this command again with the same --give-up."
-        return
-    others = _others(survivor)
-    if signs := _signs(others):
-        yield from _still_there(signs)
-        return
-    yield "No other member is reachable from here."
-    numbers = ",".join(str(member.number) for member in others)
-    yield (
-        "If several members survived, recover the one whose last entry has the highest term, and then the highest "
-        "index."
-    )
-    yield "Read docs/operate/disaster-recovery.md. To continue with this member alone and drop the others permanently:"
-    yield f"  znoded recover {survivor.directory.path} --give-up {numbers}"
+        yield f"Prefer another survivor: this one may lack writes or have wrong data. It stopped with: {repair.reason}"
 
 
-def _done(record: Renewal) -> Iterator[str]:
-    yield (
-        f"Member {record.member} is now the only voter of a new cluster, {record.new_cell}, with all of its data. "
-        "Start it."
-    )
-    yield (
-        "Empty the data directories of all other members before they restart, then add them one at a time with "
-        "`znoded members add`."
-    )
+def _other_sets(request: Request, used: str) -> Iterator[str]:
+    for each in file_sets(request.path, request.log_dir):
+        if each.is_set_aside and each.place != used:
+            yield f"also set aside {each.place}, which `znoded restore` reads"
 
 
-def _others(survivor: QuorumLossRecovery) -> list[Member]:
-    return sorted(survivor.others.values(), key=lambda member: member.number)
-
-
-def _age(command: bytes) -> str:
-    """When the command was proposed."""
-    if len(command) < HEAD_BYTES:
-        return "not in the log any more"
-    time_s = HEAD.unpack_from(command)[0] / MS_PER_S
-    hours, seconds = divmod(max(0, round(time.time() - time_s)), 3600)
-    age = f"{hours} h {seconds // 60} min {seconds % 60} s"
-    return f"{datetime.fromtimestamp(time_s, UTC).isoformat(sep=' ', timespec='seconds')}, {age} ago"
-
-
-def _check_owner(path: str) -> None:
-    """Raise unless whoever runs the member can read what is written here."""
-    owner = os.stat(path).st_uid if os.path.isdir(path) else os.geteuid()
-    if owner != os.geteuid():
-        raise DirectoryError(f"{path} belongs to user {_name(owner)}: run this command as that user")
+def _numbers(members: Iterable[Member]) -> str:
+    return ",".join(str(member.number) for member in members)
 
 
 def _user() -> str:
     """Who runs this, and in whose place."""
     real = os.environ.get("SUDO_USER")
-    return _name(os.geteuid()) + (f" (sudo by {real})" if real else "")
-
-
-def _name(user_id: int) -> str:
-    try:
-        return pwd.getpwuid(user_id).pw_name
-    except KeyError:
-        return str(user_id)
+    return user_name(os.geteuid()) + (f" (sudo by {real})" if real else "")

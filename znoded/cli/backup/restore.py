@@ -4,38 +4,43 @@ from __future__ import annotations
 
 import fcntl
 import os
+import shlex
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from typing import NamedTuple
 
 import click
 
 from znoded.backup.store import BackupError
+from znoded.cli.backup.file_sets import file_sets, is_server_directory
+from znoded.cli.backup.replacement import Replacement, check_owner, when_unlocked
 from znoded.cli.backup.source import BackupSource, is_data_directory, open_archive, source_options
+from znoded.cli.backup.usable_data import accept_loss_option, copy_usable, say, tree_report
 from znoded.cli.output import print_json, printable, warn
-from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.feature_level import UpgradeNeeded
-from znoded.member.offline_tree import OfflineTree, read_stopped
+from znoded.member.offline_tree import OfflineTree, read_copy
 from znoded.tree.tree import Tree
 from znoded.units import counted
-from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged, StorageError
+from znoded.zab_raft.errors import DirectoryError, DirectoryLocked, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, Header
 from znoded.zab_raft.replica.startup.neighbours import neighbours
 from znoded.zab_raft.replica.startup.unused import erase_if_unused
-from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE, Checkpoint
-from znoded.zab_raft.storage.crash_probe import probe
-from znoded.zab_raft.storage.directory import Origin, read_meta
+from znoded.zab_raft.storage.directory import Origin
 from znoded.zab_raft.storage.files import Files
-from znoded.zab_raft.storage.log_location import copied_log_root
-from znoded.zab_raft.storage.recovery import Recovery
-from znoded.zab_raft.storage.seed import new_seed
-from znoded.zab_raft.storage.segment import sequence_of
-from znoded.zab_raft.storage.sync_note import NOTE_FILE
+from znoded.zab_raft.storage.seed import new_seed, write_myid
 
-USE_ANOTHER = "use another backup"
+
+class MayLackWrites(DirectoryError):
+    """Only a part of a data directory is usable, and the loss was not accepted."""
+
+    def __init__(self, path: str, faults: list[str], report: list[str]) -> None:
+        command = shlex.join(["znoded", "restore", path, "--data-dir", "NEW", "--accept-loss"])
+        self.faults, self.report = "; ".join(faults), report
+        super().__init__(f"{self.faults}; `{command}` copies what is left")
 
 
 @click.command()
@@ -43,9 +48,20 @@ USE_ANOTHER = "use another backup"
 @click.option("--data-dir", metavar="NEW", required=True, help="The data directory to make: new or empty.")
 @click.option("--member", metavar="N", type=click.IntRange(0, MAX_NUMBER), help="Write N to NEW/myid, for a zoo.cfg.")
 @click.option("--log-dir", metavar="DIR", help="If FILE is a data directory with a log.dir: the copy of that.")
+@accept_loss_option
+@click.option(
+    "--replace", "replaces", is_flag=True, help="NEW may be a stopped server's; its files go to NEW/replaced."
+)
 @source_options
 def restore(
-    file: str, data_dir: str, member: int | None, log_dir: str | None, identity: str | None, s3_endpoint: str | None
+    file: str,
+    data_dir: str,
+    member: int | None,
+    log_dir: str | None,
+    accept_loss: bool,
+    replaces: bool,
+    identity: str | None,
+    s3_endpoint: str | None,
 ) -> None:
     """Make a data directory from a backup. Start all members with it, or with it at one and empty ones at the others.
 
@@ -53,23 +69,55 @@ def restore(
     stopped member's data directory. A directory or s3://BUCKET/PREFIX of scheduled backups stands for the newest.
     """
     try:
-        with interrupted_by_sigterm():
-            warn_of_neighbours(data_dir)
-            erase_if_unused(data_dir, OfflineTree())
+        with interrupted_by_sigterm(), _target(data_dir, member, replaces) as target:
             if is_data_directory(file):
-                seed_from_directory(file, data_dir, member, "restore", log_dir)
+                report = seed_from_directory(file, target, member, "restore", log_dir, accept_loss)
                 restored = file
             else:
-                restored = _from_archive(BackupSource(file, identity, s3_endpoint), data_dir, member)
+                report, restored = [], _from_archive(BackupSource(file, identity, s3_endpoint), target, member)
+    except MayLackWrites as error:
+        options = {"--data-dir": data_dir, "--member": member, "--log-dir": log_dir}
+        given = [str(word) for option in options.items() if option[1] is not None for word in option]
+        command = shlex.join(["znoded", "restore", file, *given, *["--replace"] * replaces, "--accept-loss"])
+        say(error.report)
+        raise click.ClickException(
+            printable(f"cannot restore all of {file}: {error.faults}. To go on with what is left, run `{command}`")
+        ) from error
     except ArchiveDamaged as error:
         raise click.ClickException(f"{file} {error}; nothing was restored") from error
     except (BackupError, StorageError) as error:
         raise click.ClickException(f"cannot restore {file}: {error}") from error
     except OSError as error:
         raise click.ClickException(f"cannot restore {file} into {data_dir}: {error}") from error
+    say(report)
     click.echo(f"restored {restored} into {data_dir}")
     click.echo("Start a standalone server on it, or all members of a cluster; the other data directories must be empty")
     click.echo("or restored too.")
+
+
+@contextmanager
+def _target(data_dir: str, member: int | None, replaces: bool) -> Iterator[str]:
+    """Where to make the seed. The old files are replaced only by a complete one."""
+    warn_of_neighbours(data_dir)
+    erase_if_unused(data_dir, OfflineTree())
+    if not is_server_directory(data_dir):
+        yield data_dir
+        return
+    if not replaces:
+        raise DirectoryError(
+            f"{data_dir} is not empty: it has a server's files; name a new or empty one, or add --replace"
+        )
+    check_owner(data_dir)
+    with closing(Replacement(data_dir, None)) as replacement:
+        if replacement.is_interrupted:
+            replacement.install()
+        replacement.begin()
+        yield replacement.draft
+        read_copy(replacement.draft, stores_log=True)
+        if member is not None:
+            write_myid(data_dir, member, Files())
+        for place in replacement.install():
+            click.echo(f"The old files are kept in {place}.")
 
 
 def warn_of_neighbours(data_dir: str) -> None:
@@ -84,37 +132,19 @@ def _from_archive(source: BackupSource, data_dir: str, member: int | None) -> st
     return f"zxid {archive.header.zxid:#x} of {archive.header.created} from {place}"
 
 
-def seed_from_directory(path: str, data_dir: str, member: int | None, verb: str, log_dir: str | None = None) -> None:
-    """The source is only read: it may be a read-only snapshot of a file system."""
-    has_log = read_meta(path).initialised
-    log_root = copied_log_root(path, log_dir)
+def seed_from_directory(
+    path: str, data_dir: str, member: int | None, verb: str, log_dir: str | None = None, accepts_loss: bool = False
+) -> list[str]:
+    """Returns a report of any loss. The source is only read: it may be a read-only snapshot of a file system."""
     with ExitStack() as held:
-        _keep_members_out(path, held)
-        _keep_members_out(log_root, held)
-        sources = _stored_files(path, log_root)
-        total_bytes = sum(map(os.path.getsize, sources.values()))
-        advance = held.enter_context(byte_progress(verb, total_bytes))
-        seed, files = held.enter_context(new_seed(data_dir, Origin.RESTORE, member)), Files()
-        for name, source in sources.items():
-            files.copy(source, os.path.join(seed, name), advance)
-        files.sync_directory(os.path.join(seed, "log"))
-        try:
-            _verify(seed, has_log)
-        except (CheckpointDamaged, LogDamaged) as error:  # the copy is about to be deleted, so name the original
-            root = log_root if isinstance(error, LogDamaged) else path
-            raise type(error)(str(error).replace(os.path.join(seed, ""), os.path.join(root, ""))) from error
-
-
-def _verify(seed: str, has_log: bool) -> None:
-    probe(os.path.join(seed, "state"))
-    with closing(Checkpoint(os.path.join(seed, "state"))) as store:
-        store.source().close()  # which verifies it
-        log = Recovery(os.path.join(seed, "log"), store.index, store.term)
-    if has_log and log.empty:
-        raise DirectoryError(f"its log is missing; {USE_ANOTHER}")
-    log.read()
-    if not log.last_index:
-        raise DirectoryError(f"it holds no data; {USE_ANOTHER}")
+        for folder in (path, *([os.path.join(log_dir, "znoded")] if log_dir else [])):
+            when_unlocked(partial(_keep_members_out, folder, held))
+        seed = held.enter_context(new_seed(data_dir, Origin.RESTORE, member))
+        data = copy_usable(path, file_sets(path, log_dir), seed, verb)
+        report = [*data.report(), *tree_report(read_copy(seed).tree)] if data.faults or data.source.is_set_aside else []
+        if data.faults and not accepts_loss:
+            raise MayLackWrites(path, data.faults, report)
+        return report
 
 
 def _keep_members_out(path: str, held: ExitStack) -> None:
@@ -127,18 +157,7 @@ def _keep_members_out(path: str, held: ExitStack) -> None:
     try:
         fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
-        raise DirectoryError("a member is running on it; stop the member, or use `znoded backup`") from None
-
-
-def _stored_files(path: str, log_root: str) -> dict[str, str]:
-    """The checkpoint and the log's segments and sync note: the path of each, by its name in a data directory."""
-    names = [os.path.join("state", DATA_FILE)]
-    if os.path.exists(os.path.join(path, "state", INCREMENT_FILE)):
-        names.append(os.path.join("state", INCREMENT_FILE))
-    with suppress(FileNotFoundError):
-        found = os.listdir(os.path.join(log_root, "log"))
-        names += [os.path.join("log", name) for name in found if sequence_of(name) is not None or name == NOTE_FILE]
-    return {name: os.path.join(log_root if name.startswith("log") else path, name) for name in names}
+        raise DirectoryLocked("a member is running on it; stop the member, or use `znoded backup`") from None
 
 
 # ---- a trial restore into a temporary directory
@@ -168,7 +187,7 @@ def read_backup(source: BackupSource, verb: str) -> Unpacked:
     with interrupted_by_sigterm(), tempfile.TemporaryDirectory(prefix="znoded-verify-") as scratch:
         with open_archive(source, verb) as (place, archive), new_seed(scratch, Origin.RESTORE) as seed:
             archive.unpack(os.path.join(seed, "state"))
-        return Unpacked(place, archive.header, read_stopped(scratch, is_fresh=True))
+        return Unpacked(place, archive.header, read_copy(scratch).tree)
 
 
 def verify_backup(source: BackupSource, as_json: bool) -> None:

@@ -14,7 +14,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.cli.znodes.tree_reader import Znode, server_path
 from znoded.jute.primitives import Reader
-from znoded.member.offline_tree import read_stopped
+from znoded.member.offline_tree import read_copy
 from znoded.tree.acl import OPEN_ACL
 from znoded.tree.tree import Tree
 from znoded.tree.znode import parsed_stat
@@ -60,7 +60,7 @@ def _read_data_directory(path: str) -> Tree:
     """From a copy: the directory itself is only read."""
     with interrupted_by_sigterm(), tempfile.TemporaryDirectory(prefix="znoded-revert-") as scratch:
         seed_from_directory(path, scratch, None, "reading the backup")
-        return read_stopped(scratch, is_fresh=True)
+        return read_copy(scratch).tree
 
 
 def _text(text: bytes | None) -> str:

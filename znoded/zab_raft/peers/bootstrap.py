@@ -326,7 +326,8 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
     if former := [number for number, answer in everybody.items() if answer == _WAS_MEMBER]:
         return Wait(
             f"a cluster was known to {_members(former)}, so no new one is bootstrapped: start a member that has its "
-            "data. If all data is lost, stop all members, empty their data directories and restore a backup"
+            "data. If none starts, stop all members: `znoded recover DATA_DIR` shows what each has left, and "
+            "`znoded restore BACKUP --data-dir DATA_DIR --replace` at each restores a backup"
         )
     missing = table.voters - answers.keys() - {own_number}
     if table.obstacle:  # `Found` makes the start refuse. A learner stays, or the voters would go on without it.

@@ -95,8 +95,8 @@ class Replica:
 
     @property
     def cluster_id(self) -> str:
-        """In hexadecimal. A restore or a recovery makes a new one."""
-        return self.directory.meta.cell
+        """In hexadecimal. A restore or a recovery makes a new one. Empty until it has joined."""
+        return self.directory.meta.cell if hasattr(self._startup, "directory") else ""
 
     @property
     def term(self) -> int:
@@ -169,7 +169,7 @@ class Replica:
         peers, running = self._startup.peers, self._running
         waits = [running.rollbacks.missing_entries] if running else [self._startup.why_unusable, peers.why_waiting]
         listed = {each.number for each in self.membership.members.values()} or peers.failed_handshakes.keys()
-        failed = sorted(listed & peers.failed_handshakes.keys())
+        failed = sorted((peers.failed_handshakes.keys() & listed) - {self._options.storage.member})
         return [*(f"member {number}: {peers.failed_handshakes[number]}" for number in failed), *waits]
 
     @property
@@ -190,7 +190,8 @@ class Replica:
     def stall(self) -> str:
         """Why this member must not serve clients: it falls behind the cluster or differs from it. Empty if it may."""
         if self._is_being_repaired and not self.applied_index:
-            return "this member is being repaired and waits for a snapshot from the leader"
+            waits = "this member is being repaired and waits for a snapshot from the leader"
+            return waits if self.has_leader else f"{waits}. {self._startup.last_resort}"
         running = self._running
         if running and running.node.raft.conflicts and (conflict := running.rollbacks.fault):
             return conflict

@@ -19,7 +19,7 @@ from znoded import __version__
 from znoded.feature_level import CURRENT, Level
 from znoded.platforms import lock_file
 from znoded.volume import contents_of, paths_in
-from znoded.zab_raft.errors import DirectoryError, FileDamaged
+from znoded.zab_raft.errors import DirectoryError, DirectoryLocked, FileDamaged
 from znoded.zab_raft.peers.identity import CLUSTER_ID_BYTES, INCARNATION_BYTES, NO_CLUSTER, Identity
 from znoded.zab_raft.storage.files import FILE_MODE, Files, with_checksum, without_checksum
 from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root, separate_log
@@ -197,10 +197,10 @@ class DataDirectory:
             raise
 
     @classmethod
-    def existing(cls, path: str, files: Files | None = None) -> DataDirectory:
+    def existing(cls, path: str, files: Files | None = None, log_dir: str | None = None) -> DataDirectory:
         """Open a directory whoever it belongs to. Unlike a start, this makes none where there is none."""
         meta = read_meta(path)
-        return cls(path, meta.member, files, standalone=meta.standalone)
+        return cls(path, meta.member, files, standalone=meta.standalone, log_dir=log_dir)
 
     @property
     def meta_path(self) -> str:
@@ -340,7 +340,7 @@ def empty_member(member: int) -> Meta:
 
 
 def take_lock(directory: str) -> int:
-    """The descriptor that holds the directory's lock. Raises DirectoryError if another process has it."""
+    """The descriptor that holds the directory's lock. Raises DirectoryLocked if another process has it."""
     path = os.path.join(directory, "lock")
     lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
     try:
@@ -348,7 +348,7 @@ def take_lock(directory: str) -> int:
     except OSError as error:
         holder = os.read(lock, PID_DIGITS_MOST).decode(errors="replace").strip() or "unknown"
         os.close(lock)
-        raise DirectoryError(
+        raise DirectoryLocked(
             f"{path} is locked by another process (pid {holder}); stop it or use another data directory"
         ) from error
     holder_line = b"%d\n" % os.getpid()

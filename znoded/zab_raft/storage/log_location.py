@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
-from znoded.volume import KEEP_LOG_FILE, contents_of, paths_in
+from znoded.volume import KEEP_LOG_FILE, contents_of
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 
@@ -27,7 +27,7 @@ LOCATION_FILE = "log-location"
 ID_BYTES = 16
 
 
-class _Link(NamedTuple):
+class Link(NamedTuple):
     """The content of either file: the id, and the directory at the other end."""
 
     id: str
@@ -54,16 +54,14 @@ def separate_log(
                 "{log_dir} is not used: the log is already in {data} and stays there", log_dir=log_dir, data=data_path
             )
             return None
-    link = _Link(
-        location.id if location else os.urandom(ID_BYTES).hex(), log_dir or (location.path if location else "")
-    )
+    link = Link(location.id if location else os.urandom(ID_BYTES).hex(), log_dir or (location.path if location else ""))
     root = os.path.join(link.path, "znoded")
     if not initialised:
         files.make_directory(os.path.join(root, "log"))
     if os.path.isdir(root):
         lock(root)
     owner_path = os.path.join(root, "owner")
-    owner, own = _read(owner_path), _Link(link.id, os.path.realpath(data_path))
+    owner, own = _read(owner_path), Link(link.id, os.path.realpath(data_path))
     if owner is None and initialised:
         raise FileDamaged(
             f"the log of {data_path} is missing: there is no {owner_path}. Mount its volume, or correct log.dir "
@@ -80,7 +78,7 @@ def separate_log(
     if owner and owner != own and log_dir is None:  # a copy must not open the log of its original
         raise DirectoryError(
             f"{data_path} was moved or copied from {owner.path}, whose log is in {link.path}; "
-            "set log.dir (dataLogDir) to the log directory that belongs to it"
+            "set log.dir (dataLogDir, --log-dir) to the log directory that belongs to it"
         )
     # The data directory first: after a crash in between, the next start knows the id and finishes.
     if link != location:
@@ -94,42 +92,30 @@ def separate_log(
 
 def own_log_root(data_path: str, log_dir: str | None) -> str | None:
     """`LOG_DIR/znoded` of a data directory that may be damaged. None if it has none, or another directory's."""
-    location = _read_if_whole(os.path.join(data_path, LOCATION_FILE))
+    location = read_link(os.path.join(data_path, LOCATION_FILE))
     log_dir = log_dir or (location and location.path)
     if not log_dir:
         return None
     root = os.path.join(log_dir, "znoded")
-    owner = _read_if_whole(os.path.join(root, "owner"))
+    owner = read_link(os.path.join(root, "owner"))
     return root if owner is None or owner.path == os.path.realpath(data_path) else None
 
 
-def copied_log_root(data_path: str, log_dir: str | None) -> str:
-    """The directory that has the `log` of a copy of a data directory. Only reads. Raises DirectoryError or OSError."""
-    if paths_in(data_path, ["log"]) or (location := _read(os.path.join(data_path, LOCATION_FILE))) is None:
-        return data_path
-    root = os.path.join(log_dir or "", "znoded")
-    advice = f"its log was in log.dir, {location.path}: give its copy to `znoded restore --log-dir`"
-    if not (log_dir and (owner := _read(os.path.join(root, "owner")))):
-        raise DirectoryError(advice)
-    if owner.id != location.id:
-        raise DirectoryError(f"{log_dir} holds the log of another member or cluster ({owner.path}); {advice}")
-    return root
-
-
-def _read_if_whole(path: str) -> _Link | None:
+def read_link(path: str) -> Link | None:
+    """None if the file is missing or damaged."""
     try:
         return _read(path)
     except FileDamaged:
         return None
 
 
-def _read(path: str) -> _Link | None:
+def _read(path: str) -> Link | None:
     try:
         with open(path, "rb") as file:
-            return _Link(**json.loads(without_checksum(file.read(), path)))
+            return Link(**json.loads(without_checksum(file.read(), path)))
     except FileNotFoundError:
         return None
 
 
-def _write(path: str, link: _Link, files: Files) -> None:
+def _write(path: str, link: Link, files: Files) -> None:
     files.replace(path, with_checksum(json.dumps(link._asdict()).encode() + b"\n"))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import shlex
 from dataclasses import dataclass
 
 BACKLOG_CHECKPOINTS = 8
@@ -24,6 +26,12 @@ class StorageOptions:
     min_backlog_limit_bytes: int = 128 << 20
     #: Writes stop when so much waits in memory for a checkpoint. One begins at a quarter of it.
     unstored_limit_bytes: int = 128 << 20
+
+    @property
+    def recover_command(self) -> str:
+        """The command that shows what is left in the data directory."""
+        log_option = ["--log-dir", os.path.abspath(self.log_dir)] if self.log_dir else []
+        return shlex.join(["znoded", "recover", os.path.abspath(self.data_dir), *log_option])
 
     @property
     def backlog_limit_bytes(self) -> int:

@@ -138,7 +138,7 @@ class Recovery:
 
     def tail(self) -> Iterator[tuple[int, bytes]]:
         """The payloads of records that hold the entries again, each with the last index in it."""
-        for entries in _in_portions(self.entries):
+        for entries in in_portions(self.entries):
             yield entries[-1].index, encode_entries(entries[0].index, self.hard_state, entries)
 
     @property
@@ -260,7 +260,7 @@ class Recovery:
         return terms[-1] == term if terms else index + 1 == (runs[0][0] if runs else self.first_index)
 
 
-def _in_portions(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
+def in_portions(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
     """The entries in portions of about `TAIL_RECORD_BYTES`."""
     begin = portion_bytes = 0
     for place, entry in enumerate(entries):

@@ -39,7 +39,7 @@ def new_seed(path: str, origin: Origin, member: int | None = None, beside: Colle
         check_unused(path, beside)  # another process may have been first
         on_error.callback(_undo, path, names_before)
         if member is not None:
-            _write_myid(path, member, files)
+            write_myid(path, member, files)
         marker = os.path.join(path, UNFINISHED_SEED)
         files.close(files.create(marker))
         files.sync_directory(path)
@@ -102,7 +102,8 @@ def _remove_if_empty(path: str) -> None:
         os.rmdir(path)
 
 
-def _write_myid(path: str, member: int, files: Files) -> None:
+def write_myid(path: str, member: int, files: Files) -> None:
+    """Raises DirectoryError if the directory has the file with another number."""
     myid = os.path.join(path, "myid")
     try:
         with open(myid, encoding="utf-8-sig", errors="replace") as file:

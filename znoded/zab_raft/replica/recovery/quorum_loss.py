@@ -34,11 +34,13 @@ from znoded.zab_raft.peers.identity import successor_id
 from znoded.zab_raft.replica.machine import OfflineMachine
 from znoded.zab_raft.replica.members.cluster_state import ClusterState
 from znoded.zab_raft.replica.recovery.records import Renewal, Renewals
+from znoded.zab_raft.replica.recovery.repair import read_repair
 from znoded.zab_raft.replica.startup.from_seed import StoredState
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, Origin
 from znoded.zab_raft.storage.files import Files
+from znoded.zab_raft.storage.recovery import read_log
 
 
 class By(NamedTuple):
@@ -50,26 +52,35 @@ class By(NamedTuple):
     version: str
 
 
+class NoSurvivor(DirectoryError):
+    """The directory's own files are not those of a cluster member with data."""
+
+
 class QuorumLossRecovery(StoredState):
     """The data directory of a stopped member of a cluster, open."""
 
-    def __init__(self, path: str, machine: OfflineMachine, files: Files | None = None) -> None:
+    def __init__(
+        self, path: str, machine: OfflineMachine, files: Files | None = None, log_dir: str | None = None
+    ) -> None:
         """Raises StorageError, or OSError. Nothing is changed that a start would not change too."""
         self._files = files or Files()
         with ExitStack() as on_error:
-            self.directory = DataDirectory.existing(path, self._files)
+            self.directory = DataDirectory.existing(path, self._files, log_dir)
             on_error.callback(self.directory.close)
             if self.directory.identity.blank:
-                raise DirectoryError(f"{path} has not joined a cluster yet: there is nothing to recover")
+                raise NoSurvivor(f"{path} has not joined a cluster yet")
             if self.meta.standalone:
-                raise DirectoryError(f"{path} belongs to a standalone server, which needs no recovery: start it")
+                raise NoSurvivor(f"{path} belongs to a standalone server")
             self._renewals = Renewals(self.directory.path, self._files)
+            #: Why the member has stopped, if it is to be repaired or is excluded.
+            self.repair = read_repair(self.directory.path, self.meta.cell)
             probe(self.directory.state_path)
             store = Checkpoint(self.directory.state_path, self._files, machine.loose_tables)
             on_error.callback(store.close)
-            super().__init__(self.directory, store, machine)
+            super().__init__(store, read_log(self.directory, store), machine)
+            self.highest_id = max([self.highest_id, *self.membership.members])  # the log may be all that is left
             if not self.highest_id:
-                raise DirectoryError(f"{path} has not received its cluster's data yet: recover another survivor")
+                raise NoSurvivor(f"{path} has not received its cluster's data yet")
             on_error.pop_all()
 
     @property
@@ -136,7 +147,9 @@ class QuorumLossRecovery(StoredState):
     def _record(self, by: By) -> Renewal:
         member = self.meta.member
         if self.meta.raft_id not in self.membership.members:
-            raise DirectoryError(f"{self.directory.path}: member {member} was removed from the cluster")
+            raise DirectoryError(
+                f"{self.directory.path}: member {member} was removed from the cluster; `znoded restore` reads its data"
+            )
         return Renewal(
             by.time, "", by.host, by.user, by.version, member, self.meta.raft_id, self.meta.cell,
             new_cell=successor_id(bytes.fromhex(self.meta.cell)).hex(),
@@ -153,7 +166,7 @@ class QuorumLossRecovery(StoredState):
         alone = Membership({raft_id: replace(self.membership.members[raft_id], role=Role.VOTER)})
         configuration = Configuration(frozenset({raft_id}), highest_id=max(self.highest_id, raft_id))
         cluster = ClusterState(configuration, Membership(), {}, {raft_id: self.directory.identity.incarnation})
-        self.bootstrap(alone, cluster, Origin.RESTORE, record.first_index, record.term)
+        self.bootstrap(self.directory, alone, cluster, Origin.RESTORE, record.first_index, record.term)
 
     def _forget_peers(self) -> None:
         path = os.path.join(self.directory.path, incarnations.FILE_NAME)

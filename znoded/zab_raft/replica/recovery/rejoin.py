@@ -34,20 +34,29 @@ def set_aside(directory: DataDirectory) -> None:
     `meta` goes first: after a crash the rest is not taken for a member's, and the next attempt moves it.
     """
     root = own_log_root(directory.path, directory.log_dir)
-    names = ["meta", *paths_in(directory.path, ("log", "state")), *_SMALL_FILES]
-    places = _keep(directory.files, directory.path, names)
-    if root and os.path.isdir(root):
-        lock = take_lock(root)
-        try:
-            places += _keep(directory.files, root, [*paths_in(root, ("log",)), "owner"])
-        finally:
-            os.close(lock)
+    places = move_data(directory, "meta") + move_log(directory.files, root)
     directory.begin_empty()
     _log.warn(
         "rejoining the cluster under a new raft id; the old files were moved to {places}",
         event="rejoined",
         places=" and ".join(places),
     )
+
+
+def move_data(directory: DataDirectory, *first: str) -> list[str]:
+    """Move the named files away, then all others but `meta`. Returns where they are. Raises OSError."""
+    return _keep(directory.files, directory.path, [*first, *paths_in(directory.path, ("log", "state")), *_SMALL_FILES])
+
+
+def move_log(files: Files, root: str | None) -> list[str]:
+    """Move away the log in `LOG_DIR/znoded`, if any. Returns where it is. Raises DirectoryLocked or OSError."""
+    if not root or not os.path.isdir(root):
+        return []
+    lock = take_lock(root)
+    try:
+        return _keep(files, root, [*paths_in(root, ("log",)), "owner"])
+    finally:
+        os.close(lock)
 
 
 def _keep(files: Files, path: str, names: list[str], folder: str = FOLDER) -> list[str]:
@@ -57,6 +66,8 @@ def _keep(files: Files, path: str, names: list[str], folder: str = FOLDER) -> li
     """
     elsewhere: dict[str, list[str]] = {}
     first, latest, partial = (os.path.join(path, folder, name) for name in ("first", "latest", "partial"))
+    if not os.path.exists(partial) and not any(os.path.lexists(os.path.join(path, name)) for name in names):
+        return []  # or a repetition would put nothing in the place of the latest
     files.make_directory(partial)
     for name in names:
         source, target = os.path.join(path, name), os.path.join(partial, name)

@@ -5,6 +5,7 @@
    `damaged/` in each, and begins empty, under its old id. The log's old end is the core's floor: the member
    never votes for less.
 3. The leader sends a snapshot, as to a member that joins. At the floor, this file and the old ones are removed.
+   Until then they may be the last copy, which `znoded recover` and `znoded restore` read.
 
 Without term and vote there is no safe repair: the member could vote twice in a term. It is then `Excluded`,
 and rejoins under a new raft id (see `rejoin`). Without another voter there is neither. Who votes is in `DATA/standing`;
@@ -19,6 +20,7 @@ import shutil
 from collections.abc import Iterable
 from contextlib import closing
 from enum import StrEnum
+from itertools import product
 from typing import NamedTuple
 
 from twisted.logger import Logger
@@ -42,9 +44,12 @@ from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.recovery import Recovery
 from znoded.zab_raft.storage.salvage import Promises, salvage
 from znoded.zab_raft.storage.segment import sequence_of
+from znoded.zab_raft.storage.sync_note import NOTE_FILE
 
 FILE_NAME = "repair"
 SET_ASIDE = "damaged"
+#: The folders in `log/` and `state/`. The second is for damage that comes again before the repair has ended.
+KEPT_FOLDERS = (SET_ASIDE, "damaged-first")
 REPAIRED_AT_NEXT_START = "start this member again: it then repairs itself from the leader"
 #: After these failures a member rejoins under a new raft id.
 REJOINS = LostTail | Excluded
@@ -75,9 +80,9 @@ class Repair(NamedTuple):
     promises: Promises = NO_PROMISES
 
 
-def read_repair(directory: DataDirectory) -> Repair | None:
+def read_repair(data_path: str, cell: str) -> Repair | None:
     """None if no repair is due or under way. Raises `DirectoryError`."""
-    path = os.path.join(directory.path, FILE_NAME)
+    path = os.path.join(data_path, FILE_NAME)
     try:
         with open(path, "rb") as file:
             text = without_checksum(file.read(), path)
@@ -86,7 +91,7 @@ def read_repair(directory: DataDirectory) -> Repair | None:
     if not text.startswith(_HEAD):
         raise DirectoryError(f"{path} has a format that this version does not know; start the version that wrote it")
     cluster, stage, reason, (term, vote, floor) = json.loads(text[len(_HEAD) :])
-    if cluster != directory.meta.cell:
+    if cluster != cell:
         return None  # `znoded recover` has made a new cluster of the directory
     return Repair(Stage(stage), reason, Promises(term, vote, LogEnd(*floor)))
 
@@ -107,8 +112,7 @@ def note_failure(directory: DataDirectory, error: BaseException) -> bool:
 def finish_repair(directory: DataDirectory) -> None:
     """The member has a state again and its log has reached the floor. Blocks."""
     try:
-        for path in (directory.log_path, directory.state_path):
-            shutil.rmtree(os.path.join(path, SET_ASIDE), ignore_errors=True)
+        _remove_kept(directory)
         forget_repair(directory)
     except OSError as error:
         _log.warn("The repair is finished, but its files are not removed: {error}", error=error)
@@ -120,8 +124,21 @@ def begin_repair(directory: DataDirectory, due: Repair) -> Repair:
     """Record what the log has promised, so that the files can be discarded. Raises LogDamaged if that is lost."""
     if (promises := salvage(directory.log_path)) is None:
         raise LogDamaged(due.reason)
+    if due.promises == NO_PROMISES:
+        _remove_kept(directory)  # of a repair that has ended
+    for path in (directory.log_path, directory.state_path):
+        latest, first = (os.path.join(path, folder) for folder in KEPT_FOLDERS)
+        if os.path.exists(latest) and not os.path.exists(first):
+            directory.files.rename(latest, first)
+        shutil.rmtree(latest, ignore_errors=True)
+        directory.files.sync_directory(path)
     floor = max(promises.floor, due.promises.floor)  # an earlier repair may be unfinished
     return _write(directory, Repair(Stage.DISCARDING, due.reason, promises._replace(floor=floor)))
+
+
+def _remove_kept(directory: DataDirectory) -> None:
+    for path, folder in product((directory.log_path, directory.state_path), KEPT_FOLDERS):
+        shutil.rmtree(os.path.join(path, folder), ignore_errors=True)
 
 
 def is_whole(directory: DataDirectory) -> bool:
@@ -142,8 +159,8 @@ def is_whole(directory: DataDirectory) -> bool:
 
 def discard_damaged(directory: DataDirectory, repair: Repair, segment_bytes: int) -> None:
     """Leave the directory as that of a member that joins. It can be repeated after a crash."""
-    segments = [name for name in os.listdir(directory.log_path) if sequence_of(name) is not None]
-    _set_aside(directory.files, directory.log_path, segments)
+    names = [name for name in os.listdir(directory.log_path) if sequence_of(name) is not None or name == NOTE_FILE]
+    _set_aside(directory.files, directory.log_path, names)
     _set_aside(
         directory.files, directory.state_path, set(os.listdir(directory.state_path)) & {DATA_FILE, INCREMENT_FILE}
     )
@@ -156,7 +173,7 @@ def discard_damaged(directory: DataDirectory, repair: Repair, segment_bytes: int
 
 
 def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
-    """Within the directory, which may be a file system of its own. The first damaged copy is the one to keep."""
+    """Within the directory, which may be a file system of its own. A repetition keeps what was moved at first."""
     kept = os.path.join(path, SET_ASIDE)
     files.make_directory(kept)
     for name in names:
@@ -164,12 +181,13 @@ def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
             files.remove(os.path.join(path, name))
         else:
             files.rename(os.path.join(path, name), os.path.join(kept, name))
+    files.sync_directory(kept)
     files.sync_directory(path)
 
 
 def note_repair(directory: DataDirectory, stage: Stage, reason: str) -> None:
     """Leave a repair for the next start, and keep the promises of an unfinished one."""
-    earlier = read_repair(directory)
+    earlier = read_repair(directory.path, directory.meta.cell)
     _write(directory, Repair(stage, reason, earlier.promises if earlier else NO_PROMISES))
 
 

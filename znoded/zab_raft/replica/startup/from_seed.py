@@ -29,21 +29,20 @@ from znoded.zab_raft.replica.members.cluster_state import ClusterState, Foundati
 from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
-from znoded.zab_raft.storage.recovery import read_log
+from znoded.zab_raft.storage.recovery import Recovery, read_log
 from znoded.zab_raft.storage.segment import sequence_of
 
 log = Logger()
 
 
 class StoredState:
-    """All that a data directory holds, applied to a machine. Entries count whether known to be committed or not.
+    """All that a checkpoint and its log hold, applied to a machine. Entries count even if not known to be committed.
 
     `hard_state.commit` is how far they are known to be; (`last_index`, `last_term`) is the last entry.
     """
 
-    def __init__(self, directory: DataDirectory, store: Checkpoint, machine: OfflineMachine) -> None:
+    def __init__(self, store: Checkpoint, recovery: Recovery, machine: OfflineMachine) -> None:
         """Raises StorageError or OSError. Writes nothing."""
-        self._directory = directory
         self._store = store
         self.machine = machine
         with store.reading() as read_table:
@@ -51,7 +50,6 @@ class StoredState:
             machine.bootstrap(cluster.founding_membership)
             if store.index:
                 machine.load(read_table)
-        recovery = read_log(directory, store)
         self.hard_state: HardState = recovery.hard_state
         self.last_index, self.last_term = recovery.last_index, recovery.last_term
         self.last_command = next(
@@ -64,16 +62,29 @@ class StoredState:
             for first_index, commands in self._runs(entries):
                 machine.apply_batch(first_index, commands)
 
-    def bootstrap(self, membership: Membership, cluster: ClusterState, origin: Origin, index: int, term: int) -> None:
+    def bootstrap(
+        self,
+        directory: DataDirectory,
+        membership: Membership,
+        cluster: ClusterState,
+        origin: Origin,
+        index: int,
+        term: int,
+    ) -> None:
         """Store the state as the beginning of a cluster, atomically. Raises StorageError.
 
         `index` and `term` are above all in the log. The next start drops the log, which does not lead to them.
         """
         # An older version would ignore the zxid base or the bindings. The first leader raises the level further.
-        self._directory.require_level(Level.SAFETY)
+        directory.require_level(Level.SAFETY)
         self.machine.begin_cluster(index, membership, origin)
         changes = {**self.machine.take_changes(), **cluster.changes()}
         self._store.write(changes, index, term)
+
+    def store_all(self) -> None:
+        """Bring the checkpoint to the end of the log. Raises StorageError."""
+        if self.last_index > self._store.index:
+            self._store.write(self.machine.take_changes(), self.last_index, self.last_term)
 
     def _runs(self, entries: Sequence[Entry]) -> Iterator[tuple[int, list[bytes]]]:
         """The commands behind the checkpoint, those of membership changes too, in runs with their first indexes."""
@@ -84,9 +95,7 @@ class StoredState:
                 try:
                     change = ConfChange.decode(data)
                 except ValueError as error:
-                    raise LogDamaged(
-                        f"{self._directory.log_path} is damaged at index {entry.index}: {error}"
-                    ) from error
+                    raise LogDamaged(f"the log is damaged at index {entry.index}: {error}") from error
                 data = change.context
                 self.highest_id = max(self.highest_id, *(step.member for step in change.steps), 0)
             if data and entry.index > self._store.index:
@@ -100,7 +109,8 @@ class Seed(StoredState):
     """The state of a member that is in no cluster yet. A crash in any call leaves the directory a seed."""
 
     def __init__(self, directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, origin: Origin) -> None:
-        super().__init__(directory, store, machine)
+        super().__init__(store, read_log(directory, store), machine)
+        self._directory = directory
         self._origin = origin
         self.mark = SeedMark(
             UNUSED if origin is Origin.STANDALONE and machine.is_unused else machine.history, machine.zxid
@@ -128,7 +138,7 @@ class Seed(StoredState):
         foundation = Foundation(self.mark, index, configuration.highest_id)
         cluster = ClusterState(configuration, membership if stays_unused else Membership(), {}, foundation=foundation)
         cluster = cluster.bound(founding_bindings(membership, found))
-        self.bootstrap(membership, cluster, self._origin, index, self.hard_state.term + 1)
+        self.bootstrap(directory, membership, cluster, self._origin, index, self.hard_state.term + 1)
         directory.enter_cluster(new_cluster_id(), membership.raft_id(directory.meta.member) or 0)
         log.warn(
             "bootstrapped a new cluster from the seed ({origin}): zxid {before:#x} is followed by {after:#x}",
@@ -140,8 +150,7 @@ class Seed(StoredState):
     def set_aside(self) -> None:
         """Leave the directory empty, to join a cluster that another member founded. The state is kept as a backup."""
         directory, store, files = self._directory, self._store, self._directory.files
-        if self.last_index > store.index:
-            store.write(self.machine.take_changes(), self.last_index, self.last_term)
+        self.store_all()
         paths = (os.path.join(directory.path, f"unused-seed-{number}") for number in count(1))
         path = next(path for path in paths if not os.path.lexists(path))
         state_path = os.path.join(path, "state")

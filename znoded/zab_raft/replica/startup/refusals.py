@@ -9,6 +9,10 @@ _LIST_MEMBERS = (
     "start it with that cluster's [cluster.members] (in a zoo.cfg: its server.N lines) in its configuration, or use "
     "another data directory"
 )
+_RECOVER = (
+    "To go on with what is left, run `{recover} --accept-loss`; without that option it only shows what would be lost. "
+    "A backup or a learner may have more"
+)
 
 REFUSALS = {
     Action.STOP_FOR_REPAIR: "{error}; " + REPAIRED_AT_NEXT_START,
@@ -27,11 +31,11 @@ REFUSALS = {
     ),
     Action.REFUSE_MEMBER_ALONE: "{path} belongs to a cluster member; " + _LIST_MEMBERS,
     Action.REFUSE_JOINER_ALONE: "{path} belongs to a removed or joining member of a cluster; " + _LIST_MEMBERS,
-    Action.REFUSE_DAMAGED_SEED: "{error}; empty the data directory, or restore a backup into it again",
-    Action.REFUSE_ONLY_COPY: "{error}; {restore}",
+    Action.REFUSE_DAMAGED_SEED: "{error}. " + _RECOVER,
+    Action.REFUSE_ONLY_COPY: "{error}; no other voter has the data. " + _RECOVER,
     Action.REFUSE_NEIGHBOUR: "{obstacle}",
     Action.REFUSE_CONFLICT: (
-        "{error}. To keep this member's writes, stop all members and run `znoded recover` on {path}. To drop them, "
+        "{error}. To keep this member's writes, stop all members and run `{recover}`. To drop them, "
         "move its files away, except myid, and start it again"
     ),
 }

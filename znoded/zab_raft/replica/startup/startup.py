@@ -135,7 +135,12 @@ class Startup:
     @property
     def why_unusable(self) -> str:
         """Why the member cannot run on the files that it found; empty if it can, or found none."""
-        return str(self._error) if self.facts.phase is Phase.REJOINING else ""
+        return f"{self._error}. {self.last_resort}" if self.facts.phase is Phase.REJOINING else ""
+
+    @property
+    def last_resort(self) -> str:
+        """The way out for a member with damaged files, if no leader comes."""
+        return f"If no quorum is left, stop all members and run `{self.options.storage.recover_command}`"
 
     def close(self) -> None:
         """Close the directory and the checkpoint, as far as they are open."""
@@ -284,7 +289,9 @@ class Startup:
         directory, machine = self.directory, self._application.machine
         if self.floor is not None:
             _log.warn(
-                "This member is being repaired from the leader, and serves no clients until then. The cause: {reason}",
+                "This member is being repaired from the leader, and serves no clients until then. The cause: {reason}. "
+                "{last_resort}",
+                last_resort=self.last_resort,
                 reason=self._repair.reason,
             )
         with watching_for_a_crash(directory.state_path):
@@ -315,7 +322,9 @@ class Startup:
 
     def _rejoin(self) -> Facts:
         _log.error(
-            "{error}; this member rejoins its cluster as an empty one, and keeps its files until it is accepted",
+            "{error}; this member rejoins its cluster as an empty one, and keeps its files until it is accepted. "
+            "{last_resort}",
+            last_resort=self.last_resort,
             event="excluded",
             error=self._error,
         )

@@ -22,6 +22,7 @@ from znoded.zab_raft.storage.checkpoint import DATA_FILE, Checkpoint
 from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
 from znoded.zab_raft.storage.directory import SEED_STAMP, DataDirectory, Origin, empty_member, read_meta
 from znoded.zab_raft.storage.log_location import LOCATION_FILE
+from znoded.zab_raft.storage.recovery import read_log
 
 #: Sessions alone make no checkpoint this large, so a large tree is not loaded just to see that it has znodes.
 MAX_CHECKPOINT_BYTES = 16 << 20
@@ -102,7 +103,7 @@ def _has_unused_state(directory: DataDirectory, store: Checkpoint, machine: Offl
         with store.reading() as read_table:
             if not was_always_alone(read_cluster_state(read_table), meta.raft_id):
                 return False
-    state = StoredState(directory, store, machine)
+    state = StoredState(store, read_log(directory, store), machine)
     return machine.is_unused and meta.raft_id in (0, state.highest_id)
 
 

@@ -1,0 +1,138 @@
+"""Finds the sets of checkpoint and log in a data directory: its own, and those that were set aside. Only reads."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from glob import glob
+from typing import NamedTuple
+
+from znoded.volume import paths_in
+from znoded.zab_raft.errors import FileDamaged
+from znoded.zab_raft.replica.recovery import rejoin, repair
+from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE
+from znoded.zab_raft.storage.directory import UNFINISHED_SEED, Meta, find_meta
+from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root, read_link
+from znoded.zab_raft.storage.segment import sequence_of
+from znoded.zab_raft.storage.sync_note import NOTE_FILE
+
+_NEWEST_FIRST = ("partial", "latest", "first")
+
+
+class FileSet(NamedTuple):
+    """A checkpoint and the log that belongs to it."""
+
+    #: What the operator calls it.
+    place: str
+    #: The directory with its `meta` and the other small files.
+    home: str
+    #: The path of each file, by its name in a data directory.
+    files: dict[str, str]
+    #: Why it may lack writes even if all of it can be read.
+    doubt: str = ""
+    #: Where its log is known to have ended.
+    last_index: int = 0
+    is_set_aside: bool = False
+
+
+def file_sets(path: str, log_dir: str | None = None) -> list[FileSet]:
+    """Newest first; only that one if `path` is the place of a set that was set aside. Raises StorageError, OSError."""
+    path = outer = os.path.abspath(path)
+    if os.path.basename(outer) in repair.KEPT_FOLDERS:
+        outer = os.path.dirname(os.path.dirname(outer))
+    if os.path.basename(os.path.dirname(outer)) == rejoin.FOLDER:
+        outer = os.path.dirname(os.path.dirname(outer))
+    if outer != path:
+        found = [each for each in _all_sets(outer, log_dir, path) if path in (each.place, each.home)]
+        if found:
+            return found
+    return _all_sets(path, log_dir, path)
+
+
+def is_server_directory(path: str) -> bool:
+    """Whether a server has left files there, even if `meta` is lost. An interrupted restore's do not count."""
+    if os.path.exists(os.path.join(path, "meta")):
+        return True
+    if not os.path.isdir(path) or os.path.exists(os.path.join(path, UNFINISHED_SEED)):
+        return False
+    return bool(_all_sets(path, None, path))
+
+
+def meta_if_whole(path: str) -> Meta | None:
+    """Raises DirectoryError for that of a later version, and OSError."""
+    with suppress(FileDamaged):
+        return find_meta(path)
+    return None
+
+
+def _all_sets(path: str, log_dir: str | None, named: str) -> list[FileSet]:
+    root = os.path.join(log_dir, "znoded") if log_dir else own_log_root(path, None)
+    roots = [root, *(os.path.join(root, rejoin.FOLDER, name) for name in _NEWEST_FIRST)] if root else []
+    seeds = sorted(glob("unused-seed-*", root_dir=path), key=lambda name: (len(name), name), reverse=True)
+    kept = [os.path.join(path, each) for each in (*(f"{rejoin.FOLDER}/{name}" for name in _NEWEST_FIRST), *seeds)]
+    sets = list(_sets_of(path, roots))
+    for home in filter(os.path.isdir, kept):
+        for each in _sets_of(home, roots):
+            doubt = f"{home} was set aside earlier, and lacks all that was written since"
+            sets.append(each if home == named else each._replace(doubt=doubt, is_set_aside=True))
+    return [each for each in sets if each.files]
+
+
+def _sets_of(home: str, roots: list[str]) -> Iterator[FileSet]:
+    """The files that belong to one `meta`, and those that its repairs have set aside."""
+    meta, due = meta_if_whole(home), None
+    with suppress(FileDamaged):
+        due = repair.read_repair(home, meta.cell) if meta else None
+    log_root, doubt = _log_root(home, meta, roots)
+    state, log = _part(home, "state"), _part(log_root, "log")
+    own = _files(state, log)
+    is_moving = due is not None and due.stage is repair.Stage.DISCARDING
+    if not is_moving:
+        yield FileSet(home, home, own, doubt)
+    for folder in repair.KEPT_FOLDERS:
+        files = _files(os.path.join(state, folder), os.path.join(log, folder))
+        if is_moving and folder == repair.SET_ASIDE:
+            files = own | files
+        why = f"a repair has set the files aside{f', since {due.reason}' if due else ''}"
+        if f"log/{NOTE_FILE}" not in own | files:
+            why = ""  # deleting the note is how the loss was accepted up to version 0.6
+        place = os.path.join(home, "state", folder)
+        yield FileSet(place, home, files, doubt or why, due.promises.floor.index if due else 0, is_set_aside=True)
+
+
+def _log_root(home: str, meta: Meta | None, roots: list[str]) -> tuple[str, str]:
+    """The directory that has the `log` of `home`; otherwise `home`, and why the log was not found."""
+    if paths_in(home, ["log"]):
+        return home, ""
+    location = read_link(os.path.join(home, LOCATION_FILE))
+    owners = {root: owner for root in roots if (owner := read_link(os.path.join(root, "owner")))}
+    owner = owners.get(roots[0]) if roots else None
+    if location is None:  # there is no log.dir, or the file is lost
+        is_of_predecessor = meta and not meta.initialised and paths_in(home, ["state"])
+        is_its_log = owner and owner.path == os.path.realpath(home) and not is_of_predecessor
+        return roots[0] if is_its_log else home, ""
+    if root := next((root for root in owners if owners[root].id == location.id), None):
+        return root, ""
+    if owner is None and roots and roots[0] == os.path.join(location.path, "znoded") and paths_in(roots[0], ["log"]):
+        return roots[0], f"{roots[0]}/owner is missing or damaged, so nothing proves that this log is the right one"
+    why = f"its log was in log.dir, {location.path}: mount that, or give its copy to `znoded restore --log-dir`"
+    if owner:
+        why = f"{os.path.dirname(roots[0])} holds the log of another member or cluster ({owner.path}); {why}"
+    return home, why
+
+
+def _part(home: str, part: str) -> str:
+    """The folder `state` or `log`. One that is a volume keeps what was set aside on that volume."""
+    folder, name = os.path.split(home)
+    hidden = os.path.join(os.path.dirname(folder), part, f".{os.path.basename(folder)}", name)
+    return hidden if os.path.isdir(hidden) and not paths_in(home, [part]) else os.path.join(home, part)
+
+
+def _files(state: str, log: str) -> dict[str, str]:
+    def listed(part: str, folder: str, counts: Callable[[str], bool]) -> dict[str, str]:
+        names = filter(counts, os.listdir(folder)) if os.path.isdir(folder) else ()
+        return {f"{part}/{name}": os.path.join(folder, name) for name in names}
+
+    checkpoint = listed("state", state, lambda name: name in (DATA_FILE, INCREMENT_FILE))
+    return checkpoint | listed("log", log, lambda name: name == NOTE_FILE or sequence_of(name) is not None)
