@@ -47,7 +47,7 @@ WILDCARDS = {"/commands/*": "/commands/mntr", "/ui/*": "/ui/app.js", "/cells/*":
 REFUSALS = {"login_required", "auth_failed", "operator_required"}
 
 OPERATORS = {"superuser", "token", "superuser's certificate"}
-CERTIFICATES = {"certificate", "revoked certificate", "certificate of another CA", "superuser's certificate"}
+CERTIFICATES = {"certificate", "certificate of another CA", "superuser's certificate"}
 CALLERS = {"anonymous", "any password", "SASL user", *OPERATORS, *CERTIFICATES}
 #: Under each protection: who may use the listener, and whom the client ports serve.
 PROTECTIONS = {
@@ -150,7 +150,7 @@ class Deployment(ExitStack):
     def connect(self, kind, caller):
         """A connection, and the headers of its requests."""
         process = self.processes[kind]
-        if caller in CERTIFICATES:
+        if caller in self.pems:
             context = ssl.create_default_context(cafile=self.pki.ca)
             context.load_cert_chain(self.pems[caller])
             return HTTPSConnection("127.0.0.1", process.admin_port, timeout=60, context=context), {}
@@ -193,6 +193,13 @@ def ask(connection, headers, method, url):
 def test_every_route_admits_whom_it_should_and_nobody_else(deployment):
     for kind in CASES[deployment.protection]:
         try_every_route(deployment, kind)
+
+
+def test_a_revoked_certificate_reaches_no_route(deployment):
+    for kind in CASES[deployment.protection]:
+        connection, headers = deployment.connect(kind, "revoked certificate")
+        with closing(connection), pytest.raises((ssl.SSLError, ConnectionError)):
+            ask(connection, headers, "GET", "/readyz")
 
 
 def try_every_route(deployment, kind):

@@ -1,0 +1,96 @@
+"""A revocation list counts at every port of a process, and refuses nothing else there."""
+
+import pickle
+from types import SimpleNamespace
+
+import pytest
+from twisted.internet.protocol import Factory
+from twisted.internet.task import Clock
+
+from tests.access.handshakes import handshake, server
+from tests.support.pki import Pki
+from znoded.access.certificate_warnings import certificate_warnings
+from znoded.access.revocation_files import follow_lists, read_list_files, start_revocations
+from znoded.command import main
+from znoded.config import load_toml, parse
+from znoded.net import reloaded
+from znoded.net.tls.contexts import TlsFilesError
+from znoded.net.tls.shared_lists import revocations_of
+from znoded.net.tls.transport import TlsFactory
+from znoded.status.health_warnings import ServerMetrics, health_warnings
+
+
+@pytest.fixture
+def pki(tmp_path, monkeypatch):
+    monkeypatch.setattr(reloaded, "CHECK_INTERVAL_S", 0)
+    return Pki(tmp_path, "own")
+
+
+def configured(pki, ca, **keys):
+    return parse({"admin": {"tls": {"certificate": str(pki.issue("server").pem), "client_ca": str(ca), **keys}}})
+
+
+def admits(reactor, pki, ca, client):
+    """Whether a port of this process that has no list of its own lets the client in."""
+    factory = TlsFactory(server(pki, client_ca=ca), Factory(), reactor)
+    return "TLSv" in handshake(SimpleNamespace(serverConnectionForTLS=lambda _: factory.new_connection()), client)
+
+
+@pytest.mark.parametrize("key", ["crl", "crl_distribution_points"])
+def test_the_outdated_list_of_another_port_refuses_only_what_it_names(pki, key):
+    ann, bob, reactor = pki.issue("ann"), pki.issue("bob"), Clock()
+    pki.revoke(ann, days=-1)
+    start_revocations(configured(pki, pki.ca, **{key: str(pki.crl) if key == "crl" else True}), reactor)
+    assert [admits(reactor, pki, pki.ca, each) for each in (ann, bob)] == [False, True]
+
+
+@pytest.mark.parametrize("name", ["other", "own"])
+def test_a_list_shuts_out_no_client_of_the_port_s_other_ca(pki, tmp_path, tmp_path_factory, name):
+    other, ann = Pki(tmp_path_factory.mktemp("other"), name), pki.issue("ann")
+    (tmp_path / "both").write_bytes(pki.ca.read_bytes() + other.ca.read_bytes())
+    pki.revoke(ann)
+    context = server(pki, client_ca=tmp_path / "both", crl=pki.crl)
+    assert ["TLSv" in handshake(context, each) for each in (ann, other.issue("bob"))] == [False, True]
+
+
+def test_no_older_damaged_or_missing_file_brings_a_key_back_even_at_a_new_worker(pki, tmp_path):
+    main(["certs", str(tmp_path), "--hosts=a", "--clients=ann,bob"])
+    ca, file, parent = tmp_path / "ca.crt", tmp_path / "ca.crl", Clock()
+    ann, bob = clients = [SimpleNamespace(pem=tmp_path / name) for name in ("ann", "bob")]
+    for each in clients:
+        each.pem.write_bytes(each.pem.with_suffix(".key").read_bytes() + each.pem.with_suffix(".crt").read_bytes())
+    start_revocations(config := configured(pki, ca), parent)
+    main(["certs", str(tmp_path), "--revoke=member-1"])
+    older = file.read_bytes()
+    assert admits(parent, pki, ca, ann)
+    main(["certs", str(tmp_path), "--revoke=ann"])
+    for content in file.read_bytes(), older[:200], b"", None, older, pki.crl.read_bytes():
+        file.unlink() if content is None else file.write_bytes(content)
+        follow_lists(config, worker := Clock(), pickle.loads(pickle.dumps(revocations_of(parent).by_file())))
+        for process in parent, worker:
+            assert [admits(process, pki, ca, each) for each in (ann, bob)] == [False, True]
+
+
+def test_a_damaged_file_stops_a_start_only_beside_a_ca_of_znoded(pki, tmp_path):
+    main(["certs", str(tmp_path), "--hosts=a"])
+    (tmp_path / "ca.crl").write_text("")
+    start_revocations(configured(pki, pki.ca), Clock())
+    with pytest.raises(TlsFilesError, match="copy it again"):
+        read_list_files(configured(pki, tmp_path / "ca.crt"))
+
+
+def test_a_server_warns_of_its_own_revoked_key(tmp_path):
+    main(["init", str(tmp_path), "--hosts=a,b"])
+    main(["certs", str(tmp_path), "--revoke=a"])
+    (warning,), others = (certificate_warnings(load_toml(f"{tmp_path}/member-{n}/znoded.toml")) for n in (1, 2))
+    assert ("is revoked" in warning, others) == (True, [])
+
+
+def test_status_compares_only_servers_that_report_the_same_ca():
+    counts = {"new": {"a": 2}, "behind": {"a": 0}, "older release": {}, "two CAs": {"a": 2, "b": 5}}
+    servers = [
+        ServerMetrics(name, {f"{ca}_certificate_revocations": count for ca, count in each.items()})
+        for name, each in counts.items()
+    ]
+    (warning,) = health_warnings(servers, 0)
+    assert warning.message.startswith("behind lacks the revocation list that new has")
