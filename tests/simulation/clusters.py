@@ -106,6 +106,8 @@ class Source(NamedTuple):
     kind: str
     machine: Machine | None = None
     zxid: int = 0
+    #: The last index that `znoded recover` showed, if the operator has accepted the loss of what follows.
+    kept_index: int = 1 << 62
 
 
 class ObservedOfflineTree(OfflineTree):
@@ -155,7 +157,7 @@ class Clusters:
         reference = self._simulation.reference
         if self.wanted == Source("growth", machine):
             return reference.applied
-        is_known = self.wanted == Source("recovery", machine)
+        is_known = self.wanted is not None and self.wanted[:2] == ("recovery", machine)
 
         def compare(tree: Tree, zxid: int, command: bytes, result: Applied) -> None:
             nonlocal is_known
@@ -181,7 +183,7 @@ class Clusters:
                 "bootstrap keeps the data",
                 f"{text}, and the data is at member {source.machine.number}",
             )
-            entries = machine.last_voter.disk.entries
+            entries = [each for each in machine.last_voter.disk.entries if each.index <= source.kept_index]
             last = max((each.index for each in entries if each.kind is EntryKind.COMMAND and each.data), default=0)
             require(
                 not last or tree.zxid >= tree.base + last,

@@ -225,17 +225,21 @@ class Disasters:
     def _recovers(self, machine: Machine) -> bool:
         """`znoded recover`, first to look and then as that advises. False if it refuses."""
         clusters = self._simulation.clusters
-        advice = re.search(r"znoded recover \S+ (--give-up .+)", self._run_recover(machine))
-        if advice is None:
+        shown = self._run_recover(machine)
+        advice = re.search(r"znoded recover \S+ (--give-up .+)", shown)
+        if advice is None or "needs no recovery" in shown:
             return False
         clusters.wanted = Source("recovery", machine)
+        if "--accept-loss" in advice[1]:
+            self._simulation.reached["accepted loss"] += 1
+            clusters.wanted = clusters.wanted._replace(kept_index=int(re.findall(r"last entry +index (\d+)", shown)[0]))
         said = self._run_recover(machine, *advice[1].split())
         if clusters.wanted is not None:
             self._world.note(f"znoded recover refuses {machine.number}: {said[:200]}")
             clusters.wanted = None
             return False
         clusters.replace_by(None)
-        machine.cluster = None
+        machine.cluster, machine.has_lost_log = None, False
         return True
 
     def _run_recover(self, machine: Machine, *options: str) -> str:

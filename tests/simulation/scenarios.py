@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from tests.simulation.clusters import Source
 from tests.simulation.config import server_line
+from tests.simulation.disk_faults import NOTED_S
 from tests.simulation.machine import Machine, quick_directory
 from tests.simulation.operator import Procedure
 from tests.simulation.simulation import Simulation
@@ -150,6 +151,27 @@ def _given_up_members_restart(run: Scenario) -> None:
     for machine in old:
         machine.start()
     run.let_pass(WHILE_S)
+
+
+def _all_logs_lose_their_end(run: Scenario) -> None:
+    """All members set their files aside, and wait until the operator accepts the loss."""
+    machines, faults = list(run.machines.values()), run.disk_faults
+    run.let_pass(WHILE_S)
+    run.is_quiet = True
+    run._await("quiet logs", lambda: all(run.world.now_s - each.log_thread.busy_s > NOTED_S for each in machines))
+    stored_zxid = run.disasters.backups[-1].zxid
+    for machine in faults.cut_all_power():
+        faults.damage_last_record(machine)
+        for _ in range(2):
+            machine.start()
+            run.let_pass(0.2)
+    run.let_pass(WHILE_S)
+    require(run.leader() is None, "acknowledged entries are durable", "a member without the last write is elected")
+    run.carry_out(run.disasters.recover)
+    run.is_quiet = False
+    run._await("leader", run.leader)
+    (gap,) = run.leader().tree.jumps.gaps
+    require(gap.last_kept >= stored_zxid, "bootstrap keeps the data", f"only zxid {gap.last_kept} is kept")
 
 
 def _grow_by_command(run: Scenario) -> None:
@@ -392,6 +414,7 @@ _SCRIPTS: list[tuple[Script, set[str]]] = [
     (Script(_rolled_back_leader_and_follower), {"rolled-back majority"}),
     (Script(_rolled_back_followers), {"rolled-back majority"}),
     (Script(_only_a_learner_has_the_writes, voters=2), {"rolled-back directory", "recovery"}),
+    (Script(_all_logs_lose_their_end), {"accepted loss", "recovery"}),
     (Script(_new_addresses), {"member moved", "cluster moved"}),
     (Script(_restart_behind_half_open_connections), set()),
 ]
