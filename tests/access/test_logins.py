@@ -9,6 +9,7 @@ import pytest
 
 from tests.admin.harness import Admin
 from tests.api.harness import ApiHouse
+from tests.api.streams import events, watch
 from tests.jute.factory import i4, request, string
 from tests.server.harness import Client, House, create, exists, get_data, ping
 from znoded.access.logins import with_superuser
@@ -97,3 +98,28 @@ def test_the_digest_superuser_needs_the_right_password() -> None:
         client = house.client()
         client.send(request(-4, Op.AUTH, i4(0), string(b"digest"), string(login)))
         assert (SUPER in client.connection.identities) == is_super, login
+
+
+def test_a_removed_user_loses_its_streams_and_a_removed_superuser_its_connections_too() -> None:
+    house = ApiHouse(**KEYS)
+    users = house.member.state.config.auth.sasl_users
+    streams = [watch(house, "prefix=/", user=f"{user}:{password}") for user, password in users.items()]
+    app, ops = house.client(), house.client()
+    app.send(sasl_response(app, "app", "a"))
+    ops.send(sasl_response(ops, "ops", "o"))
+    users.update(app="new", ops="new", other="pw")
+    house.pass_time(2)
+    assert not any("error" in stream.text() for stream in streams)
+    assert (app.is_closed, ops.is_closed) == (False, False)
+    del users["app"], users["ops"]
+    house.pass_time(2)
+    assert all("access settings have changed" in stream.text() for stream in streams)
+    assert (app.is_closed, ops.is_closed) == (False, True)
+
+
+def test_no_event_follows_a_change_of_the_inherited_settings() -> None:
+    house = ApiHouse()
+    stream = watch(house, "prefix=/")
+    house.member.state.access_changes += 1
+    house.put("/a")
+    assert events(stream) == []

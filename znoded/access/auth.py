@@ -90,6 +90,14 @@ def authenticate(request: AuthRequest, host: str, config: AuthConfig, data_dir: 
     return _LOGINS[request.scheme](_Login(request.auth, host, config, data_dir))
 
 
+def withdrawable_superusers(identities: Identities, config: AuthConfig) -> list[str]:
+    """The superusers among these that are in `auth.sasl_users`, and so can be removed without a restart."""
+    names = (
+        name for scheme, name in identities if scheme == SASL.name and SUPER in with_superuser((scheme, name), config)
+    )
+    return [user for name in names if (user := name.decode(errors="replace")) in config.sasl_users]
+
+
 def check_ensemble(request: AuthRequest, config: AuthConfig) -> Literal["success", "skip", "fail"]:
     """Whether a client has reached the ensemble that it names. It is skipped unless both sides have a name."""
     if not request.auth or not config.ensemble_names:

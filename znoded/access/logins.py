@@ -31,6 +31,13 @@ def sasl_identities(user_password: bytes, config: AuthConfig) -> tuple[Identity,
     return with_superuser((SASL.name, user), config)
 
 
+def has_removed_user(identities: Iterable[Identity], config: AuthConfig) -> bool:
+    """Whether a user that `sasl_identities` gave has been removed since."""
+    return any(
+        scheme == SASL.name and name.decode(errors="replace") not in config.sasl_users for scheme, name in identities
+    )
+
+
 def has_required(identities: Iterable[Identity], config: AuthConfig) -> bool:
     """Whether a client with these identities may be served. As in ZooKeeper, being a superuser is not enough."""
     return not config.require or any(scheme.decode() in config.require for scheme, _ in identities)

@@ -197,6 +197,7 @@ class Api(Resource):
             raise errors.compacted(self._backend.revision)  # no event takes back a write that is lost
         if after is not None:
             after = await self._feed.past.start_of(path, "prefix" in asked, after)
+        identities = self.identities(request)  # a right may have been withdrawn during the wait
         form = form_of(request, asked)
         self._backend.tenants.count_stream(path, request.on_end)
         self._begin(
@@ -207,6 +208,7 @@ class Api(Resource):
         election = asked["election"].encode()
         await self._backend.fresh()
         await self._locks.queues.of(election)  # so that it is known when the stream begins
+        identities = self.identities(request)  # a right may have been withdrawn during the wait
         self._locks.require_readable(election, identities)
         form = form_of(request, asked)
         self._backend.tenants.count_stream(election, request.on_end)

@@ -146,7 +146,7 @@ def withdrawn() -> ApiError:
 
 
 def access_changed() -> ApiError:
-    """A proxy has inherited other settings. It has the code on which clients resume their streams."""
+    """A proxy has inherited other settings, or a user is removed. On its code, clients resume their streams."""
     return ApiError("not_leader", 503, "the cluster's access settings have changed", "Retry; watches can resume.")
 
 

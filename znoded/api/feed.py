@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from znoded.access.logins import has_removed_user
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.groups import Group
@@ -194,6 +195,9 @@ class Feed:
 
     def advance(self) -> None:
         """Put what was applied into the queues; the rest in the next turn, if it is much."""
+        if self._access_changes != self.backend.state.access_changes:
+            self._access_changes = self.backend.state.access_changes
+            self._end_all(errors.access_changed())
         self._follow_moves()
         if not self._groups:
             self.position = self.backend.revision
@@ -286,9 +290,6 @@ class Feed:
         if self.backend.availability.turns_clients_away:
             self._end_all(errors.not_leader())
             return
-        if self._access_changes != state.access_changes:
-            self._access_changes = state.access_changes
-            self._end_all(errors.access_changed())
         self.advance()
         self.past.forget_unused()
         self._ticks += 1
@@ -296,6 +297,9 @@ class Feed:
             if self._ticks % PROGRESS_TICKS == 0:
                 group.progress(self.position)
             group.cut_slow()
+            if group.identities and has_removed_user(group.identities, state.config.auth):
+                for stream in list(group.streams):
+                    stream.end(errors.access_changed())
 
     def _end_all(self, error: errors.ApiError) -> None:
         for group in list(self._groups.values()):

@@ -38,6 +38,8 @@ class Admission:
         #: All of them without the copy that iterating makes, for a loop that closes none.
         self.connections = self._connections.keys()
         self._lobby: dict[ClientConnection, None] = {}  # oldest first
+        #: For each login that can be withdrawn while the server runs, by its name: whether it is still valid.
+        self._logins: dict[ClientConnection, dict[str, Callable[[], bool]]] = {}
         #: Refused connections, by the key of the limit.
         self.rejected_by: Counter[str] = Counter()
         self.overstayed_count = 0
@@ -114,6 +116,7 @@ class Admission:
         if connection not in self._connections:
             return
         del self._connections[connection]
+        self._logins.pop(connection, None)
         if connection.is_own:
             return
         self._lobby.pop(connection, None)
@@ -127,6 +130,20 @@ class Admission:
         for connection in self:
             if not connection.has_ended and are_meant(connection):
                 connection.abort()
+
+    def keep_while(self, connection: ClientConnection, login: str, is_valid: Callable[[], bool]) -> None:
+        """Have `withdrawn` name a connection when this login of it is no longer valid."""
+        if connection in self._connections:
+            self._logins.setdefault(connection, {})[login] = is_valid
+
+    def withdrawn(self) -> list[tuple[ClientConnection, str]]:
+        """The connections with a login that is no longer valid, and its name."""
+        return [
+            (connection, login)
+            for connection, logins in self._logins.items()
+            for login, is_valid in logins.items()
+            if not (connection.has_ended or is_valid())
+        ]
 
     def overstayed(self, now_ms: int) -> list[ClientConnection]:
         """The connections that have been in the lobby for longer than the limit."""

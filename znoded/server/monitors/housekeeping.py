@@ -124,6 +124,8 @@ class Housekeeping:
         state.client_log.end_period()
         self._limiter.report()
         revocations_of(self._reactor).close_revoked()
+        for connection, login in state.admission.withdrawn():
+            self._limiter.cut_off(connection, f"its login with {login} is no longer valid")
         self._look_at_tree()
         for connection in state.admission.overstayed(state.monotonic_ms()):
             if connection.has_ended:

@@ -12,17 +12,19 @@ import struct
 import time
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
+from operator import contains
 
 from twisted.logger import Logger
 
 from znoded.access import auth, logins
+from znoded.access.operator import is_operator_token
 from znoded.access.sasl import SaslFailure
 from znoded.jute.errors import ErrorCode
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
-from znoded.login_schemes import SASL
+from znoded.login_schemes import OPERATOR, SASL
 from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server import debug_log
@@ -590,6 +592,9 @@ class Pipeline:
         if not self._limiter.admit_login(connection, gained):
             return
         connection.add_identities(gained)
+        if request.scheme == OPERATOR.name:
+            is_valid = partial(is_operator_token, self._state.token_dir, request.auth or b"")
+            self._state.admission.keep_while(connection, "the operator token", is_valid)
         if gained:
             debug_log.logins(connection)
         is_serializable = auth.reads_serializable(request)
@@ -630,6 +635,9 @@ class Pipeline:
             self._in_turn(connection, xid, _send_last, reply_frame(xid, 0, code, no_token))
             return
         if connection.sasl is None:
+            config = self._state.config.auth
+            for user in auth.withdrawable_superusers(connection.identities, config):
+                self._state.admission.keep_while(connection, f"sasl:{user}", partial(contains, config.sasl_users, user))
             debug_log.logins(connection)
         self._in_turn(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK, encode_buffer(answer)))
 
