@@ -212,6 +212,12 @@ def test_isro_tells_who_may_write(words: Words, server: Server, mode: str, answe
     assert ask(words, b"isro") == answer
 
 
+def test_a_member_names_no_mode_before_it_has_synced(words: Words, server: Server) -> None:
+    server.mode, server.is_syncing = "follower", True
+    assert all("not currently serving" in ask(words, word) for word in (b"srvr", b"stat", b"mntr"))
+    assert (ask(words, b"isro"), ask(words, b"ruok")) == ("null", "imok")
+
+
 def test_dirs(words: Words) -> None:
     assert ask(words, b"dirs") == "datadir_size: 4096\nlogdir_size: 67109358\n"
 

@@ -26,7 +26,7 @@ from znoded.net.http.remote_readiness import Readiness as RemoteReadiness
 from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import DRAINING, Availability
 from znoded.server.monitors.readiness import PROBE_TIMEOUT_S, Readiness
-from znoded.zab_raft.causes import HANDSHAKE_FAILS, NO_LEADER
+from znoded.zab_raft.causes import HANDSHAKE_FAILS
 from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
@@ -145,7 +145,7 @@ class MemberHealth:
         if replica.standalone:
             return self._own_fault() or replica.stall
         if replica.reaches_leader:
-            return self._own_fault() or replica.sync_fault or self._why_unconfirmed()
+            return "; ".join(filter(None, (self._own_fault(), replica.sync_fault))) or self._why_unconfirmed()
         causes = [self._own_fault() or replica.lacks_role]
         if self._availability.serving:
             causes.append(self._why_leaderless())
@@ -170,7 +170,7 @@ class MemberHealth:
     def _why_leaderless(self) -> str:
         if self._replica.has_leader:
             return f"the leader, member {self._replica.leader}, is unreachable, so reads and writes are blocked"
-        return f"{NO_LEADER}, so reads and writes are blocked: {self._voters_in_reach()}"
+        return f"no leader is known, so reads and writes are blocked: {self._voters_in_reach()}"
 
     def _why_unconfirmed(self) -> str:
         cause = "it lost its quorum, or this member has not caught up; check znoded members"

@@ -9,8 +9,6 @@ from enum import StrEnum
 
 #: Said of a member that runs, and refuses this one or is refused. It may be part of a quorum.
 HANDSHAKE_FAILS = "it answers, but the handshake fails"
-#: Begins the reason of a member that lacks nothing but a leader.
-NO_LEADER = "no leader is known"
 
 
 class Cause(StrEnum):

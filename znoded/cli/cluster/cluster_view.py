@@ -207,27 +207,32 @@ def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
     else:
         view = membership_of(admin)
         view.members[0].is_surveyed = view.term is None  # a standalone server or a proxy
-        _take_reason(view.members[0], "" if view.has_only_proxies else report["servers"][0].get("not_serving", ""))
+        _take_reason(view.members[0], "" if view.has_only_proxies else own_row(report).get("not_serving", ""))
     view.servers = list(map(ServerMetrics.from_report, report["servers"]))
     return view
 
 
 def is_starting(report: dict[str, Any]) -> bool:
     """Whether an answer of `/cluster` is from a member that still loads its data or waits to join."""
-    own = report["servers"][0]
-    return own["member"] is not None and own.get("metrics") == {}
+    return own_row(report).get("metrics") == {} and all(each["member"] is not None for each in report["servers"])
+
+
+def own_row(report: dict[str, Any]) -> Any:
+    """The row of the member that gave an answer of `/cluster`. One that lists no members has asked no others."""
+    servers = report["servers"]
+    return next((each for each in servers if each["name"] == f"member {report.get('member')}"), servers[0])
 
 
 def own_reason(report: dict[str, Any]) -> str:
     """Why the member that gave this answer of `/cluster` is not among its `members`."""
-    return printable(report["servers"][0].get("not_serving") or _UNLISTED)
+    return printable(own_row(report).get("not_serving") or _UNLISTED)
 
 
 def _outsider(report: dict[str, Any], uses_tls: bool) -> MemberView:
     """The member that was asked, where it is in no list: it waits to join or for a snapshot, or was removed."""
-    own = report["servers"][0]
+    own = own_row(report)
     member = MemberView(own["member"], None, is_voter=False)
-    _take_report(member, own | {"not_serving": own_reason(report)})
+    _take_report(member, own | {"not_serving": own_reason(report), "metrics": {}})  # its tree is not the cluster's
     _take_address(member, own | {"peer": ""}, uses_tls)
     return member
 

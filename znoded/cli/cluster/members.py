@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from znoded.addresses import Address
-from znoded.cli.cluster.cluster_view import is_starting, own_reason, warn_of_outsiders
+from znoded.cli.cluster.cluster_view import is_starting, own_reason, own_row, warn_of_outsiders
 from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options, by_admin, connection_flags, connection_of, given_flags
@@ -64,7 +64,7 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
 
 def _explain_absences(report: dict[str, Any], hosts: Mapping[Address, Server]) -> None:
     """Say why members do not serve that were asked and that the list cannot speak for. Raises if there is no list."""
-    number, listed = report["servers"][0]["member"], report.get("members", ())
+    number, listed = own_row(report)["member"], report.get("members", ())
     warn_of_outsiders(hosts, {number, *(each["number"] for each in listed if each.get("not_serving"))})
     reason = f"member {number} is not serving: {own_reason(report)}"
     if is_starting(report):

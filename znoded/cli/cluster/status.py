@@ -32,7 +32,7 @@ from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, 
 from znoded.feature_level import first_release
 from znoded.status.health_warnings import ServerMetrics, health_warnings
 from znoded.units import counted, rough_duration
-from znoded.zab_raft.causes import HANDSHAKE_FAILS, NO_LEADER
+from znoded.zab_raft.causes import HANDSHAKE_FAILS
 
 
 class UpgradeState(NamedTuple):
@@ -307,7 +307,9 @@ def why_unavailable(view: ClusterView) -> str:
 
 
 def _can_vote(member: MemberView) -> bool:
-    return not member.problem or member.problem.startswith(f"not serving: {NO_LEADER}")
+    """Whether it is in order, or only turns its clients away, as it does without a leader or in a migration."""
+    is_sound = not member.count("stalled") and member.count("writes_accepted") != 0
+    return not member.problem or (is_sound and member.problem == f"not serving: {member.not_serving}")
 
 
 def _why_no_host_leads(hosts: list[MemberView]) -> str:
