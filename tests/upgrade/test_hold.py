@@ -10,6 +10,7 @@ import pytest
 from kazoo.client import KazooState
 
 from tests.cli.running import Znoded
+from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.upgrade import page
@@ -143,3 +144,21 @@ def test_a_backup_and_a_recovery_under_a_hold_open_in_the_old_release(old_cluste
         subprocess.run(restore, check=True, capture_output=True, timeout=120)
         with restored:
             stored.check(restored.address, api_port)
+
+
+@pytest.mark.parametrize("release", ["0.4", "0.5"], indirect=True)
+@pytest.mark.parametrize("others", ["older", "held"])
+def test_a_server_that_ran_unused_does_not_raise_the_level_of_a_new_cluster(tmp_path, release, others):
+    cluster = CellProcesses(tmp_path, lambda _number: "")
+    with ServerProcess(tmp_path) as alone, connected(alone.address):
+        pass
+    alone.data_dir.rename(cluster[1].data_dir)
+    for member in cluster:
+        if others == "held":
+            member.variables = {HOLD_VARIABLE: str(release.level)}
+        elif member is not cluster[1]:
+            member.python = release.python
+    with cluster, connected(cluster[0].address) as client:
+        client.create("/written")
+        wait_until(lambda: levels(cluster) == {release.level})
+        wait_until(lambda: have_one_digest(cluster))

@@ -13,6 +13,7 @@ from contextlib import closing
 from twisted.logger import Logger
 
 from znoded.feature_level import Level
+from znoded.tree import memory
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.migration.apply import apply_unheard
 from znoded.tree.options import TreeOptions
@@ -86,6 +87,9 @@ class OfflineTree:
     def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:
         """Jump above every zxid that the old cluster may have given out, and show the new members."""
         tree, now_us = self.tree, self._clock_us()
+        if origin is Origin.STANDALONE and tree.is_unused:  # like an empty member, it admits older ones and a hold
+            tree.level = Level.SAFETY
+            memory.load(tree, b"")
         if tree.migration is not None and not tree.orders_writes:
             zxid = tree.zxid  # the zxids are ZooKeeper's for now, so the jump waits until the cluster orders writes
             if origin is not Origin.STANDALONE:

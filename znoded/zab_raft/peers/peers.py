@@ -578,7 +578,8 @@ class Peers:
             connection.send(frame(listing.line.encode() if listing else b""))
             return
         answer = self._answer_to(connection, other, seed_in(question))
-        if isinstance(answer, Seeded) and connection.hello.versions.supported < self.levels.supported:
+        needed = Level.SAFETY if isinstance(answer, Seeded) and answer.zxid < 0 else self.levels.supported  # if unused
+        if isinstance(answer, Seeded) and connection.hello.versions.supported < needed:
             answer = Denied(NO_RAFT_ID, f"member {other.number} is too old to start from a seed: upgrade it")
         if isinstance(answer, Blank | Seeded) and connection.hello.versions.supported < Level.HEALING:
             answer = answer._replace(voters=b"")

@@ -76,7 +76,7 @@ class StoredState:
         `index` and `term` are above all in the log. The next start drops the log, which does not lead to them.
         """
         # An older version would ignore the zxid base or the bindings. The first leader raises the level further.
-        directory.require_level(Level.SAFETY)
+        directory.require_level(max(Level.SAFETY, directory.meta.level))
         self.machine.begin_cluster(index, membership, origin)
         changes = {**self.machine.take_changes(), **cluster.changes()}
         self._store.write(changes, index, term)
