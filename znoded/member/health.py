@@ -189,7 +189,7 @@ class MemberHealth:
         voters = [status for status in members if status.phase == "voter"]
         quorum = len(voters) // 2 + 1
         reached = ", ".join(f"member {status.number}" for status in voters if status.connected and not status.blocks)
-        if sum(each.connected or HANDSHAKE_FAILS in each.blocks for each in voters) < quorum:
-            reached = f"{reached or 'none'}, which is no quorum"
+        answering = sum(each.connected or HANDSHAKE_FAILS in each.blocks for each in voters)
+        verdict = "there is no quorum in reach; " if answering < quorum else ""
         faults = "".join(f"; member {each.number}: {each.blocks}" for each in voters if each.connected and each.blocks)
-        return f"a quorum needs {quorum} of {len(voters)} voters; reachable: {reached or 'none'}{faults}"
+        return f"{verdict}a quorum needs {quorum} of {len(voters)} voters; reachable: {reached or 'none'}{faults}"

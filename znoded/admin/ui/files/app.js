@@ -72,7 +72,7 @@ function condition() {
   if (view.proxy?.fault) return [view.serving ? "Not serving" : "Starting", view.serving ? "bad" : "warn", `This proxy is not serving${view.proxy.cell ? ` cell ${view.proxy.cell}` : ""}: ${view.proxy.fault}. What you see may be out of date.`];
   if (!view.serving) return ["Starting", "warn", `This member is not serving yet: ${view.not_serving}`];
   if (view.fault) return ["Stalled", "bad", `This member is not serving: ${view.not_serving || view.fault}`];
-  if (view.not_serving) return [view.not_serving.includes("which is no quorum") ? "No quorum" : "Not serving", "bad", `This member is not serving: ${view.not_serving}. You see its local copy, which may be out of date: a lock may have another holder by now.`];
+  if (view.not_serving) return [view.not_serving.includes("no quorum in reach") ? "No quorum" : "Not serving", "bad", `This member is not serving: ${view.not_serving}. You see its local copy, which may be out of date: a lock may have another holder by now.`];
   if (state.stale) return ["Unconfirmed", "warn", "The last read timed out, or no quorum confirmed it. What you see may be out of date."];
   if (!view.writable && view.proxy) return ["No writes", "warn", "The upstream of this proxy refuses writes."];
   if (!view.writable) return ["Disk full", "warn", "This member refuses writes until there is free disk space."];
