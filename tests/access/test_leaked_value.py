@@ -2,8 +2,10 @@
 
 import shutil
 
+from tests.proxy.workers.processes import metrics
 from tests.support.cluster_processes import CellProcesses
 from tests.support.proxy_process import ProxyProcess
+from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.command import main
 
@@ -62,3 +64,15 @@ def test_a_leaked_value_leaves_the_history_new_backups_and_the_disks(tmp_path, c
         restart_each(lambda member: shutil.rmtree(member.data_dir))
         assert not any(has_secret(member.data_dir) for member in cluster)
         assert run("get", "/db", "--hosts", cluster.hosts).strip() == "other"
+
+
+def test_an_expiry_is_stored_without_another_log_entry(tmp_path):
+    with ServerProcess(tmp_path, "[history]\nretention_ms = 3000\n[log]\ncheckpoint_interval_ms = 10\n") as server:
+        assert not main(["create", "/db", SECRET, "--hosts", server.hosts])
+        assert not main(["set", "/db", "other", "--hosts", server.hosts])
+        wait_until(lambda: metrics(server.admin_port)["history_oldest_revision"] > 0)
+        wait_until(lambda: metrics(server.admin_port)["history_bytes"] == 0)
+        backup, restored = str(tmp_path / "backup"), tmp_path / "restored"
+        assert not main(["backup", backup, "--admin", server.admin_url, "--data-dir", str(server.data_dir)])
+    assert not main(["restore", backup, "--data-dir", str(restored)])
+    assert not has_secret(restored)

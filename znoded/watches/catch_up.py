@@ -170,7 +170,17 @@ def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list
         if node is not None and tops.at_or_above(top) == [top]:  # what lies below another one is looked at for that
             for path in view.changed_below(top, zxid):
                 events[_what_became_of(view.zxids(path), zxid, children_count=True), path] = None
-    return [Missed(NO_ZXID, event_type, path) for event_type, path in events if view.may_read(path)]
+    return [
+        Missed(NO_ZXID, event_type, path)
+        for event_type, path in events
+        if view.may_read(path) and (event_type != DELETED or _may_have_gone(view, path, zxid))
+    ]
+
+
+def _may_have_gone(view: TreeView, path: bytes, zxid: int) -> bool:
+    """Whether a node that is not there may have been deleted after `zxid`."""
+    parent = view.zxids(path.rpartition(b"/")[0] or b"/")
+    return parent is None or parent.pzxid > zxid
 
 
 def _what_became_of(node: NodeZxids | None, zxid: int, *, children_count: bool) -> int:

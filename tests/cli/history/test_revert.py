@@ -370,7 +370,12 @@ def test_the_counter_of_a_hidden_incarnation_is_not_told(znoded, client):
     client.create("/q/child")
     client.set_acls("/q", ONLY_ANN)
     client.delete("/q", recursive=True)
-    assert "may not read the sequence counter" in znoded.fails("revert", "/q", "--to", then, "-y")
+    assert "may not read it as it was then" in znoded.fails("revert", "/q", "--to", then, "-y")
+    client.create("/q")
+    client.delete("/q")
+    done = znoded("revert", "/q", "--to", then, "--deleted-only", "--skip-denied", "-y")
+    assert done.status == 1
+    assert "may not read the sequence counter" in done.err
     assert znoded.json("revert", "/q", "--to", then, "-y", *ANN)["counter"] == [{"path": "/q", "to": 1}]
 
 

@@ -260,3 +260,15 @@ def test_a_watch_that_was_away_is_told_what_it_was_told_if_it_had_stayed(seed: i
     knows_all.connection.add_identities((ANN,))
     knows_all.send(watch(persistent, recursive, begin))
     assert len(told(knows_all)) > len(heard)
+
+
+def test_a_watch_that_missed_nothing_gets_no_event_when_the_history_has_expired() -> None:
+    house = House()
+    client = house.client()
+    client.send(create(1, b"/a"), create(1, b"/gone"))
+    house.replica.commit()
+    begin = house.member.state.zxid
+    client.send(request(1, Op.DELETE, string(b"/gone"), i4(-1)))
+    house.replica.commit()
+    house.member.tree.history.expire(1 << 62, house.member.state.zxid)
+    assert [len(missed(house.client(), begin, path)) for path in (b"/a", b"/a/absent", b"/gone")] == [0, 0, 1]
