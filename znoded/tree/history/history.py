@@ -471,11 +471,12 @@ def _beginnings(paths: Sequence[bytes], path: bytes) -> Iterator[bytes]:
             yield before
             at -= 1
         else:
-            at = bisect_right(paths, _shared_start(before, path), 0, at) - 1
+            at = bisect_right(paths, shared_start((before, path)), 0, at) - 1
 
 
-def _shared_start(one: bytes, other: bytes) -> bytes:
+def shared_start(paths: Collection[bytes]) -> bytes:
     """The longest common prefix, by binary search: paths can be very long."""
+    one, other = min(paths), max(paths)
     return one[: bisect_left(range(len(one)), True, key=lambda last: not other.startswith(one[: last + 1]))]
 
 

@@ -6,13 +6,13 @@ each ACL that its path has been deleted with since. So neither an edit, a deleti
 
 from __future__ import annotations
 
-import os
 from collections.abc import Generator, Iterable
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from znoded.tree.acl import READ, SUPER, Acls, Identities, allowed, size_bytes
 from znoded.tree.history.block import DELETED, NOBODY, Block
+from znoded.tree.history.history import shared_start
 from znoded.tree.history.log import LAST_REVISION, NEWEST, DeletionSummary
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
@@ -63,7 +63,7 @@ class PastRights:
     def _search(self, paths: set[bytes], after: int) -> Generator[None, None, None]:
         """Close each path before its last deletion with an ACL that denies READ."""
         log, nodes = self._tree.history.log, self._tree.nodes
-        prefix = os.path.commonprefix(list(paths))
+        prefix = shared_start(paths)
 
         def may_matter(key: bytes) -> bool:
             summary = log.deletion_summaries.get(key)
@@ -110,9 +110,9 @@ def _summary(block: Block) -> DeletionSummary:
     for place, acl in block.with_acl(DELETED):
         acls[id(acl)] = acl
         paths.setdefault(id(acl), []).append(block.paths[place])
-    starts = [os.path.commonprefix(each)[:SUMMARY_PATH_BYTES] for each in paths.values()]
+    starts = [shared_start(each)[:SUMMARY_PATH_BYTES] for each in paths.values()]
     if sum(map(len, acls.values())) > SUMMARY_ENTRIES or sum(map(size_bytes, acls.values())) > SUMMARY_ACL_BYTES:
-        return ((NOBODY, os.path.commonprefix(starts)),)
+        return ((NOBODY, shared_start(starts)),)
     return tuple(zip(map(_shared, acls.values()), starts, strict=True))
 
 
