@@ -5,6 +5,8 @@ from __future__ import annotations
 import hashlib
 import hmac
 import os
+import shlex
+import shutil
 import sys
 import time
 from collections.abc import Callable, Collection
@@ -19,13 +21,15 @@ from znoded.tree.migration.apply import apply_unheard
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_roster
 from znoded.tree.reconfig import clear_membership
+from znoded.tree.tables import COMPARED, META, take_everything
 from znoded.tree.tree import Tree
-from znoded.zab_raft.errors import DirectoryError
+from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, FileDamaged, LogDamaged
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import has_been_member
 from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES
+from znoded.zab_raft.replica.members.cluster_state import ClusterState
 from znoded.zab_raft.replica.startup.from_seed import StoredState
-from znoded.zab_raft.storage.checkpoint import Checkpoint, ReadTable
+from znoded.zab_raft.storage.checkpoint import SCRATCH, Checkpoint, ReadTable
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
 from znoded.zab_raft.storage.increment import Changes
@@ -128,12 +132,16 @@ class OfflineTree:
 def read_stopped(path: str) -> Tree:
     """The tree of a stopped member or a seed, with its whole log applied. Raises StorageError or OSError."""
     machine = OfflineTree()
-    with closing(DataDirectory.existing(path)) as directory:
-        probe(directory.state_path)
-        with closing(Checkpoint(directory.state_path, loose_tables=LOOSE_TABLES)) as store:
-            state = StoredState(store, read_log(directory, store), machine)
+    way_out = f"`znoded restore {shlex.quote(path)} --data-dir NEW --accept-loss` copies what is left"
+    try:
+        with closing(DataDirectory.existing(path)) as directory:
+            probe(directory.state_path)
+            with closing(Checkpoint(directory.state_path, loose_tables=LOOSE_TABLES)) as store:
+                state = StoredState(store, read_log(directory, store), machine)
+    except (FileDamaged, LogDamaged, CheckpointDamaged) as error:
+        raise type(error)(f"{error}; {way_out}") from error
     if not state.last_index and has_been_member(path):
-        raise DirectoryError(f"{path} lacks its cluster's data; `znoded restore` reads files that were set aside")
+        raise DirectoryError(f"{path} lacks its cluster's data; {way_out}")
     return machine.tree
 
 
@@ -150,6 +158,20 @@ def read_copy(path: str, *, stores_log: bool = False) -> OfflineTree:
         if stores_log:
             state.store_all()
     return machine
+
+
+def drop_history(state_path: str) -> None:
+    """Write a copied checkpoint again without its history. Raises CheckpointDamaged if another table is corrupt."""
+    tree, scratch = Tree(), os.path.join(state_path, SCRATCH)
+    with closing(Checkpoint(state_path)) as store:
+        with store.reading() as read_table:
+            tree.load(lambda table: read_table(table) if table in (*COMPARED, META) else ())
+            cluster = ClusterState.read(read_table)
+        changes = {**(take_everything(tree) if store.index else {}), **(cluster.changes() if cluster else {})}
+        with closing(Checkpoint(scratch, loose_tables=LOOSE_TABLES)) as new:
+            new.write(changes, store.index, store.term)
+        store.install(scratch)
+    shutil.rmtree(scratch)
 
 
 def seed_from_import(path: str, tree: Tree, member: int | None = None, beside: Collection[str] = ()) -> None:

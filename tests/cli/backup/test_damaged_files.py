@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import random
 import re
 import shlex
 import shutil
@@ -15,10 +16,11 @@ from tests.cli.running import Znoded
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
-from tests.zab_raft.damage import flip_byte, flip_text, is_noted, lose_log_tail
+from tests.zab_raft.damage import flip_byte, flip_stored_value, flip_text, is_noted, lose_log_tail
 from znoded.member.offline_tree import read_stopped
 from znoded.zab_raft.errors import FileDamaged
 from znoded.zab_raft.replica.recovery import rejoin, repair
+from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory, read_meta, take_lock
 from znoded.zab_raft.storage.files import Files
 
@@ -100,6 +102,11 @@ def corrupt_checkpoint(data):
     flip_text(data / "state/data.mdb", b"a value to damage")
 
 
+def corrupt_history(data):
+    with closing(Checkpoint(str(data / "state"))) as store:
+        assert flip_stored_value(store, random.Random(0), b"history_tail")
+
+
 #: What happens to the directory, and how many of the znodes are left.
 DAMAGE = {
     "tail": ([lose_tail], 2),
@@ -109,6 +116,7 @@ DAMAGE = {
     "no log": ([lambda data: shutil.rmtree(data / "log")], 1),
     "checkpoint": ([corrupt_checkpoint], 3),
     "checkpoint and tail": ([corrupt_checkpoint, lose_tail], 2),
+    "history and the log's start": ([corrupt_history, flip_in_log(b"/stored")], 3),
     "no meta": ([lambda data: (data / "meta").unlink()], 3),
     "empty meta": ([lambda data: (data / "meta").write_bytes(b"")], 3),
 }
@@ -155,6 +163,23 @@ def test_files_that_were_set_aside_can_be_named(originals, tmp_path, place):
     assert znodes(data) == ALL[:1]
     znoded.ok("restore", data / place, "--data-dir", data, "--replace", "--accept-loss")
     assert znodes(data) == ALL
+
+
+def test_repeated_restores_overwrite_nothing(originals, tmp_path):
+    data, archive = tmp_path / "data", originals["standalone"].parent / "archive"
+    for source in archive, originals["standalone"], archive, archive:
+        znoded.ok("restore", source, "--data-dir", data, "--replace")
+    assert znodes(data / "replaced/earlier-1") == ALL
+    assert "znoded recover" in znoded.fails("restore", data, "--data-dir", data, "--replace")
+
+
+def test_a_log_on_its_own_disk_is_neither_guessed_nor_taken_from_its_owner(tmp_path):
+    data, logs = tmp_path / "data", tmp_path / "logs"
+    DataDirectory(str(data), 1, log_dir=str(logs)).close()
+    copy = shutil.copytree(data, tmp_path / "copy")
+    assert f"belongs to {data}" in znoded.fails("recover", copy, "--log-dir", logs)
+    flip_byte(data / "log-location", 9)
+    assert "with --log-dir" in znoded.fails("recover", data, "--accept-loss")
 
 
 def test_without_usable_data_nothing_is_changed(originals, tmp_path):

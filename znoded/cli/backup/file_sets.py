@@ -17,8 +17,6 @@ from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root, re
 from znoded.zab_raft.storage.segment import sequence_of
 from znoded.zab_raft.storage.sync_note import NOTE_FILE
 
-_NEWEST_FIRST = ("partial", "latest", "first")
-
 
 class FileSet(NamedTuple):
     """A checkpoint and the log that belongs to it."""
@@ -34,11 +32,16 @@ class FileSet(NamedTuple):
     #: Where its log is known to have ended.
     last_index: int = 0
     is_set_aside: bool = False
+    #: The directory has had other data since.
+    is_outdated: bool = False
 
 
 def file_sets(path: str, log_dir: str | None = None) -> list[FileSet]:
     """Newest first; only that one if `path` is the place of a set that was set aside. Raises StorageError, OSError."""
     path = outer = os.path.abspath(path)
+    location = os.path.join(path, LOCATION_FILE)
+    if not log_dir and os.path.exists(location) and not read_link(location) and not paths_in(path, ["log"]):
+        raise FileDamaged(f"{location} is damaged: name the server's log.dir (dataLogDir) with --log-dir")
     if os.path.basename(outer) in repair.KEPT_FOLDERS:
         outer = os.path.dirname(os.path.dirname(outer))
     if os.path.basename(os.path.dirname(outer)) == rejoin.FOLDER:
@@ -59,6 +62,14 @@ def is_server_directory(path: str) -> bool:
     return bool(_all_sets(path, None, path))
 
 
+def original_of(path: str, log_dir: str) -> str | None:
+    """The other data directory that this log still belongs to, if `path` is a copy of that."""
+    owner = read_link(os.path.join(log_dir, "znoded", "owner"))
+    if owner is None or owner.path == os.path.realpath(path):
+        return None
+    return owner.path if os.path.exists(os.path.join(owner.path, LOCATION_FILE)) else None
+
+
 def meta_if_whole(path: str) -> Meta | None:
     """Raises DirectoryError for that of a later version, and OSError."""
     with suppress(FileDamaged):
@@ -68,15 +79,24 @@ def meta_if_whole(path: str) -> Meta | None:
 
 def _all_sets(path: str, log_dir: str | None, named: str) -> list[FileSet]:
     root = os.path.join(log_dir, "znoded") if log_dir else own_log_root(path, None)
-    roots = [root, *(os.path.join(root, rejoin.FOLDER, name) for name in _NEWEST_FIRST)] if root else []
-    seeds = sorted(glob("unused-seed-*", root_dir=path), key=lambda name: (len(name), name), reverse=True)
-    kept = [os.path.join(path, each) for each in (*(f"{rejoin.FOLDER}/{name}" for name in _NEWEST_FIRST), *seeds)]
+    roots = [root, *_replaced(root)] if root else []
     sets = list(_sets_of(path, roots))
-    for home in filter(os.path.isdir, kept):
+    for home in filter(os.path.isdir, [*_replaced(path), *_numbered(path, "unused-seed-")]):
         for each in _sets_of(home, roots):
-            doubt = f"{home} was set aside earlier, and lacks all that was written since"
-            sets.append(each if home == named else each._replace(doubt=doubt, is_set_aside=True))
+            doubt = f"only files that were set aside earlier have data{each.doubt and '; '}{each.doubt}"
+            sets.append(each if home == named else each._replace(doubt=doubt, is_set_aside=True, is_outdated=True))
     return [each for each in sets if each.files]
+
+
+def _replaced(path: str) -> list[str]:
+    folder = os.path.join(path, rejoin.FOLDER)
+    partial, latest, first = (os.path.join(folder, name) for name in ("partial", "latest", "first"))
+    return [partial, latest, *_numbered(folder, rejoin.EARLIER), first]
+
+
+def _numbered(folder: str, prefix: str) -> list[str]:
+    names = sorted(glob(f"{prefix}*", root_dir=folder), key=lambda name: (len(name), name), reverse=True)
+    return [os.path.join(folder, name) for name in names]
 
 
 def _sets_of(home: str, roots: list[str]) -> Iterator[FileSet]:

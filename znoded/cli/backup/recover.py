@@ -19,7 +19,7 @@ from typing import NamedTuple
 import click
 
 from znoded import __version__
-from znoded.cli.backup.file_sets import file_sets, is_server_directory, meta_if_whole
+from znoded.cli.backup.file_sets import file_sets, is_server_directory, meta_if_whole, original_of
 from znoded.cli.backup.other_members import signs_of, still_there
 from znoded.cli.backup.replacement import Replacement, check_owner, user_name, when_unlocked
 from znoded.cli.backup.usable_data import UsableData, accept_loss_option, age, copy_usable, say, tree_report
@@ -84,6 +84,8 @@ def recover(path: str, give_up: str | None, accept_loss: bool, log_dir: str | No
 
 def _recover(request: Request) -> None:
     path, tree = request.path, OfflineTree()
+    if request.log_dir and (original := original_of(path, request.log_dir)):
+        raise RecoveryRefused(f"the log in {request.log_dir} belongs to {original}; `znoded restore` reads a copy")
     if is_server_directory(path) and not os.path.exists(os.path.join(path, "meta")):
         return _recover_copy(request, FileDamaged(f"{path}/meta is missing"))
     try:
@@ -128,6 +130,8 @@ def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
         origin = Origin.IMPORT if meta and meta.seed is Origin.IMPORT else Origin.RESTORE
         _write_meta(draft, Meta("", meta.member if meta else 1, initialised=False, seed=origin))
         say([*data.report(), *report, *_other_sets(request, data.source.place)])
+        if meta is None and (signs := signs_of(list(membership.members.values()))):
+            return _advised(request, list(still_there(signs)))
         return _go_on_as_seed(request, draft, data, cause)
     _write_meta(draft, meta)
     with suppress(FileDamaged, FileNotFoundError):

@@ -63,8 +63,9 @@ class Replacement:
             files.replace(directory.meta_path, _EXCHANGING)
         checkpoint = os.path.join(self.draft, "state", DATA_FILE)
         if os.path.exists(checkpoint):
-            places = rejoin.move_log(files, own_log_root(directory.path, directory.log_dir))  # while its place is known
-            places = rejoin.move_data(directory) + places
+            log_root = own_log_root(directory.path, directory.log_dir)
+            places = rejoin.move_log(files, log_root, keeps_all=True)  # first, while its place is recorded
+            places = rejoin.move_data(directory, keeps_all=True) + places
             files.rename(checkpoint, os.path.join(directory.state_path, DATA_FILE))
         files.sync_directory(directory.state_path)
         for name in (records.FILE_NAME, standing.FILE_NAME):

@@ -68,6 +68,8 @@ def restore(
     FILE is an archive of `znoded backup` (- for standard input), a directory that POST /backup made, or a copy of a
     stopped member's data directory. A directory or s3://BUCKET/PREFIX of scheduled backups stands for the newest.
     """
+    if os.path.realpath(file) == os.path.realpath(data_dir) and is_server_directory(file):
+        raise click.ClickException(f"to go on with a directory's own data, run `znoded recover {shlex.quote(file)}`")
     try:
         with interrupted_by_sigterm(), _target(data_dir, member, replaces) as target:
             if is_data_directory(file):

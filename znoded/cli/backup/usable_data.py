@@ -14,6 +14,7 @@ import click
 from znoded.cli.backup.file_sets import FileSet, meta_if_whole
 from znoded.cli.output import printable
 from znoded.cli.progress import byte_progress
+from znoded.member.offline_tree import drop_history
 from znoded.tree.tree import Tree
 from znoded.volume import paths_in
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged
@@ -43,7 +44,9 @@ class UsableData(NamedTuple):
         """Lines for the operator."""
         yield f"read from      {self.source.place}"
         yield from (f"fault          {fault}" for fault in self.faults)
-        if self.known_index > self.last_index:
+        if self.source.is_outdated:
+            yield "lost           all that was written since these files were set aside"
+        elif self.known_index > self.last_index:
             yield f"lost           the writes at index {self.last_index + 1} to {self.known_index}, and any later ones"
         elif self.faults:
             yield f"may be lost    any writes after index {self.last_index}"
@@ -63,7 +66,8 @@ def copy_usable(path: str, sets: list[FileSet], target: str, verb: str) -> Usabl
     why = "; ".join(dict.fromkeys(faults)) or "it has not received any yet"
     raise DirectoryError(
         f"{path} holds no usable data: {why}. Use another member's directory or a backup (`znoded restore BACKUP "
-        "--data-dir DATA_DIR --replace`). With neither, give the servers new data directories to begin an empty tree"
+        "--data-dir DATA_DIR --replace`). With neither, new data directories begin an empty tree, whose fencing "
+        "tokens start again"
     )
 
 
@@ -98,20 +102,17 @@ def _copy(source: FileSet, target: str, verb: str) -> UsableData:
     faults = [source.doubt] if source.doubt else []
     if (meta := meta_if_whole(source.home)) is None:
         faults.append(f"{source.home}/meta is missing or damaged")
-    try:
-        position = _verified_position(os.path.join(target, "state"))
-    except CheckpointDamaged as error:  # the log may still begin with the first write
-        faults.append(_about_source(error, source, target))
-        _empty(target, "state")
-        position = 0, 0
+    position, damage = _usable_checkpoint(target)
+    if damage:
+        faults.append(_about_source(damage, source, target))
     log, known_index = Recovery(log_path, *position), source.last_index
     try:
         if log.empty and meta and meta.initialised:
-            raise LogDamaged("its log is missing")
+            raise LogDamaged("its log is missing; if it had a log.dir, name that with --log-dir")
         log.read()
     except LogDamaged as error:
         if not source.doubt or not position[0]:
-            faults.append(_about_source(error, source, target))
+            faults.append(_about_source(str(error), source, target))
     if faults or source.is_set_aside:  # up to version 0.6, a second repair mixed its segments with those of the first
         known_index = max(known_index, cut_log(log_path, *position))
         log = Recovery(log_path, *position)
@@ -119,16 +120,29 @@ def _copy(source: FileSet, target: str, verb: str) -> UsableData:
     return UsableData(source, faults, log.last_index, known_index)
 
 
+def _usable_checkpoint(target: str) -> tuple[tuple[int, int], str]:
+    """The index and term of the copy, and what was wrong with it."""
+    state_path = os.path.join(target, "state")
+    try:
+        probe(state_path)
+        try:
+            return _verified_position(state_path), ""
+        except CheckpointDamaged as error:
+            drop_history(state_path)
+            return _verified_position(state_path), f"{error}; the znodes are whole, and their history is dropped"
+    except CheckpointDamaged as error:  # the log may still begin with the first write
+        _empty(target, "state")
+        return (0, 0), str(error)
+
+
 def _verified_position(state_path: str) -> tuple[int, int]:
-    probe(state_path)
     with closing(Checkpoint(state_path)) as store:
         store.source().close()  # which verifies it
         return store.index, store.term
 
 
-def _about_source(error: Exception, source: FileSet, target: str) -> str:
+def _about_source(text: str, source: FileSet, target: str) -> str:
     """The message with the names of the original files."""
-    text = str(error)
     for part, folder in {os.path.dirname(name): os.path.dirname(path) for name, path in source.files.items()}.items():
         text = text.replace(os.path.join(target, part), folder)
     return text

@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+from itertools import chain, count
 
 from twisted.logger import Logger
 
@@ -23,6 +24,8 @@ from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root
 
 FOLDER = "replaced"
+#: A command renames `latest` to this and a number. A member overwrites it, since it may rejoin again and again.
+EARLIER = "earlier-"
 _SMALL_FILES = (LOCATION_FILE, incarnations.FILE_NAME, recovery_records.FILE_NAME, repair.FILE_NAME, standing.FILE_NAME)
 
 _log = Logger()
@@ -43,23 +46,24 @@ def set_aside(directory: DataDirectory) -> None:
     )
 
 
-def move_data(directory: DataDirectory, *first: str) -> list[str]:
+def move_data(directory: DataDirectory, *first: str, keeps_all: bool = False) -> list[str]:
     """Move the named files away, then all others but `meta`. Returns where they are. Raises OSError."""
-    return _keep(directory.files, directory.path, [*first, *paths_in(directory.path, ("log", "state")), *_SMALL_FILES])
+    names = [*first, *paths_in(directory.path, ("log", "state")), *_SMALL_FILES]
+    return _keep(directory.files, directory.path, names, keeps_all)
 
 
-def move_log(files: Files, root: str | None) -> list[str]:
+def move_log(files: Files, root: str | None, keeps_all: bool = False) -> list[str]:
     """Move away the log in `LOG_DIR/znoded`, if any. Returns where it is. Raises DirectoryLocked or OSError."""
     if not root or not os.path.isdir(root):
         return []
     lock = take_lock(root)
     try:
-        return _keep(files, root, [*paths_in(root, ("log",)), "owner"])
+        return _keep(files, root, [*paths_in(root, ("log",)), "owner"], keeps_all)
     finally:
         os.close(lock)
 
 
-def _keep(files: Files, path: str, names: list[str], folder: str = FOLDER) -> list[str]:
+def _keep(files: Files, path: str, names: list[str], keeps_all: bool, folder: str = FOLDER) -> list[str]:
     """Move those of the names that exist to a folder in `path`; returns where they are.
 
     Nothing is copied, which would need room and time: files on another volume go to a hidden folder there.
@@ -81,7 +85,11 @@ def _keep(files: Files, path: str, names: list[str], folder: str = FOLDER) -> li
                 elsewhere.setdefault(os.path.dirname(source), []).append(os.path.basename(source))
             files.sync_directory(os.path.dirname(source))
     kept = latest if os.path.exists(first) else first
+    if keeps_all and os.path.exists(kept):
+        numbered = (os.path.join(path, folder, f"{EARLIER}{number}") for number in count(1))
+        files.rename(kept, next(each for each in numbered if not os.path.exists(each)))
     shutil.rmtree(kept, ignore_errors=True)
     files.rename(partial, kept)
     files.sync_directory(os.path.dirname(kept))
-    return [kept, *(place for each in elsewhere for place in _keep(files, each, elsewhere[each], f".{FOLDER}"))]
+    hidden = (_keep(files, each, elsewhere[each], keeps_all, f".{FOLDER}") for each in elsewhere)
+    return [kept, *chain.from_iterable(hidden)]
