@@ -17,6 +17,7 @@ from znoded.net import reloaded
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.net.tls.transport import TlsFactory
+from znoded.status.certificates import CertificateExpiry
 from znoded.status.health_warnings import ServerMetrics, health_warnings
 
 
@@ -51,6 +52,7 @@ def test_a_list_shuts_out_no_client_of_the_port_s_other_ca(pki, tmp_path, tmp_pa
     pki.revoke(ann)
     context = server(pki, client_ca=tmp_path / "both", crl=pki.crl)
     assert ["TLSv" in handshake(context, each) for each in (ann, other.issue("bob"))] == [False, True]
+    assert "TLSv" not in handshake(server(pki, client_ca=pki.ca, crl=other.crl), ann), "with the wrong file"
 
 
 def test_no_older_damaged_or_missing_file_brings_a_key_back_even_at_a_new_worker(pki, tmp_path):
@@ -64,11 +66,16 @@ def test_no_older_damaged_or_missing_file_brings_a_key_back_even_at_a_new_worker
     older = file.read_bytes()
     assert admits(parent, pki, ca, ann)
     main(["certs", str(tmp_path), "--revoke=ann"])
-    for content in file.read_bytes(), older[:200], b"", None, older, pki.crl.read_bytes():
+    for content in (newest := file.read_bytes()), older[:200], b"", None, older, pki.crl.read_bytes():
         file.unlink() if content is None else file.write_bytes(content)
         follow_lists(config, worker := Clock(), pickle.loads(pickle.dumps(revocations_of(parent).by_file())))
         for process in parent, worker:
             assert [admits(process, pki, ca, each) for each in (ann, bob)] == [False, True]
+        metrics = {
+            each.name: each.value for each in CertificateExpiry(config).revocation_metrics(revocations_of(parent))
+        }
+        warnings = health_warnings([ServerMetrics("member 1", metrics)], 0)
+        assert any("after a restart" in each.message for each in warnings) == (content != newest)
 
 
 def test_a_damaged_file_stops_a_start_only_beside_a_ca_of_znoded(pki, tmp_path):

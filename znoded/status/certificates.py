@@ -57,11 +57,14 @@ class CertificateExpiry:
         """One for each trusted CA, so that only servers with the same CA are compared."""
         for use, path, password in self._files:
             self._refresh(path, password, is_ca=use.endswith("_ca"))
-        lists, counts = revocations.stored(), Counter[str]()
+        unstored, lists, counts, unstored_count = revocations.unstored(), revocations.stored(), Counter[str](), 0
         for ca in dict.fromkeys(ca for trusted in self._trusted.values() for ca in trusted):
             with suppress(ValueError):  # a malformed name
                 serials = set[int]().union(*(each.serials for each in lists if each.is_of(ca)))
                 counts[ca.fingerprint(SHA256())[:4].hex()] = len(serials)
+                unstored_count += sum(each.is_of(ca) for each in unstored)
+        if counts:
+            yield gauge("unstored_revocation_lists", unstored_count, "lists", "In force, but in no file", PARENT)
         for name, count in counts.most_common(MAX_REPORTED_CAS):
             yield gauge("certificate_revocations", count, "certificates", "Entries in a CA's lists", PARENT, key=name)
 

@@ -127,6 +127,11 @@ def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
                 f"{each.name} lacks the revocation list that {ahead[0].name} has, and may accept a revoked key; "
                 "install the newest bundle or list on each server"
             )
+        elif each.number("unstored_revocation_lists"):
+            yield (
+                f"{each.name} will accept revoked keys after a restart, since their list has left its file; "
+                "ca.crl must have the newest list of each trusted CA, one after the other"
+            )
 
 
 def _disk(server: ServerMetrics) -> Iterator[str]:

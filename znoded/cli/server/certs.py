@@ -109,6 +109,7 @@ def _revoke(directory: Path, named: list[str]) -> None:
         click.echo(f"{directory / LIST_FILE} is in every bundle. Run install.sh again on each member and proxy.")
     else:
         click.echo(f"Copy {directory / LIST_FILE} to each member and proxy, into the directory of its CA file.")
+        click.echo(f"Where {LIST_FILE} has the list of another CA, append this one to it instead.")
     click.echo("None needs a restart, but releases before 0.7 do not look for this file: upgrade them.")
 
 

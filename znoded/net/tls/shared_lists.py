@@ -72,6 +72,10 @@ class Revocations:
         """The lists that the files had when they were last read."""
         return [each for file in self._files.values() for each in file.stored]
 
+    def unstored(self) -> list[RevocationList]:
+        """The lists in force that a restart would not find, as when another CA's file has replaced theirs."""
+        return [old for old in self._in_files() if not any(new.succeeds(old) for new in self.stored())]
+
     def revoked_in(self, chain: Sequence[crypto.X509]) -> crypto.X509 | None:
         """Find a revoked certificate in a verified chain, which begins with the other end's own."""
         lists = self._in_files()

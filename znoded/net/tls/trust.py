@@ -101,7 +101,12 @@ class Trust:
         return self._why_revoked(connection.chain) or connection.why_revoked()
 
     def _has_list_for(self, chain: Sequence[crypto.X509]) -> bool:
-        """Whether a list has the name of a CA in the chain, and is not that of a trusted namesake."""
+        """Whether a list has the name of a CA in the chain, and is not that of a trusted namesake.
+
+        If no trusted CA has signed any, the file is the wrong one, and nobody passes unchecked.
+        """
+        if self._lists and not any(each.is_of(ca) for each in self._lists for ca in self._trusted):
+            return True
         cas = [each.to_cryptography() for each in chain[1:]] if self._lists else []
         named = ((ca, each) for ca in cas for each in self._lists if each.issuer == ca.subject)
         return any(each.is_of(ca) or not any(map(each.is_of, self._trusted)) for ca, each in named)
