@@ -235,6 +235,8 @@ class TlsTransport(ProtocolWrapper):
         # A connection that never sent a byte is a TCP health check, not a failed handshake.
         if self._is_greeted and not self._has_shaken_hands:
             self._log_failed_handshake()
+        if isinstance(self._error, SSL.Error):  # its own text is a list of tuples
+            self._error = SSL.Error("; ".join(filter(None, (explained(self._error), self._connection.refusal))))
         super().connectionLost(Failure(self._error) if self._error else reason)  # type: ignore[no-untyped-call]
 
     def _log_failed_handshake(self) -> None:

@@ -140,7 +140,7 @@ class Startup:
     @property
     def last_resort(self) -> str:
         """The way out for a member with damaged files, if no leader comes."""
-        return f"If no quorum is left, stop all members and run `{self.options.storage.recover_command}`"
+        return f"If no leader can be elected, stop all members and run `{self.options.storage.recover_command}`"
 
     def close(self) -> None:
         """Close the directory and the checkpoint, as far as they are open."""
