@@ -11,7 +11,7 @@ _LIST_MEMBERS = (
 )
 _RECOVER = (
     "To go on with what is left, run `{recover} --accept-loss`; without that option it only shows what would be lost. "
-    "A backup or a learner may have more"
+    "Or restore the data directory from a backup, or recover a learner"
 )
 
 REFUSALS = {
