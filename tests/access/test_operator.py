@@ -11,7 +11,7 @@ import pytest
 from twisted.logger import capturedLogs
 
 from tests.admin.harness import Admin
-from znoded.access.operator import TOKEN_FILE, OperatorAccess, read_token
+from znoded.access.operator import TOKEN_FILE, OperatorAccess, is_still_operator_token, read_token
 from znoded.config import AuthConfig, parse
 from znoded.member.routes import Members
 
@@ -65,3 +65,10 @@ def test_a_guarded_route_answers_the_superuser_only(tmp_path: Path, authorizatio
     headers = {} if authorization is None else {"Authorization": authorization.decode("latin-1")}
     answer = admin.text("/members", fields={"remove": [3]}, headers=headers)
     assert (answer[0], "--auth" in answer[1]) == (status, status != 200)
+
+
+def test_only_another_token_withdraws_a_login(tmp_path: Path) -> None:
+    assert is_still_operator_token(str(tmp_path), b"a" * 16)
+    for content, stays in ("", True), ("a" * 16, True), ("b" * 16, False):
+        (tmp_path / TOKEN_FILE).write_text(content)
+        assert is_still_operator_token(str(tmp_path), b"a" * 16) == stays

@@ -52,6 +52,14 @@ def is_operator_token(data_dir: str | None, given: bytes) -> bool:
         return False
 
 
+def is_still_operator_token(data_dir: str, accepted: bytes) -> bool:
+    """Whether no other token has replaced it. A file that cannot be read, or is being written, withdraws nothing."""
+    try:
+        return hmac.compare_digest(read_token(data_dir) or accepted, accepted)
+    except OSError:
+        return True
+
+
 def password_credentials(authorization: bytes) -> bytes:
     """The USER:PASSWORD of `Basic ...` or, as ZooKeeper takes it, of `digest user:password`; else empty."""
     scheme, _, value = authorization.strip().partition(b" ")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import math
 from collections.abc import Callable, Hashable
 from typing import Any
@@ -19,13 +20,15 @@ LINES_PER_SUBJECT = 5
 
 #: Of one text in a line.
 TEXT_CHARACTERS = 300
+#: Its first use imports a module, which fails when a flood has taken all file descriptors.
+_ESCAPE = codecs.lookup("unicode_escape").name
 
 log = Logger()
 
 
 def printable(text: object) -> str:
     """Text that a client may have chosen, as one line of ASCII of a bounded length."""
-    escaped = str(text)[: TEXT_CHARACTERS + 1].encode("unicode_escape").decode()
+    escaped = str(text)[: TEXT_CHARACTERS + 1].encode(_ESCAPE).decode()
     return escaped if len(escaped) <= TEXT_CHARACTERS else escaped[:TEXT_CHARACTERS] + "..."
 
 

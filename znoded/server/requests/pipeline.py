@@ -17,7 +17,7 @@ from operator import contains
 from twisted.logger import Logger
 
 from znoded.access import auth, logins
-from znoded.access.operator import is_operator_token
+from znoded.access.operator import is_still_operator_token
 from znoded.access.sasl import SaslFailure
 from znoded.jute.errors import ErrorCode
 from znoded.jute.op_traits import Trait, ops_with
@@ -592,8 +592,8 @@ class Pipeline:
         if not self._limiter.admit_login(connection, gained):
             return
         connection.add_identities(gained)
-        if request.scheme == OPERATOR.name:
-            is_valid = partial(is_operator_token, self._state.token_dir, request.auth or b"")
+        if request.scheme == OPERATOR.name and self._state.token_dir:
+            is_valid = partial(is_still_operator_token, self._state.token_dir, request.auth or b"")
             self._state.admission.keep_while(connection, "the operator token", is_valid)
         if gained:
             debug_log.logins(connection)
