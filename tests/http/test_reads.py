@@ -146,7 +146,7 @@ def test_only_a_watch_that_has_missed_an_expired_change_starts_over(house):
     revision = house.put("/quiet/a", b"new")
     for query in "prefix=/quiet", "key=/quiet/a":
         assert events(watch(house, f"{query}&after={after}")) == [(revision, "changed", "/quiet/a")]
-    for query in "key=/edited", "key=/quiet/absent":
+    for query in "key=/edited", "key=/quiet/absent", "prefix=/quiet/absent/below":
         assert "progress" in watch(house, f"{query}&after={after}").text()
     for query in "prefix=/", "prefix=/edited", "key=/edited/a", "prefix=/emptied", "key=/emptied/a":
         assert watch(house, f"{query}&after={after}").answer()[1]["error"]["code"] == "compacted"

@@ -19,8 +19,8 @@ from znoded.net.http.backpressure import Unread
 from znoded.tree.acl import Identities
 from znoded.tree.history.history import Change, LargeRevision
 from znoded.tree.history.rights import PastRights
-from znoded.tree.paths import parent_of
 from znoded.tree.znode import last_zxid_of, mzxid_of, pzxid_of
+from znoded.watches.catch_up import nearest_ancestors
 
 #: Changes looked at for one portion, and the bytes after which it is complete earlier.
 CHANGES = 500
@@ -76,8 +76,8 @@ class Past:
         history = self._tree.history
         found = history.node_at(path, revision)
         if found is None:
-            parent = history.node_at(parent_of(path), revision)
-            return parent is None or pzxid_of(parent.node) > after
+            above = next(filter(None, (history.node_at(each, revision) for each in nearest_ancestors(path))), None)
+            return above is None or pzxid_of(above.node) > after
         if not is_prefix:
             return mzxid_of(found.node) > after
         wide: dict[bytes, Sequence[bytes]] = {}

@@ -179,8 +179,13 @@ def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list
 
 def _may_have_gone(view: TreeView, path: bytes, zxid: int) -> bool:
     """Whether a node that is not there may have been deleted after `zxid`."""
-    parent = view.zxids(path.rpartition(b"/")[0] or b"/")
-    return parent is None or parent.pzxid > zxid
+    above = next(filter(None, map(view.zxids, nearest_ancestors(path))), None)
+    return above is None or above.pzxid > zxid
+
+
+def nearest_ancestors(path: bytes, most: int = 8) -> list[bytes]:
+    """From the parent upwards. The first that exists has in its `pzxid` when a missing path was last there."""
+    return [path.rsplit(b"/", steps)[0] or b"/" for steps in range(1, min(most, path.count(b"/")) + 1)]
 
 
 def _what_became_of(node: NodeZxids | None, zxid: int, *, children_count: bool) -> int:

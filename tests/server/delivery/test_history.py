@@ -271,4 +271,5 @@ def test_a_watch_that_missed_nothing_gets_no_event_when_the_history_has_expired(
     client.send(request(1, Op.DELETE, string(b"/gone"), i4(-1)))
     house.replica.commit()
     house.member.tree.history.expire(1 << 62, house.member.state.zxid)
-    assert [len(missed(house.client(), begin, path)) for path in (b"/a", b"/a/absent", b"/gone")] == [0, 0, 1]
+    counts = {b"/a": 0, b"/a/absent": 0, b"/a/absent/below": 0, b"/gone": 1, b"/gone/below": 1}
+    assert {path: len(missed(house.client(), begin, path)) for path in counts} == counts

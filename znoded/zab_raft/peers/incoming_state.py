@@ -113,7 +113,10 @@ class IncomingState:
                     return f"holds the state of index {source.index}"
                 verify_tables(source)
         except DigestDiffers as error:
-            return f"is damaged and was discarded ({error}); the sender's checkpoint is probably corrupt"
+            return (
+                f"is damaged and was discarded ({error}); the sender's checkpoint is probably corrupt, unless the "
+                "transfer was resumed after some of its history had expired"
+            )
         return ""
 
     def _open(self) -> None:
