@@ -48,7 +48,7 @@ AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.
 	tests/migrate/files/test_data_dir.py tests/net/tls/test_transport.py tests/access/test_tls_tables.py \
 	tests/zab_raft/storage/test_lmdb_engines.py
 # The libraries and the client commands.
-SERVER_ONLY := migrate/console.py backup/recover.py backup/restore.py
+SERVER_ONLY := migrate/console.py backup/recover.py backup/replacement.py backup/restore.py
 ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py forks.py platforms.py) \
 	$(filter-out $(addprefix znoded/cli/,$(SERVER_ONLY)),$(wildcard znoded/cli/*.py znoded/cli/*/*.py))
 
