@@ -104,7 +104,8 @@ def _from_entry(entry: Any, host: str) -> Server:
 
 def ask_server(dial: Dial, host: str, question: bytes) -> Server:
     """Ask at a client port. ZooKeeper and znoded 0.5 take the question for a plain `srvr`. Raises OSError."""
-    answer = ask_port(dial, question)
+    # A member that has just lost its leader closes all connections, also one whose answer waits for the others.
+    answer = ask_port(dial, question) or ask_port(dial, question)
     if server := parse_server(answer, host):
         return server
     has_leader = b"\nMode: " in answer
