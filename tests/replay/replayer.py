@@ -29,6 +29,8 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 #: The state is compared after every so many entries.
 STRETCH = 20
 ANSWER = "reply and events"
+#: Up to 0.6.0, a checkpoint ends the retention; in later releases the clock does, which is not in the log.
+_ALL_HISTORY = TreeOptions(history_retention_ms=sys.maxsize)
 
 
 class Way(NamedTuple):
@@ -42,7 +44,7 @@ class Way(NamedTuple):
     batch: int = STRETCH
     restart: str = ""
     restart_odds: float = 0.0
-    options: TreeOptions = TreeOptions()
+    options: TreeOptions = _ALL_HISTORY
     python_flags: tuple[str, ...] = ()
     #: In place of the size from which a command defers the copy of a parent.
     large_bytes: int | None = None
@@ -50,7 +52,7 @@ class Way(NamedTuple):
     @property
     def keeps_everything(self):
         """Whether it can be compared in what a restart or a local setting changes, too."""
-        return not self.restart and self.options == TreeOptions()
+        return not self.restart and self.options == _ALL_HISTORY
 
 
 _STRICT = TreeOptions(False, False, True, True, True, 0, 0, children_bytes=1, acl_entries=1, keyspace_bytes=1)
@@ -120,6 +122,7 @@ def _plain(acl):
 def _restarted(tree, way, store, index):
     loaded = Tree(way.options)
     if way.restart == "checkpoint":
+        tree.history.expire(tree.time_ms, tree.zxid)
         store.write(tree.take_changes(), index, 1)
         with store.reading() as read_table:
             loaded.load(read_table)
