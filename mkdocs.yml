@@ -64,6 +64,7 @@ nav:
   - Operate:
       - Set up:
           - operate/cluster.md
+          - operate/changes.md
           - operate/running.md
           - operate/systemd.md
           - operate/containers.md
@@ -119,6 +120,7 @@ nav:
           - reference/migration.md
       - Servers:
           - reference/configuration.md
+          - reference/cluster-file.md
           - reference/process.md
           - reference/admin-routes.md
           - reference/authentication.md
