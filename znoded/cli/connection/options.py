@@ -17,6 +17,7 @@ from znoded.cli.completion import safe_to_offer
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.admin_listener import DEFAULT_URL
+from znoded.cli.connection.own_server import INSTALLED, is_installed_default
 from znoded.cli.connection.profile import profile_names, read_profile
 from znoded.cli.connection.servers import OtherCluster
 from znoded.cli.connection.trust import Origin, Proof, Trust, trust
@@ -105,6 +106,8 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
     if "tls" in variables:
         variables["tls"] = click.BOOL(variables["tls"], click.Option(["--tls"]))
     if (name := flags.get("profile", variables.get("profile"))) is None:
+        if _named_by(flags, variables) is NamedBy.DEFAULTS and is_installed_default(*Connection().addresses):
+            return replace(connection_of({**flags, "profile": INSTALLED}), is_implied=True)
         is_variable = "admin_urls" not in flags
         return Connection(**{**variables, **flags}, named_by=_named_by(flags, variables), is_admin_variable=is_variable)
     options = {

@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from znoded.cli.connection.own_server import server_profile
 from znoded.cli.output import printable
 from znoded.input_files import read_tables
 
@@ -43,7 +44,9 @@ def read_profile(name: str, options: Mapping[str, click.Option]) -> dict[str, An
             others = ", ".join(profile_names())
             raise ValueError("there is no such file" + (others and f"; the profiles are {others}"))
         values: dict[str, Any] = {}
-        for key, value in read_tables(str(path)).items():
+        if isinstance((keys := read_tables(str(path))).get("client"), dict):
+            keys = server_profile(keys, path.resolve().parent)
+        for key, value in keys.items():
             if (option := options.get(key.replace("-", "_"))) is None:
                 close = " or ".join(difflib.get_close_matches(key.lower(), options, 1))
                 advice = f"did you mean {close}?" if close else f"the keys are {', '.join(options)}"

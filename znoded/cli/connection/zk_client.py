@@ -135,6 +135,8 @@ class Connection:
     admin_key: str | None = None
     cluster_id: str = ""
     profile: str | None = None
+    #: Whether `profile` is this machine's server only because nothing else is named or answers.
+    is_implied: bool = False
     #: The profile's own addresses, if flags replace them and `cluster_id` was learned there.
     profile_cluster: Connection | None = None
     named_by: NamedBy = NamedBy.HOSTS
@@ -234,6 +236,12 @@ class Connection:
                 warn(f"ZNODED_ADMIN selects {name} at {self.admin_urls}")
 
         return cache(announce)
+
+    def before_write(self) -> None:
+        """Announce a change of znodes. Raises ClickException if it may be meant for a default server that is down."""
+        if self.is_implied:
+            raise click.ClickException(f"to change znodes of this machine's cluster, give --profile {self.profile}")
+        self.announce_change()
 
     # ---- the admin listeners
 
@@ -404,7 +412,7 @@ class Connection:
                     with suppress(AdminError):
                         self.require_same_cluster(client)
                 if writes:
-                    self.announce_change()
+                    self.before_write()
                 yield client
 
     @contextmanager

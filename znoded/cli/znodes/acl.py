@@ -31,7 +31,7 @@ def acl(
     if not isinstance(tree, LiveTree):
         raise click.ClickException("--at only reads: the past cannot be changed")
     new = parse_arguments(entries)
-    tree.connection.announce_change()
+    tree.connection.before_write()
     walk = Walk(tree, path, system=False)
     paths = [znode.path for znode, _ in walk] if recursive else [path]
     expected = -1 if version is None else version
