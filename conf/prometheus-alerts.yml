@@ -225,11 +225,13 @@ groups:
           summary: "{{ $labels.instance }} uses more than 80 % of its file descriptors"
           runbook_url: docs/reference/runbooks.md#file-descriptors
       - alert: ZnodedCertificateExpiry
-        expr: znoded_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: >-
+          znoded_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          or znoded_certificate_deadline_timestamp_seconds{due="1"} - time()
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.file }} at {{ $labels.instance }} expires within 14 days"
+          summary: "{{ $labels.file }}{{ $labels.what }} at {{ $labels.instance }} expires within 14 days"
           runbook_url: docs/reference/runbooks.md#certificate-expiry
       # A restarted member has forgotten its last backup, so this looks back. A schedule may have a longer interval.
       - alert: ZnodedBackupTooOld

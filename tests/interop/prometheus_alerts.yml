@@ -693,6 +693,10 @@ tests:
         values: '1300000x9'
       - series: 'znoded_certificate_expiry_timestamp_seconds{job="znoded", instance="bad", file="a.pem"}'
         values: '1209900x9'
+      - series: 'znoded_certificate_deadline_timestamp_seconds{job="znoded", instance="good", what="app", due="0"}'
+        values: '3600x9'
+      - series: 'znoded_certificate_deadline_timestamp_seconds{job="znoded", instance="bad", what="app", due="1"}'
+        values: '_x5 3600x4'
     promql_expr_test:
       - expr: ALERTS{alertname="ZnodedCertificateExpiry", alertstate="firing"}
         eval_time: 4m
@@ -701,6 +705,8 @@ tests:
         eval_time: 8m
         exp_samples:
           - labels: 'ALERTS{alertname="ZnodedCertificateExpiry", alertstate="firing", severity="warning", job="znoded", instance="bad", file="a.pem"}'
+            value: 1
+          - labels: 'ALERTS{alertname="ZnodedCertificateExpiry", alertstate="firing", severity="warning", job="znoded", instance="bad", what="app", due="1"}'
             value: 1
   - name: ZnodedBackupTooOld
     interval: 1m

@@ -10,6 +10,7 @@ from znoded.access.tls import settings_of
 from znoded.config import Config
 from znoded.config.tls_tables import TlsTable
 from znoded.net.reactor.interface import Reactor
+from znoded.net.tls.deadlines import is_znoded_ca
 from znoded.net.tls.key_stores import TlsFilesError
 from znoded.net.tls.revocation import LIST_FILE, RevocationList, read_lists
 from znoded.net.tls.shared_lists import revocations_of
@@ -41,6 +42,6 @@ def _beside_ca(path: str, table: TlsTable) -> list[RevocationList]:
     try:
         return read_lists(path) if os.path.exists(path) else []
     except TlsFilesError as error:
-        if any(ca.subject.rfc4514_string().startswith("CN=znoded ") for ca in settings_of(table).read_trusted()):
+        if any(is_znoded_ca(ca.subject) for ca in settings_of(table).read_trusted()):
             raise TlsFilesError(f"{error}; copy it again from the directory of `znoded certs`") from error
         return []

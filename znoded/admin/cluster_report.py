@@ -48,15 +48,15 @@ class ClusterReport:
 
     def _own_status(self) -> Answer:
         server = self._server
-        metrics = {}
-        if server.serving:
-            metrics = monitor_values(filter(self._is_reported, server.metrics())) | {"zxid": server.zxid}
+        reported = list(filter(self._is_reported, server.metrics())) if server.serving else []
+        metrics = monitor_values(reported) | {"zxid": server.zxid} if server.serving else {}
         return {
             "release": __version__,
             "admin_url": server.admin_url,
             "client_addresses": server.client_addresses,
             "secure_client_addresses": server.secure_client_addresses,
             "metrics": metrics,
+            "expiring": {each.labels["what"]: each.value for each in reported if each.labels.get("due") == "1"},
             "not_serving": server.not_serving,
             "membership": self._membership() if metrics.get("server_state") == "leader" else None,
         }

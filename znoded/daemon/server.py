@@ -30,7 +30,7 @@ from znoded.server.sessions.leases import Leases
 from znoded.server.sessions.local_session import LocalSession
 from znoded.server.shedding import Shedding
 from znoded.server.state import ServerState
-from znoded.status.certificates import CertificateExpiry
+from znoded.status.certificates import CertificateExpiry, deadline_metrics
 from znoded.status.directory import Directory
 from znoded.status.four_letter_words import Words
 from znoded.status.load import recording
@@ -120,6 +120,8 @@ class Server(Generic[BackendT]):
         certificates = CertificateExpiry(state.config)
         status.register_in_mntr(certificates.mntr_metrics)
         status.register(partial(certificates.revocation_metrics, revocations_of(reactor)))
+        state.clients.deadlines = partial(certificates.deadlines, revocations_of(reactor))
+        status.register(partial(deadline_metrics, state.clients))
         self.report = ClusterReport(status, self.survey, state.is_worker)
         self.addresses = ClientAddresses(state.sessions, self.survey)
 

@@ -1,15 +1,18 @@
-"""When the certificates that a member is configured with expire, and how many its CAs have revoked."""
+"""When the certificates and lists of a server and its clients expire, and how many its CAs have revoked."""
 
 from __future__ import annotations
 
 import os
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 from operator import attrgetter
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.hashes import SHA256
 
 from znoded.access.tls import settings_of
@@ -17,11 +20,15 @@ from znoded.config import Config
 from znoded.input_files import read_pem_or_der
 from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.net.listen import endpoint_tls
-from znoded.net.tls.key_stores import Password, is_binary_store, load_keys, load_trusted, pem_certificates
+from znoded.net.tls.deadlines import NOTICE_S, Deadline, deadline, is_znoded_ca
+from znoded.net.tls.distinguished_name import quoted_subject
+from znoded.net.tls.key_stores import Password, has_signed, is_binary_store, load_keys, load_trusted, pem_certificates
 from znoded.net.tls.shared_lists import Revocations
+from znoded.status.clients import Clients
 
 #: A system's trust store has hundreds.
 MAX_REPORTED_CAS = 16
+MAX_DEADLINES = 16
 
 
 class CertificateExpiry:
@@ -31,6 +38,8 @@ class CertificateExpiry:
         self._files = list(dict.fromkeys(_configured(config)))
         self._read: dict[tuple[str, bool], tuple[tuple[int, int, int], int]] = {}
         self._trusted: dict[str, list[x509.Certificate]] = {}
+        self._own: dict[str, list[x509.Certificate]] = {}
+        self._list_files = {table.crl for table in config.all_tls_tables}
 
     def metrics(self) -> Iterator[Metric]:
         """One for each file. A file that cannot be read keeps its last value: its old certificates stay in use."""
@@ -68,6 +77,38 @@ class CertificateExpiry:
         for name, count in counts.most_common(MAX_REPORTED_CAS):
             yield gauge("certificate_revocations", count, "certificates", "Entries in a CA's lists", PARENT, key=name)
 
+    def deadlines(self, revocations: Revocations) -> list[Deadline]:
+        """The most urgent of this process' clients, and of the CAs and lists in use."""
+        for use, path, password in self._files:
+            self._refresh(path, password, is_ca=use.endswith("_ca"))
+        shown = revocations.clients.in_use(now_s := time.time())
+        trusted = {ca for cas in self._trusted.values() for ca in cas}
+        used = {ca for cas in {cas for _, cas in shown} if cas & trusted for ca in cas}.union(*self._own.values())
+        found = {end for end, _ in shown}.union(self._of_cas(used), self._of_lists(revocations, trusted | used))
+        return sorted(each for each in found if each.end_s - now_s < NOTICE_S)[:MAX_DEADLINES]
+
+    def _of_cas(self, used: set[x509.Certificate]) -> Iterator[Deadline]:
+        """Those that end before their file does, unless it also has their renewal."""
+        for path, cas in self._trusted.items():
+            for ca in (each for each in cas if each.not_valid_after_utc.timestamp() - time.time() < NOTICE_S):
+                with suppress(ValueError, UnsupportedAlgorithm):
+                    later = [each for each in cas if each.not_valid_after_utc > ca.not_valid_after_utc]
+                    is_used = is_znoded_ca(ca.subject) or ca in used or any(has_signed(ca, each) for each in used)
+                    if is_used and later and all(each.public_key() != ca.public_key() for each in later):
+                        what = f"the CA {quoted_subject(ca)} in {path!r}"
+                        yield deadline(what, ca.issuer, ca.not_valid_before_utc, ca.not_valid_after_utc)
+
+    def _of_lists(self, revocations: Revocations, cas: set[x509.Certificate]) -> Iterator[Deadline]:
+        """The newest of each CA and scope. The end of a ca.crl that no `crl` names refuses nobody."""
+        files = {f"in {path!r}": lists for path, lists in revocations.by_file().items() if path in self._list_files}
+        for (place, lists), ca in product((files | {"at its URL": revocations.downloaded()}).items(), cas):
+            with suppress(ValueError):  # a malformed name
+                issued = sorted((each for each in lists if each.is_of(ca)), key=attrgetter("parsed.last_update_utc"))
+                for newest in {repr(each.scope): each.parsed for each in issued if not each.is_delta}.values():
+                    if until := newest.next_update_utc:
+                        what = f"the revocation list of {quoted_subject(ca)} {place}"
+                        yield deadline(what, ca.subject, newest.last_update_utc, until)
+
     def _refresh(self, path: str, password: Password, *, is_ca: bool) -> None:
         try:
             status = os.stat(path)
@@ -80,8 +121,21 @@ class CertificateExpiry:
             self._read[path, is_ca] = (version, int(expiry.timestamp()))
             if is_ca:
                 self._trusted[path] = [chain[0] for chain in chains]
+            else:
+                self._own[path] = [each for chain in chains for each in chain]
         except (OSError, ValueError):
             return
+
+
+def deadline_metrics(clients: Clients) -> Iterator[Metric]:
+    """Those of all processes. `mntr` gets only a count, since its readers could not parse a subject in a key."""
+    found = sorted(set(clients.deadlines()).union(*(each.deadlines for each in clients.reports.values())))
+    first, now_s = {each.what: each for each in reversed(found[:MAX_DEADLINES])}.values(), time.time()
+    for warn_s, end_s, what in first:
+        text, labels = "When a certificate or list in use expires", {"what": what, "due": str(int(warn_s <= now_s))}
+        yield gauge("certificate_deadline_timestamp_seconds", end_s, "seconds since 1970", text, PARENT, **labels)
+    if count := sum(each.warn_s <= now_s for each in first):
+        yield gauge("certificate_deadlines_due", count, "deadlines", "Certificates and lists to renew", PARENT)
 
 
 def _chains(path: str, password: Password, *, is_ca: bool) -> list[list[x509.Certificate]]:

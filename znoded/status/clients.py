@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import chain
 from typing import Any
 
@@ -10,6 +10,7 @@ from twisted.internet.interfaces import ISSLTransport
 
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import POOLED, SUM, Kind, Metric, MetricSource, counter, durations, gauge
+from znoded.net.tls.deadlines import Deadline
 from znoded.status.load.namespaces import Namespaces
 from znoded.status.server_view import ConnectionsView, ConnectionView
 from znoded.status.stats import RequestStats, ServerStats
@@ -32,6 +33,7 @@ class Clients:
         self._watches = watches
         self._namespaces = namespaces
         self._sources: list[MetricSource] = []
+        self.deadlines: Callable[[], list[Deadline]] = list
         #: By the number of the worker.
         self.reports: dict[int, Report] = {}
         self.lists: list[Lists] = []
@@ -118,7 +120,7 @@ class Clients:
         stats.add(self._stats)
         summed = [metric for metric in self._own_metrics() if metric.workers is SUM]
         counts = len(self._connections), self._watches.data_count, self._watches.children_count
-        return Report(*counts, stats, summed, self._namespaces.take_reads())
+        return Report(*counts, stats, summed, self._namespaces.take_reads(), self.deadlines())
 
     def lists_for(self, question: str) -> Lists:
         """At a worker: the rows that one of the `QUESTIONS` needs. They share live objects too."""

@@ -38,11 +38,13 @@ class ServerMetrics(NamedTuple):
     name: str
     values: Mapping[str, object]
     error: str = ""
+    expiring: Mapping[str, float] = {}
 
     @classmethod
     def from_report(cls, server: Mapping[str, Any]) -> ServerMetrics:
         """Read one of the `servers` of `GET /cluster`."""
-        return cls(server["name"], server.get("metrics", {}), server["error"] if server["state"] == "failed" else "")
+        error = server["error"] if server["state"] == "failed" else ""
+        return cls(server["name"], server.get("metrics", {}), error, server.get("expiring", {}))
 
     @property
     def leads(self) -> bool:
@@ -111,9 +113,13 @@ def _certificates(server: ServerMetrics, now_s: float) -> Iterator[str]:
     for use in (key.removesuffix(_EXPIRY) for key in server.values if key.endswith(_EXPIRY)):
         if (end_s := server.number(use + _EXPIRY)) - now_s < CERTIFICATE_LEFT_S:
             uses.setdefault(end_s, []).append(use.replace("_ca", " CA"))
-    for end_s, names in sorted(uses.items()):
+    own = {f"a certificate of {server.name} ({', '.join(dict.fromkeys(uses[end]))})": end for end in sorted(uses)}
+    others = {f"at {server.name}, {what}": int(end) for what, end in sorted(server.expiring.items())}
+    for what, end_s in (own | others).items():
         ends = f"expires in {rough_duration(int(end_s - now_s))}," if end_s > now_s else "expired"
-        yield f"a certificate of {server.name} ({', '.join(dict.fromkeys(names))}) {ends} at {_time(end_s)}; renew it"
+        yield f"{what} {ends} at {_time(end_s)}; renew it"
+    if server.number("certificate_deadlines_due") and not others:
+        yield f"a client's certificate, a CA or a revocation list expires at {server.name}; give --admin to see which"
 
 
 def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from znoded.metrics.metric import Metric
+from znoded.net.tls.deadlines import Deadline
 from znoded.status.load.namespaces import Usage
 from znoded.status.stats import RequestStats
 
@@ -71,3 +72,4 @@ class Report(NamedTuple):
     metrics: list[Metric]
     #: The reads since the last report.
     namespaces: dict[bytes, Usage]
+    deadlines: list[Deadline]

@@ -27,8 +27,14 @@ KEYWORDS = {
 #: The ASN.1 types that have a text: UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString.
 #: Java 17 reads the bytes of them all as UTF-8, even where that makes no sense, and writes the other types in hex.
 STRING_TAGS = frozenset((0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E))
+SHOWN_SUBJECT_CHARACTERS = 200
 ESCAPED = ',=+<>#;"\\'
 EXPLICIT_VERSION = 0xA0
+
+
+def quoted_subject(certificate: Certificate) -> str:
+    """The subject for a message: short, and without control characters."""
+    return repr(subject_rfc2253(certificate).decode()[:SHOWN_SUBJECT_CHARACTERS])
 
 
 def subject_rfc2253(certificate: Certificate) -> bytes:

@@ -220,11 +220,11 @@ def _chain(own: Certificate, certificates: Sequence[Certificate]) -> list[Certif
         issuers = [each for each in certificates if each.subject == chain[-1].issuer and each not in chain]
         if not issuers:
             break
-        chain.append(max(issuers, key=lambda each: (_has_signed(each, chain[-1]), each.not_valid_after_utc)))
+        chain.append(max(issuers, key=lambda each: (has_signed(each, chain[-1]), each.not_valid_after_utc)))
     return chain
 
 
-def _has_signed(issuer: Certificate, certificate: Certificate) -> bool:
+def has_signed(issuer: Certificate, certificate: Certificate) -> bool:
     with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
         certificate.verify_directly_issued_by(issuer)
         return True

@@ -54,8 +54,8 @@ class RevocationList:
         self.serials = frozenset(entry.serial_number for entry in parsed)
         extensions = {type(extension.value): extension.value for extension in parsed.extensions}
         self.number: int = extensions.get(x509.CRLNumber, x509.CRLNumber(0)).crl_number
-        self._is_delta = x509.DeltaCRLIndicator in extensions
-        self._scope: Any = extensions.get(x509.IssuingDistributionPoint)
+        self.is_delta = x509.DeltaCRLIndicator in extensions
+        self.scope: Any = extensions.get(x509.IssuingDistributionPoint)
         self._signed_by: dict[x509.Certificate, bool] = {}
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -84,9 +84,9 @@ class RevocationList:
 
     def covers(self, certificate: x509.Certificate) -> bool:
         """Whether the certificate would be in it, were it revoked. A CA may divide its revocations among lists."""
-        scope = self._scope
-        if self._is_delta or scope is None:
-            return not self._is_delta
+        scope = self.scope
+        if self.is_delta or scope is None:
+            return not self.is_delta
         constraints = _extension(certificate, x509.BasicConstraints)
         excluded = scope.only_contains_user_certs if constraints and constraints.ca else scope.only_contains_ca_certs
         if excluded or scope.only_some_reasons or scope.only_contains_attribute_certs:

@@ -16,6 +16,7 @@ from OpenSSL import crypto
 
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reloaded import Reloaded
+from znoded.net.tls.deadlines import ClientChains
 from znoded.net.tls.revocation import DistributionPoints, RevocationList, read_lists
 
 
@@ -55,6 +56,7 @@ class Revocations:
 
     def __init__(self) -> None:
         self.connections: set[OpenConnection] = set()
+        self.clients = ClientChains()
         self._files: dict[str, _ListFile] = {}
         self._points: DistributionPoints | None = None
         self._enforced: set[bytes] = set()
@@ -67,6 +69,9 @@ class Revocations:
     def by_file(self) -> dict[str, list[RevocationList]]:
         """The lists in force."""
         return {path: file.current() for path, file in self._files.items()}
+
+    def downloaded(self) -> list[RevocationList]:
+        return self._points.all_lists() if self._points else []
 
     def stored(self) -> list[RevocationList]:
         """The lists that the files had when they were last read."""
@@ -86,7 +91,7 @@ class Revocations:
 
     def close_revoked(self) -> None:
         """Check the open connections if there is a new list."""
-        lists = self._in_files() + (self._points.all_lists() if self._points else [])
+        lists = self._in_files() + self.downloaded()
         before, self._enforced = self._enforced, {each.signature for each in lists}
         if self._enforced - before:
             for connection in list(self.connections):

@@ -6,6 +6,7 @@ After the handshake a connection is read and written as a plain one is. The poll
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -132,6 +133,8 @@ class TlsTransport(ProtocolWrapper):
             self._fail(error.with_traceback(None))
             return b""
         self._has_shaken_hands = True
+        if self.factory.has_clients and (chain := self._connection.chain):
+            self.factory.revocations.clients.add(self, _host(self.transport), chain, time.time())
         self._read_with(records.decrypt)
         self._send_any(records.open())
         if self.disconnecting:
@@ -230,6 +233,7 @@ class TlsTransport(ProtocolWrapper):
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._stop()
         self.factory.revocations.connections.discard(self)
+        self.factory.revocations.clients.open.pop(self, None)
         self.connected = False
         self._send = _discard
         # A connection that never sent a byte is a TCP health check, not a failed handshake.
@@ -307,11 +311,12 @@ class TlsFactory(WrappingFactory):
         reactor: Reactor,
         *,
         dials: bool = False,
+        peers: bool = False,
         framed: bool = False,
         accepts_plain: bool = False,
         answer_plain: Callable[[bytes], bytes] = lambda _first_bytes: b"",
     ) -> None:
-        """`dials`: this is the client side of TLS.
+        """`dials`: this is the client side of TLS. `peers`: servers connect, which report their own certificates.
 
         `framed`: the wrapped protocol writes length-prefixed frames, and each is to be a record of its own.
         `accepts_plain`: a connection that does not begin with a TLS handshake is served without TLS.
@@ -320,6 +325,7 @@ class TlsFactory(WrappingFactory):
         super().__init__(wrapped)  # type: ignore[no-untyped-call]
         self._context = context
         self.dials, self.framed = dials, framed
+        self.has_clients = not (dials or peers)
         self.reactor, self.answer_plain = reactor, answer_plain
         self._complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
         self.scheduler = scheduler_of(reactor)
@@ -350,6 +356,9 @@ class TlsFactory(WrappingFactory):
 
     def complain(self, transport: Any, why: str) -> None:
         """Log why a connection is closed."""
-        peer = transport.getPeer()
-        host = getattr(peer, "host", "a Unix socket")
-        self._complaints.add(host.removeprefix("::ffff:") if "." in host else host, getattr(peer, "port", 0), why)
+        self._complaints.add(_host(transport), getattr(transport.getPeer(), "port", 0), why)
+
+
+def _host(transport: Any) -> str:
+    host = getattr(transport.getPeer(), "host", "a Unix socket")
+    return host.removeprefix("::ffff:") if "." in host else host

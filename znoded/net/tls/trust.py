@@ -11,7 +11,7 @@ from cryptography.x509 import Certificate
 from OpenSSL import SSL, crypto
 from OpenSSL._util import lib
 
-from znoded.net.tls.distinguished_name import subject_of, subject_rfc2253
+from znoded.net.tls.distinguished_name import quoted_subject, subject_of
 from znoded.net.tls.revocation import DistributionPoints, RevocationList, why_refused
 from znoded.net.tls.shared_lists import Revocations
 
@@ -22,7 +22,6 @@ VERIFY_ERRORS = {9: "is not valid yet", 10: "has expired", 26: "is not made for 
 VERIFY_ERRORS |= dict.fromkeys((2, 7, 18, 19, 20, 21), UNTRUSTED)
 #: A wrong signature and an unknown self-signed certificate. OpenSSL tries only one trusted certificate of each name.
 NAMESAKE_ERRORS = (7, 18)
-SHOWN_SUBJECT_CHARACTERS = 200
 
 
 class TlsConnection(SSL.Connection):
@@ -156,5 +155,4 @@ def _with_partial_chains(store: crypto.X509Store) -> crypto.X509Store:
 
 
 def _refusal(shown: crypto.X509, why: str) -> str:
-    subject = subject_rfc2253(shown.to_cryptography()).decode()[:SHOWN_SUBJECT_CHARACTERS]
-    return f"the certificate of {subject!r} {why}"
+    return f"the certificate of {quoted_subject(shown.to_cryptography())} {why}"

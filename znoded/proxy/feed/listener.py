@@ -77,5 +77,6 @@ async def listen_for_proxies(reactor: Reactor, config: Config, feed: Proxies) ->
         )
     factory: Any = proxy_acceptor(reactor, config, feed)
     if cell.tls:
-        factory = TlsFactory(peer_tls(cell.tls).server, factory, reactor, accepts_plain=cell.tls.port_unification)
+        context = peer_tls(cell.tls).server
+        factory = TlsFactory(context, factory, reactor, peers=True, accepts_plain=cell.tls.port_unification)
     return await listen(reactor, endpoint, factory)

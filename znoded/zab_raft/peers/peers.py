@@ -229,7 +229,9 @@ class Peers:
         self._receiving_pool.start()
         factory: Any = self.acceptor
         if self._tls is not None:
-            factory = TlsFactory(self._tls.server, factory, self._reactor, accepts_plain=self._tls.accepts_plain)
+            factory = TlsFactory(
+                self._tls.server, factory, self._reactor, peers=True, accepts_plain=self._tls.accepts_plain
+            )
         listening = Deferred.fromCoroutine(listen(self._reactor, self._listen, factory))
         return listening.addCallback(self._listening)
 

@@ -1,0 +1,67 @@
+"""The dates that will lock clients out, and what the clients of a process have shown in their handshakes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
+from functools import lru_cache
+from typing import NamedTuple
+
+from cryptography.x509 import Certificate, Name
+from OpenSSL.crypto import X509
+
+from znoded.net.tls.distinguished_name import quoted_subject
+
+#: How long before an expiry the warning begins, as in the Prometheus alert.
+NOTICE_S = 14 * 86_400
+#: How long, and of how many clients, a handshake counts although its connection has closed.
+RECENT_S, MAX_RECENT = 300, 1024
+#: Many clients have the same CAs.
+_shared = lru_cache(64)(frozenset[Certificate])
+
+
+class Deadline(NamedTuple):
+    """When to warn of something, and when it expires, in seconds since 1970."""
+
+    warn_s: float
+    end_s: float
+    what: str
+
+
+def is_znoded_ca(name: Name) -> bool:
+    return name.rfc4514_string().startswith("CN=znoded ")
+
+
+def deadline(what: str, issuer: Name, since: datetime, until: datetime) -> Deadline:
+    """Give less notice of what is short-lived, since a program renews it; but people run `znoded certs`."""
+    notice_s = NOTICE_S if is_znoded_ca(issuer) else min(NOTICE_S, (until - since).total_seconds() / 4)
+    return Deadline(until.timestamp() - notice_s, until.timestamp(), what)
+
+
+class ClientChains:
+    """Has the first deadline and the CAs of each client's chain."""
+
+    def __init__(self) -> None:
+        self.open: dict[object, tuple[Deadline, frozenset[Certificate]]] = {}
+        self._recent: dict[str, tuple[float, tuple[Deadline, frozenset[Certificate]]]] = {}
+
+    def add(self, connection: object, host: str, verified: Sequence[X509], now_s: float) -> None:
+        """Record a handshake, in place of the last one with that subject and host."""
+        with suppress(Exception):  # OpenSSL takes certificates that `cryptography` refuses, with errors of many classes
+            own, *cas = (each.to_cryptography() for each in verified)
+            first = min([own, *cas[:-1]], key=lambda each: each.not_valid_after_utc)
+            client = f"client {quoted_subject(own)} from {host}"
+            what = f"the certificate of {client}" if first is own else f"the CA {quoted_subject(first)} of {client}"
+            end = deadline(what, first.issuer, first.not_valid_before_utc, first.not_valid_after_utc)
+            if now_s < end.warn_s and end.end_s - first.not_valid_before_utc.timestamp() <= NOTICE_S:
+                end = end._replace(warn_s=float("inf"))  # it is normal for a connection to outlive such a certificate
+            shown = self.open[connection] = end, _shared(tuple(cas))
+            self._recent.pop(client, None)
+            self._recent[client] = now_s, shown
+            if len(self._recent) > MAX_RECENT:
+                del self._recent[next(iter(self._recent))]
+
+    def in_use(self, now_s: float) -> set[tuple[Deadline, frozenset[Certificate]]]:
+        """Those of the open connections and of the recent handshakes."""
+        return {*self.open.values(), *(shown for at_s, shown in self._recent.values() if now_s - at_s < RECENT_S)}
