@@ -32,7 +32,8 @@ OTHER_TEST_FOLDERS = {
     "support", "tiers",  # shared helpers, and which command runs which test
     "budgets", "simulation", "model", "mutants", "replay",  # methods that cover several packages
     "contract", "crash", "damaged", "drill", "hostile", "partitions", "soak",  # faults and bad input
-    "consumers", "interop", "kubernetes", "platforms", "released", "upgrade",  # other programs, systems and releases
+    "consumers", "interop", "kubernetes", "platforms", "rollout",  # other programs and systems
+    "released", "upgrade",  # other releases
     "bench", "docs", "examples",  # the repository's other folders
 }  # fmt: skip
 
