@@ -38,7 +38,7 @@ PYTEST = $(BIN)/python -m pytest $(PARALLEL) --durations=15 --durations-min=5
 BY_TEST := --numprocesses=logical --dist=worksteal
 # The parts of `make full`, and the sizes at which its campaigns take at most 30 minutes each on two cores.
 PARTS := units servers crash scenarios fixed-seeds planted rare-bugs planted-migration sim replay fencing mutants model \
-	drill zones partitions soak interop migration releases oldest bench-tests kubernetes containers consumers
+	drill zones partitions soak interop migration releases oldest bench-tests kubernetes containers rollout consumers
 FULL_SIZES := SEEDS=100 LOGS=60 ROUNDS=30 KILLS=20 PAUSES=4 CUTS=4 PROXY_FAULTS=10 WIPES=4 SLOW_DISKS=2 DISK_PAUSES=2
 # The pure packages: their own tests cover every line and branch. Measuring the others would triple the simulator's time.
 COVERED := jute tree watches
@@ -142,6 +142,10 @@ kubernetes: $(VENV)/installed-test helm control-plane ## test the Helm chart und
 containers: $(VENV)/installed-test ## test the image, the compose file's commands and the systemd unit; needs root; see docs/operate/systemd.md
 	$(BIN)/python -m tests.container.base
 	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
+
+rollout: $(VENV)/installed-test ## set up and change a cluster as the manual says, with Ansible and sshd; needs root; see CONTRIBUTING.md
+	$(INSTALL) 'ansible-core>=2.14'
+	$(BIN)/python -m pytest --capture=no tests/rollout/check_*.py $(ARGS)
 
 migration: $(VENV)/installed-interop ## test `znoded migrate run` with TLS, kills and failures; ZNODED_ENSEMBLE_JARS chooses the ZooKeeper version
 	$(BIN)/python -m pytest -s tests/interop/migration/test_in_place.py tests/interop/migration/variants.py

@@ -19,7 +19,7 @@ jobs:
         part: [
           units, servers, crash, scenarios, fixed-seeds, planted, rare-bugs, planted-migration, sim, replay, fencing,
           mutants, model, drill, zones, partitions, soak, interop, migration, releases, oldest, bench-tests, kubernetes,
-          containers, consumers,
+          containers, rollout, consumers,
         ]
     env:
       ZNODED_REQUIRE_INTEROP: "1"
@@ -38,5 +38,5 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/install buildah debootstrap npm systemd-container
+      - run: .ci/install buildah debootstrap npm openssh-server sudo systemd-container
       - run: make full PARTS=${{ matrix.part }}

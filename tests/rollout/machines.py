@@ -21,7 +21,7 @@ SERVERS = ("zk1", "zk2", "zk3", "zk4", "zk5", "zk6", "proxy1")
 WORKSTATIONS = ("operator", "applications")
 NUMBERS = {name: number for number, name in enumerate(SERVERS + WORKSTATIONS, 1)}
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-COMMAND_TIMEOUT_S = 1200
+COMMAND_TIMEOUT_S = 600
 COMMIT_ALL = "git init -q && git add . && git -c user.name=test -c user.email=test@example commit -qm Copy"
 DIRECTORIES = (
     *("dev", "mnt", "opt", "proc", "root", "sys", "tmp", "usr", "local/bin", "run/sshd", "run/systemd/system"),
@@ -40,6 +40,7 @@ FILES = {
     "etc/nsswitch.conf": "hosts: files\n",
     "etc/sudoers": f'Defaults env_reset, use_pty, secure_path="{PATH}"\nroot,deploy ALL=(ALL:ALL) NOPASSWD: ALL\n',
     "etc/ssh/sshd_config": "HostKey /etc/ssh/key\nKexAlgorithms curve25519-sha256\nSubsystem sftp internal-sftp\n",
+    "var/log/commands": "",
     "var/log/journal": "",
     "var/log/states": "",
 }
@@ -88,7 +89,9 @@ class Machine:
     def rebuild(self) -> None:
         """Boot the machine with an empty disk."""
         self.kill()
-        shutil.rmtree(self.root, ignore_errors=True)
+        if self.root.exists():
+            self.check_logs()
+            shutil.rmtree(self.root)
         self._write_files()
         shared = {ROOT, sys.prefix, sys.base_prefix} - {"/usr"} if self.name in WORKSTATIONS else {wheelhouse()}
         unshare = "unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child"
@@ -153,6 +156,10 @@ class Machine:
         status, output = self.attempt(script)
         assert status == 0, f"{self.name}$ {script}\n{output}"
         return output
+
+    def check_logs(self) -> None:
+        for log in self.root / "var/log/journal", self.root / "var/log/commands":
+            assert "Traceback" not in log.read_text(), log
 
     def states(self) -> list[tuple[float, str]]:
         """Return each state that the unit has entered, with its `time.monotonic()`."""
