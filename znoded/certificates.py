@@ -30,9 +30,10 @@ def issue(
     since: datetime | None = None,
     until: datetime | None = None,
     with_key_ids: bool = False,
+    key: ec.EllipticCurvePrivateKey | None = None,
 ) -> Pair:
-    """A new key and its certificate, by default valid for a day. Without an issuer it is self-signed."""
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    """A certificate for `key` or a new one, by default valid for a day. Without an issuer it is self-signed."""
+    key, now = key or ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
     if isinstance(subject, str):
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)])
     issuer_name, issuer_key = (issuer.certificate.subject, issuer.key) if issuer else (subject, key)

@@ -3,13 +3,16 @@
 import re
 
 from tests.support.bundles import PAGE, Operator
+from znoded.command import main
 from znoded.config import load_toml
 
 
 def test_the_zones_are_usable(tmp_path):
     (with_zones,) = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)
-    (tmp_path / "znoded.toml").write_text(with_zones)
-    assert load_toml(str(tmp_path / "znoded.toml")).zone == "a"
+    main(["init", str(tmp_path), "--hosts=zk1.example"])
+    (tmp_path / "cluster.toml").write_text(f"operators = []\n{with_zones}")
+    assert main(["init", str(tmp_path), "--update"]) == 0
+    assert load_toml(str(tmp_path / "member-1/znoded.toml")).zone == "a"
 
 
 def test_a_trial_runs_in_place_and_takes_another_member_and_a_proxy(tmp_path):

@@ -1,15 +1,13 @@
-"""The revocation steps of docs/operate/security.md, on an installed cluster with a proxy that has workers."""
+"""A revocation without Ansible, on an installed cluster with a proxy that has workers."""
 
 import re
 import socket
 import ssl
 from contextlib import ExitStack, suppress
 
-from tests.support.bundles import Operator
-from tests.support.server_process import ROOT
+from tests.support.bundles import INSTALL_MEMBERS, RENEW, Operator
 from tests.support.waiting import wait_until
 
-SECTION = (ROOT / "docs/operate/security.md").read_text().partition("## Revoke a certificate")[2].partition("\n## ")[0]
 INSTALL = "tar -c {0} | ssh zk{1}.example 'tar -x && sudo sh {0}/install.sh'"
 #: A connect request for a session of 40 s.
 CONNECT = b"".join(each.to_bytes(4) for each in (44, 0, 0, 0, 40_000, 0, 0, 16, 0, 0, 0, 0))
@@ -44,14 +42,14 @@ def test_a_revoked_key_is_shut_out_everywhere_without_a_restart(tmp_path):
     def journal(number):
         return (tmp_path / f"machines/127.0.0.{number}/journal").read_text()
 
-    revoke, new_key = re.findall(r"```sh\n(.*?)```", SECTION, re.DOTALL)
+    revoke, new_key = "znoded certs . --revoke app\n", "znoded certs . --renew --clients app"
     with Operator(tmp_path) as operator, ExitStack() as stack:
-        step_3, install_proxy = operator.block("install.sh"), INSTALL.format("proxy-1", 4)
+        step_3, install_proxy = INSTALL_MEMBERS, INSTALL.format("proxy-1", 4)
         operator.run("znoded init prod --hosts zk1.example,zk2.example,zk3.example --proxies zk4.example")
         operator.run(r"sed -i 's/^\[client\]/&\nworkers = 2/' proxy-1/znoded.toml", "prod")
         operator.run(step_3 + install_proxy, "prod")
         leaked = key_of("app")
-        operator.run(operator.block("--renew"), "prod")
+        operator.run(RENEW, "prod")
         wait_until(lambda: all(served(leaked, *door) for door in DOORS), "every port serves")
         idle, bystander = [served(leaked, *door) for door in DOORS], served(key_of("admin"), 1, 2281)
 

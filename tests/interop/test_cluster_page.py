@@ -1,4 +1,4 @@
-"""The steps of docs/operate/cluster.md, with Kazoo, Curator and Prometheus. Of step 1, apt and pip are not run."""
+"""The steps of docs/operate/cluster.md, with Kazoo, Curator and Prometheus. tests/rollout runs its playbook."""
 
 import json
 import shlex
@@ -11,7 +11,7 @@ from urllib.request import urlopen
 import pytest
 
 from tests.interop.java_programs import VARIANTS, class_path, compile_java
-from tests.support.bundles import Operator
+from tests.support.bundles import INSTALL_MEMBERS, RENEW, Operator
 from tests.support.server_process import ROOT
 from tests.support.waiting import wait_until
 
@@ -22,9 +22,8 @@ class Page { public static void main(String[] arguments) throws Exception { %s c
 @pytest.fixture(scope="module")
 def operator(tmp_path_factory):
     with Operator(tmp_path_factory.mktemp("operator")) as operator:
-        operator.run(operator.block("git archive"), ROOT)
-        assert len(list(operator.home.glob("machines/*/znoded-source/constraints.txt"))) == 3
-        assert "healthy" in operator.run(operator.block("init ~/prod") + operator.block("install.sh"))
+        (operator.home / "znoded").symlink_to(ROOT)
+        assert "healthy" in operator.run(operator.block("init ~/prod") + INSTALL_MEMBERS)
         yield operator
     assert "Traceback" not in "".join(path.read_text() for path in operator.home.glob("machines/*/journal"))
 
@@ -55,7 +54,7 @@ def test_curator(operator, parts, variant, tmp_path):
 
 
 def test_every_port_needs_a_certificate_and_that_of_prometheus_opens_only_the_metrics(operator):
-    operator.run(operator.block("billing"), "prod")
+    operator.run("znoded certs . --clients billing --pkcs12", "prod")
     for holder, opened in ("", []), ("prometheus/prometheus", [7000]), ("billing", [2281, 2380, 7000, 8080]):
         assert [port for port in (2281, 2380, 7000, 8080) if ask(operator, port, holder)] == opened
     journal = operator.home / "machines/127.0.0.2/journal"
@@ -81,7 +80,7 @@ def test_a_renewal_keeps_an_edited_configuration(operator):
     installed = operator.home / "machines/127.0.0.2/etc/znoded/znoded.toml"
     installed.write_text(edited := installed.read_text() + "# edited\n")
     before = ask(operator, 2281, "app")
-    assert "differs from the bundle's" in operator.run(operator.block("--renew") + operator.block("install.sh"), "prod")
+    assert "differs from the bundle's" in operator.run(RENEW + INSTALL_MEMBERS, "prod")
     wait_until(lambda: ask(operator, 2281, "app") not in (None, before), "the new certificate is shown")
     assert installed.read_text() == edited
     install = "tar -c member-{0} | ssh zk2.example 'tar -x && sudo sh member-{0}/install.sh {1}'"

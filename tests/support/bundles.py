@@ -11,16 +11,23 @@ from pathlib import Path
 from tests.support.server_process import ROOT, free_port
 
 PAGE = (ROOT / "docs/operate/cluster.md").read_text()
+#: The steps that the manual of 0.6.0 gave, which keep working. tests/rollout runs the playbook.
+INSTALL_MEMBERS = """n=0; for host in zk1.example zk2.example zk3.example; do n=$((n + 1))
+  tar -c member-$n | ssh $host "tar -x && sudo sh member-$n/install.sh; rm -r member-$n"
+done
+until znoded status --profile admin.toml; do sleep 1; done
+"""
+RENEW = "znoded certs . --renew\n"
 #: What needs root, systemd or a network. `systemctl start` runs the commands of the installed unit.
 PROGRAMS = {
     "ssh": 'export MACHINE="$HOME/machines/$1"; mkdir -p "$MACHINE/etc/systemd/system"; cd "$MACHINE"; sh -c "$2"',
-    "sudo": """[ "$1" = sh ] || { echo "$@" >> sudo.log; exit; }
-        sed -i -E "s,^([A-Z]+)=/,\\1=$MACHINE/,; s,^PROGRAM=.*,PROGRAM=$PROGRAM," "$2"
-        if grep -E '[ ="]/(etc|var)/' "$2" | grep -vF "$MACHINE"; then exit 1; fi
+    "sudo": """sed -i -E "s,^([A-Z]+)=/,\\1=$MACHINE/,; s,^PROGRAM=.*,PROGRAM=$PROGRAM," "$2"
+        if grep -E '[ ="]/(etc|var|usr/local)/' "$2" | grep -vF "$MACHINE"; then exit 1; fi
         "$@"
         """,
     "id": "echo 0",
     "chgrp": "",
+    "chown": "",
     "sync": "",
     "systemctl": """cd "$MACHINE"
         line() { sed -n "s|^$1=/opt/znoded/bin/\\(.*\\)/etc|\\1etc|p" etc/systemd/system/znoded.service; }

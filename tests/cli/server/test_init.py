@@ -61,7 +61,8 @@ def test_a_second_run_adds_a_host_and_replaces_nothing(tmp_path, capsys, hosts):
     (tmp_path / "admin.toml").write_text("# edited")
     before = contents(tmp_path)
     assert init(tmp_path, f"--hosts {hosts}") == 0
-    assert {path.parent.name for path, _ in contents(tmp_path).items() - before.items()} == {"member-4"}
+    changed = {path.relative_to(tmp_path).parts[0] for path, _ in contents(tmp_path).items() - before.items()}
+    assert changed == {"member-4", "cluster.toml", "generated.json"}
     assert peers(tmp_path / "member-4") == dict(enumerate("abcd", 1))
     out = capsys.readouterr().out
     assert "members add 'server.4=d:2888'" in out

@@ -1,28 +1,36 @@
-"""The text of the files that `znoded init` writes."""
+"""The text of the files that `znoded init` generates. All but `packaged` is pure."""
 
 from __future__ import annotations
 
-import hashlib
 import json
-from collections.abc import Iterable, Mapping
+import re
+import tomllib
+from collections.abc import Callable, Mapping
 from importlib import metadata
 from pathlib import Path
+from typing import Any
 
 import click
+import tomlkit
 
 from znoded.addresses import Address, is_ip_address, is_loopback
-from znoded.cli.server.pki import ANY_PROXY, write_file
+from znoded.cli.server.cluster_file import GROUPS, Cluster, Server, Table
+from znoded.cli.server.pki import ANY_PROXY, CA, METRICS_CA
+from znoded.config import Config
+from znoded.config.fields import OnProxy, declared_as
 
-CLIENT_PORT, PEER_PORT, ADMIN_PORT, METRICS_PORT, API_PORT = 2281, 2888, 8080, 7000, 2380
+CLIENT_PORT, ADMIN_PORT, METRICS_PORT, API_PORT = 2281, 8080, 7000, 2380
 ADMIN, PROMETHEUS = "admin", "prometheus"
 CONFIG_FILE = "znoded.toml"
 INSTALLER = "install.sh"
-_INSTALLER_0_6_SHA256 = "165c7aef5a2101a3dcfe4d1f9b8b7abe997716a9b6b81f31828844f58088099d"
+SUPERUSERS = ("auth", "superusers")
 #: The CAs that the metrics port trusts.
 METRICS_TRUST_FILE = "metrics-clients.crt"
 
 #: The table `cluster.members`, by number.
 Members = Mapping[int, Mapping[str, object]]
+#: The values of nested tables, by their paths.
+Keys = dict[tuple[str, ...], Any]
 
 
 def packaged(name: str) -> str:
@@ -36,11 +44,94 @@ def packaged(name: str) -> str:
     return path.read_text(encoding="utf-8")
 
 
-def member_files(number: int, names: list[str], members: Members) -> dict[str, str]:
-    """The bundle of a member, without its certificates. The first of its `names` is its host."""
-    host = names[0]
+def generate(
+    cluster: Cluster, removed: Mapping[str, str], cas: Mapping[str, str], template: Callable[[str], str]
+) -> dict[str, str]:
+    """All generated files by their paths. `removed` has the hosts of deleted servers, `template` the files of `conf/`.
+
+    The profiles are last: a directory without one is unfinished.
+    """
+    files = {}
+    unit = template("znoded.service").partition("\n\n")[2]
+    for name, server in cluster.servers.items():
+        files[f"{name}/{CONFIG_FILE}"] = configuration(cluster, server)
+        files[f"{name}/znoded.service"] = (
+            unit if server.kind == "member" else unit.replace("znoded serve ", "znoded proxy ")
+        )
+        files[f"{name}/{INSTALLER}"] = installer(name, template)
+        files[f"{name}/{CA}.crt"] = cas[CA]
+        files[f"{name}/{METRICS_TRUST_FILE}"] = cas[CA] + cas[METRICS_CA]
+    files |= {f"{PROMETHEUS}/prometheus.yml": _prometheus_job(cluster), f"{PROMETHEUS}/{CA}.crt": cas[CA]}
+    files |= {f"{PROMETHEUS}/{name}": template(name) for name in ("prometheus-alerts.yml", "grafana-dashboard.json")}
+    files |= {name: template(name) for name in ("ansible.cfg", "deploy.yml")}
+    files["inventory.yml"] = _inventory(cluster, removed)
+    return files | {f"{name}.toml": _profile(cluster, name) for name in cluster.operators}
+
+
+def configuration(cluster: Cluster, server: Server) -> str:
+    """A server's znoded.toml, with the settings for all, for its kind and for itself."""
+    text = (_member_keys if server.kind == "member" else _proxy_keys)(cluster, server) + _listeners(server)
+    keys = flat(tomllib.loads(text))
+    for scope in "", GROUPS[server.kind], server.bundle:
+        settings = flat(cluster.settings.get(scope, {}))
+        if server.kind == "proxy" and not scope:
+            settings = _without(settings, [name for name, _ in declared_as(Config, *set(OnProxy) - {OnProxy.OWN})])
+        if isinstance(settings.get(SUPERUSERS), list) and isinstance(keys.get(SUPERUSERS), list):
+            settings[SUPERUSERS] = keys[SUPERUSERS] + [
+                each for each in settings[SUPERUSERS] if each not in keys[SUPERUSERS]
+            ]
+        unset = settings.pop(("unset",), [])
+        if (scope or server.kind == "member") and (
+            absent := [each for each in unset if _without(keys, [each]) == keys]
+        ):
+            raise ValueError(f"unset names {absent[0]}, which {server.bundle} does not have")
+        keys = _without(keys, unset) | settings
+    document = tomlkit.parse(text)
+    _make_equal(document, nested(keys))
+    return tomlkit.dumps(document)
+
+
+def _make_equal(document: Any, table: Table) -> None:
+    """Change only the lines that differ."""
+    for name in document.keys() - table.keys():
+        del document[name]
+    for name, value in table.items():
+        if isinstance(value, dict) and isinstance(document.get(name), dict):
+            _make_equal(document[name], value)
+        elif document.get(name) != value:
+            document[name] = value
+
+
+def flat(table: Table, at: tuple[str, ...] = ()) -> Keys:
+    """The values of nested tables by their paths."""
+    keys: Keys = {}
+    for name, value in table.items():
+        keys |= flat(value, (*at, name)) if isinstance(value, dict) else {(*at, name): value}
+    return keys
+
+
+def nested(keys: Keys) -> Table:
+    """The reverse of `flat`. Of a value and a table at one path, the later one stays."""
+    root: Table = {}
+    for path, value in keys.items():
+        table = root
+        for name in path[:-1]:
+            if not isinstance(table.get(name), dict):
+                table[name] = {}
+            table = table[name]
+        table[path[-1]] = value
+    return root
+
+
+def _without(keys: Keys, dotted: list[str]) -> Keys:
+    prefixes = tuple(f"{each}." for each in dotted)
+    return {path: value for path, value in keys.items() if not f"{'.'.join(path)}.".startswith(prefixes)}
+
+
+def _member_keys(cluster: Cluster, server: Server) -> str:
+    number, host, members = server.number, server.names[0], cluster.entries
     lines = "\n".join(member_line(each, members) for each in members)
-    config = f"""\
+    return f"""\
 # Member {number}, for {host}. To install it there: sudo sh install.sh
 paths_relative_to_file = true
 member = {number}
@@ -52,19 +143,18 @@ destination = "backups"
 
 [auth]
 require = ["x509"]
-superusers = ["x509:CN={ADMIN}"]
+superusers = {json.dumps([f"x509:CN={name}" for name in sorted(cluster.operators)])}
 
 [proxy]
 # The name that the certificate of each proxy has.
 hosts = ["{ANY_PROXY}"]
 
 [cluster]
-listen = "{_listener(host, PEER_PORT)}"
+listen = "{_listener(host, Address.parse(server.entry["peer"]).port)}"
 
 [cluster.members]
 {lines}
 """
-    return _bundle(f"member-{number}", names, config, "serve")
 
 
 def member_line(number: int, members: Members) -> str:
@@ -73,10 +163,10 @@ def member_line(number: int, members: Members) -> str:
     return f"{number} = {{ {keys} }}"
 
 
-def proxy_files(number: int, names: list[str], zone: str, members: Members) -> dict[str, str]:
-    """The bundle of a proxy, without its certificates. It inherits `[auth]` from the members."""
-    host = names[0]
-    config = f"""\
+def _proxy_keys(cluster: Cluster, server: Server) -> str:
+    """It inherits `[auth]` from the members."""
+    number, host, zone, members = server.number, server.names[0], server.keys.get("zone", ""), cluster.entries
+    return f"""\
 # Proxy {number}, for {host}. To install it there: sudo sh install.sh
 paths_relative_to_file = true
 
@@ -85,13 +175,12 @@ name = "{Address(host, CLIENT_PORT)}"
 zone = "{zone}"
 upstream = {json.dumps([member["peer"] for member in members.values()])}
 """
-    return _bundle(f"proxy-{number}", names, config, "proxy")
 
 
-def _bundle(name: str, names: list[str], config: str, command: str) -> dict[str, str]:
-    host = names[0]
+def _listeners(server: Server) -> str:
+    name, names, host = server.bundle, server.names, server.names[0]
     own = f'certificate = "{name}.crt"\nprivate_key = "{name}.key"'
-    config += f"""
+    return f"""
 [cluster.tls]
 {own}
 ca = "ca.crt"
@@ -127,20 +216,11 @@ listen = "{_listener(host, METRICS_PORT)}"
 {own}
 client_ca = "{METRICS_TRUST_FILE}"
 """
-    unit = packaged("znoded.service").partition("\n\n")[2].replace("znoded serve ", f"znoded {command} ")
-    return {CONFIG_FILE: config, "znoded.service": unit, INSTALLER: _installer(name)}
 
 
-def _installer(name: str) -> str:
-    return packaged("install-bundle.sh").replace("@NAME@", name)
-
-
-def update_installer(bundle: Path) -> None:
-    """Replace the unedited installer of 0.6.0, which would put an older revocation list over a newer one."""
-    path = bundle / INSTALLER
-    template = path.read_bytes().replace(bundle.name.encode(), b"@NAME@") if path.exists() else b""
-    if hashlib.sha256(template).hexdigest() == _INSTALLER_0_6_SHA256:
-        write_file(path, _installer(bundle.name).encode(), 0o755)
+def installer(name: str, template: Callable[[str], str]) -> str:
+    """The install.sh of a bundle."""
+    return template("install-bundle.sh").replace("@NAME@", name)
 
 
 def _listener(host: str, port: int) -> str:
@@ -148,20 +228,33 @@ def _listener(host: str, port: int) -> str:
     return str(Address(host if is_loopback(host) else "", port))
 
 
-def admin_profile(hosts: Iterable[str]) -> str:
-    """The operator's profile."""
+def _profile(cluster: Cluster, operator: str) -> str:
     return f"""\
 # The superuser's profile: znoded status --profile THIS_FILE
-hosts = "{",".join(_addresses(hosts, CLIENT_PORT))}"
+hosts = "{",".join(_addresses(cluster, "member", "client", "tls").values())}"
 tls_ca = "ca.crt"
-tls_cert = "{ADMIN}.crt"
-tls_key = "{ADMIN}.key"
+tls_cert = "{operator}.crt"
+tls_key = "{operator}.key"
 """
 
 
-def prometheus_files(members: Iterable[str], proxies: Iterable[str]) -> dict[str, str]:
-    """A whole configuration for Prometheus, the alert rules and the dashboard. The arguments are hosts."""
-    config = f"""\
+def _inventory(cluster: Cluster, removed: Mapping[str, str]) -> str:
+    groups: dict[str, dict[str, Table]] = {"members": {}, "proxies": {}}
+    addresses = _addresses(cluster, "member", "client", "tls") | _addresses(cluster, "proxy", "client", "tls")
+    for name, server in cluster.servers.items():
+        entry = {"role": "voter", "client": ""} | server.entry
+        listed = {key: entry[key] for key in ("peer", "role", "client") if server.kind == "member"}
+        groups[GROUPS[server.kind]][name] = {"ansible_host": server.names[0], "address": addresses.get(name), **listed}
+    groups["removed"] = {name: {"ansible_host": host} for name, host in removed.items()}
+    text = f'# Generated from cluster.toml.\nall:\n  vars:\n    profile: "{[*cluster.operators, ADMIN][0]}.toml"\n'
+    for group, hosts in groups.items():
+        text += f"{group}:\n  hosts:\n" + "".join(f"    {name}: {json.dumps(each)}\n" for name, each in hosts.items())
+    return text
+
+
+def _prometheus_job(cluster: Cluster) -> str:
+    members, proxies = (list(_addresses(cluster, kind, "metrics").values()) for kind in GROUPS)
+    return f"""\
 # Paths start at this file. Use one job for each cluster, with a name that begins with znoded.
 rule_files: [prometheus-alerts.yml]
 scrape_configs:
@@ -173,13 +266,17 @@ scrape_configs:
       cert_file: {PROMETHEUS}.crt
       key_file: {PROMETHEUS}.key
     static_configs:
-      - targets: {json.dumps(_addresses(members, METRICS_PORT))}
-      - targets: {json.dumps(_addresses(proxies, METRICS_PORT))}
+      - targets: {json.dumps(members)}
+      - targets: {json.dumps(proxies)}
         labels: {{role: proxy}}
 """
-    copied = {name: packaged(name) for name in ("prometheus-alerts.yml", "grafana-dashboard.json")}
-    return {"prometheus.yml": config, **copied}
 
 
-def _addresses(hosts: Iterable[str], port: int) -> list[str]:
-    return [str(Address(host, port)) for host in hosts]
+def _addresses(cluster: Cluster, kind: str, *table: str) -> dict[str, str]:
+    """Where the servers of a kind have the first listener of this table, by bundle."""
+    addresses = {}
+    for server in sorted(getattr(cluster, GROUPS[kind]).values()):
+        listen = flat(tomllib.loads(configuration(cluster, server))).get((*table, "listen"))
+        if port := re.search(r'(?:"tcp6?:|:(?=[0-9]+"))([0-9]+)', json.dumps(listen)):
+            addresses[server.bundle] = str(Address(server.names[0], int(port[1])))
+    return addresses

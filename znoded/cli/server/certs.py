@@ -9,7 +9,9 @@ import click
 
 from znoded.cli.output import stacked
 from znoded.cli.seconds import Days
-from znoded.cli.server.bundles import update_installer
+from znoded.cli.server.cluster_directory import read_cluster
+from znoded.cli.server.cluster_file import CLUSTER_FILE, with_added
+from znoded.cli.server.generated_files import GeneratedFiles, update_installer
 from znoded.cli.server.pki import ANY_PROXY, CA, CA_DAYS, Pki, client_names, server_names
 from znoded.net.tls.revocation import LIST_FILE
 
@@ -34,6 +36,7 @@ certificate_options = stacked(
 @certificate_options
 @click.option("--renew", is_flag=True, help="Replace the named certificates, or else all. The keys and the CA stay.")
 @click.option("--revoke", metavar="NAME,...", multiple=True, help="Revoke the keys of these clients or servers.")
+@click.option("--new-ca", type=click.Choice(["trust", "sign", "finish"]), help="Replace the CA in these three steps.")
 @click.option("--pkcs12", is_flag=True, help="Also write the clients' NAME.p12 and ca.p12, for Java and browsers.")
 def certs(
     directory: Path,
@@ -43,6 +46,7 @@ def certs(
     days: int,
     renew: bool,
     revoke: tuple[str, ...],
+    new_ca: str | None,
     pkcs12: bool,
 ) -> None:
     """Make, renew or revoke the certificates of members, proxies and clients.
@@ -57,16 +61,23 @@ def certs(
     pki = Pki(directory)
     if revoke and (hosts or proxies or clients or renew or pkcs12):
         raise click.UsageError("--revoke takes no other option; it prints the command that makes a new key")
+    if new_ca and (hosts or proxies or clients or renew or revoke):
+        raise click.UsageError("--new-ca applies to all certificates, and takes only --days")
     if (renew or not hosts) and not pki.has(CA):
         raise click.UsageError(f"{directory} has no {CA}.crt: give the directory of the CA, or --hosts to make one")
     if revoke:
         _revoke(directory, [name.strip() for name in ",".join(revoke).split(",")])
+        return
+    if new_ca:
+        _replace_ca(pki, new_ca, days)
         return
     has_names = bool(hosts or proxies or clients)
     if renew or not has_names:
         wanted = _existing(pki, [*(names[0] for names in (*hosts, *proxies)), *(clients or ())])
     else:
         wanted = _to_add(pki, hosts, proxies, DEFAULT_CLIENTS if hosts and clients is None else clients or [])
+        if clients and pki.has_bundles and (directory / CLUSTER_FILE).exists():
+            _list_clients(directory, clients)
     if not pki.has(CA):
         pki.add_ca(CA)
         click.echo(f"{pki.path(CA)}: the CA; keep {CA}.key away from the members")
@@ -89,6 +100,26 @@ def certs(
             click.echo(f"{pki.path(name, 'p12')}: its password is in {pki.path(name, 'password')}")
 
 
+def _list_clients(directory: Path, clients: list[str]) -> None:
+    bundles, files = [*read_cluster(directory).servers, "prometheus"], GeneratedFiles(directory)
+    names = [name for name in clients if name not in bundles]
+    files.changes[CLUSTER_FILE] = with_added(files.text(CLUSTER_FILE), clients=names)
+    files.write()
+
+
+def _replace_ca(pki: Pki, step: str, days: int) -> None:
+    spread = "Roll out, and give all clients" if pki.has_bundles else "Give all servers and clients"
+    if step == "trust":
+        pki.trust_new_ca()
+        click.echo(f"{pki.path(CA)} has both CAs. {spread} this file or {CA}.p12. Only then use --new-ca sign.")
+    elif step == "sign":
+        pki.sign_with_new_ca(days)
+        click.echo(f"All keys and certificates are new. {spread} theirs. Only then use --new-ca finish.")
+    else:
+        pki.drop_previous_ca()
+        click.echo(f"{pki.path(CA)} has no replaced CA. {spread} this file or {CA}.p12.")
+
+
 def _revoke(directory: Path, named: list[str]) -> None:
     """A server may be named by a host that no other has."""
     pki = Pki(directory)
@@ -105,8 +136,10 @@ def _revoke(directory: Path, named: list[str]) -> None:
     pki.revoke(names)
     for name in dict.fromkeys(names):
         click.echo(_as_revoked(directory, name))
+    if pki.path(CA, "previous").exists():
+        click.echo("warning: the keys from before `--new-ca sign` stay valid until `--new-ca finish`", err=True)
     if pki.has_bundles:
-        click.echo(f"{directory / LIST_FILE} is in every bundle. Run install.sh again on each member and proxy.")
+        click.echo(f"{directory / LIST_FILE} is in every bundle. Roll out, or run install.sh on each member and proxy.")
     else:
         click.echo(f"Copy {directory / LIST_FILE} to each member and proxy, into the directory of its CA file.")
         click.echo(f"Where {LIST_FILE} has the list of another CA, append this one to it instead.")

@@ -49,10 +49,11 @@ _CLIENT_NAME = re.compile(rf"(?!{CA}$|{METRICS_CA}$|member-[0-9]+$)\w[\w.-]{{0,6
 
 def server_names(_context: object, _option: object, text: str | None) -> list[list[str]]:
     """Read an option HOST+HOST,HOST,... into the names of each server."""
-    return [] if text is None else [_hosts(server) for server in text.split(",")]
+    return [] if text is None else [names_of_server(server) for server in text.split(",")]
 
 
-def _hosts(server: str) -> list[str]:
+def names_of_server(server: str) -> list[str]:
+    """Read HOST+HOST into names."""
     hosts = []
     for host in (each.strip().strip("[]").rstrip(".").lower() for each in server.split("+")):
         if not is_ip_address(host) and not _HOST_NAME.fullmatch(host):
@@ -110,8 +111,8 @@ class Pki:
         """Whether a name has no certificate, or one that `revoke` or the CA's own list has revoked."""
         if not self.has(name):
             return True
-        ca, own = self._certificate(self._issuer_of(name)), self._certificate(name)
-        return any(each.is_of(ca) and each.revokes(own) for each in _lists_in(self._list_files))
+        cas, own = self._issuers(self._issuer_of(name)), self._certificate(name)
+        return any(each.revokes(own) and any(map(each.is_of, cas)) for each in _lists_in(self._list_files))
 
     def revoke(self, names: Sequence[str]) -> None:
         """Add the keys of these holders to the list. Their files stay until they get new ones."""
@@ -188,18 +189,74 @@ class Pki:
                 raise click.ClickException(f"a client with the name {name} could pass for {server}; use another name")
 
     def add_ca(self, name: str) -> None:
-        """Make a CA. Its subject is unique, so that a browser can tell the certificates of two clusters apart."""
-        subject, until = f"znoded {name} {secrets.token_hex(4)}", datetime.now(UTC) + timedelta(days=CA_DAYS)
-        self._write(name, issue(subject, None, CA_CONSTRAINTS, CA_USAGE, until=until, with_key_ids=True))
+        """Make a CA."""
+        self._write(name, _new_ca(name))
 
-    def add(self, name: str, hosts: Sequence[str], days: int, ca: str = CA) -> None:
+    def trust_new_ca(self) -> None:
+        """Make the next CAs, and trust them too. As with the next two steps, a second call completes the first."""
+        if self.path(CA, "previous").exists():
+            raise click.ClickException("the last change of the CA is not complete; roll out, then use --new-ca finish")
+        for ca in filter(self.has, (METRICS_CA, CA)):
+            if not self.path(ca, "next").exists():
+                pair = _new_ca(ca)
+                write_file(self.path(ca, "next"), key_pem(pair.key) + certificate_pem(pair.certificate), PRIVATE)
+            self._trust(ca, [*self._trusted(ca), self._certificate(ca, "next")])
+
+    def sign_with_new_ca(self, days: int) -> None:
+        """Give each holder a new key from the next CAs, since the old ones may have leaked. Revoked holders go."""
+        if not (self.path(CA, "next").exists() or self.path(CA, "previous").exists()):
+            raise click.ClickException("there is no new CA; begin with --new-ca trust, and roll that out")
+        for ca in METRICS_CA, CA:
+            if self.path(ca, "next").exists():
+                if not self.path(ca, "previous").exists():
+                    write_file(self.path(ca, "previous"), certificate_pem(self._certificate(ca)))
+                self._trust(ca, [self._certificate(ca, "next"), *self._trusted(ca)])
+                self.path(ca, "next").replace(self.path(ca, "key"))
+        for name in self._holders_of_previous_ca():
+            if self.needs_key(name):
+                for suffix in "key", "p12", "crt":
+                    self.path(name, suffix).unlink(missing_ok=True)
+            else:
+                self.add(name, self.hosts_of(name), days)
+        for name in self.holders():  # an interrupted run may have stopped between a certificate and its store
+            self._update_pkcs12(name)
+
+    def drop_previous_ca(self) -> None:
+        """Stop trusting the CAs that were replaced."""
+        if self.path(CA, "next").exists() or self._holders_of_previous_ca():
+            raise click.ClickException("the old CA is still in use; use --new-ca sign first, and roll that out")
+        for ca in METRICS_CA, CA:
+            if self.path(ca, "previous").exists():
+                self._trust(ca, [each for each in self._trusted(ca) if each != self._certificate(ca, "previous")])
+                self.path(ca, "previous").unlink()
+
+    def _holders_of_previous_ca(self) -> list[str]:
+        current = [self._certificate(ca).subject for ca in filter(self.has, (CA, METRICS_CA))]
+        return [name for name in self.holders() if self._certificate(name).issuer not in current]
+
+    def _trust(self, ca: str, certificates: list[x509.Certificate]) -> None:
+        write_file(self.path(ca), b"".join(map(certificate_pem, dict.fromkeys(certificates))))
+        if self.path(ca, "p12").exists():
+            self._write_trust_store()
+
+    def change_hosts(self, name: str, hosts: Sequence[str], days: int) -> None:
+        """Another machine gets another key. The old certificate then stays as NAME-HOST, so that it can be revoked."""
+        old_host = self.hosts_of(name)[0]
+        if old_host not in hosts:
+            write_file(self.path(f"{name}-{old_host.replace(':', '.')}"), self.path(name).read_bytes())
+        self.add(name, hosts, days, key=self._key(name) if old_host in hosts else None)
+
+    def add(
+        self, name: str, hosts: Sequence[str], days: int, ca: str = CA, key: ec.EllipticCurvePrivateKey | None = None
+    ) -> None:
         """Make a server's key and certificate, or without `hosts` a client's. They replace revoked ones."""
         ca = self._issuer_of(name) if self.has(name) else ca
         uses = x509.ExtendedKeyUsage(SERVER_USES if hosts else CLIENT_USES)
         extensions: list[x509.ExtensionType] = [END_CONSTRAINTS, END_USAGE, uses]
         if hosts:
             extensions.append(x509.SubjectAlternativeName(map(_general_name, hosts)))
-        self._write(name, issue(name, self._pair(ca), *extensions, until=self._until(ca, days), with_key_ids=True))
+        until = self._until(ca, days)
+        self._write(name, issue(name, self._pair(ca), *extensions, until=until, with_key_ids=True, key=key))
         self._update_pkcs12(name)
 
     def renew(self, name: str, days: int) -> None:
@@ -214,9 +271,14 @@ class Pki:
         if not self.path(name, "p12").exists():
             self._write_pkcs12(name)
         if not self.path(CA, "p12").exists():
-            trusted = [pkcs12.PKCS12Certificate(self._certificate(CA), b"znoded")]
-            store = pkcs12.serialize_java_truststore(trusted, BestAvailableEncryption(TRUST_STORE_PASSWORD))
-            write_file(self.path(CA, "p12"), store)
+            self._write_trust_store()
+
+    def _write_trust_store(self) -> None:
+        trusted = [
+            pkcs12.PKCS12Certificate(each, f"znoded{n or ''}".encode()) for n, each in enumerate(self._trusted(CA))
+        ]
+        store = pkcs12.serialize_java_truststore(trusted, BestAvailableEncryption(TRUST_STORE_PASSWORD))
+        write_file(self.path(CA, "p12"), store)
 
     def _update_pkcs12(self, name: str) -> None:
         if not self.path(name, "p12").exists():
@@ -241,7 +303,7 @@ class Pki:
 
     def _until(self, ca: str, days: int) -> datetime:
         if self.expiry(ca) < datetime.now(UTC):
-            raise click.ClickException(f"{self.path(ca)} has expired; make a new CA in another directory")
+            raise click.ClickException(f"{self.path(ca)} has expired; replace it with `znoded certs --new-ca`")
         return min(datetime.now(UTC) + timedelta(days=days), self.expiry(ca))
 
     def _write(self, name: str, pair: Pair) -> None:
@@ -252,10 +314,14 @@ class Pki:
 
     def _issuer_of(self, name: str) -> str:
         for ca in filter(self.has, (CA, METRICS_CA)):
-            with suppress(ValueError, TypeError, InvalidSignature):
-                self._certificate(name).verify_directly_issued_by(self._certificate(ca))
-                return ca
+            for issuer in self._issuers(ca):
+                with suppress(ValueError, TypeError, InvalidSignature):
+                    self._certificate(name).verify_directly_issued_by(issuer)
+                    return ca
         raise click.ClickException(f"{self.path(name)} was not signed by a {CA}.crt there; use another directory")
+
+    def _issuers(self, ca: str) -> list[x509.Certificate]:
+        return [self._certificate(ca, suffix) for suffix in ("crt", "previous") if self.path(ca, suffix).exists()]
 
     def _pair(self, name: str) -> Pair:
         pair = Pair(self._certificate(name), self._key(name))
@@ -263,10 +329,14 @@ class Pki:
             raise click.ClickException(f"{self.path(name, 'key')} is not the key of {self.path(name)}")
         return pair
 
-    def _certificate(self, name: str) -> x509.Certificate:
+    def _certificate(self, name: str, suffix: str = "crt") -> x509.Certificate:
+        return self._trusted(name, suffix)[0]
+
+    def _trusted(self, name: str, suffix: str = "crt") -> list[x509.Certificate]:
+        """All certificates of a file. In that of a CA, the one that signs is first."""
         with suppress(ValueError):
-            return x509.load_pem_x509_certificate(read_pem_or_der(str(self.path(name))))
-        raise _foreign(self.path(name))
+            return x509.load_pem_x509_certificates(read_pem_or_der(str(self.path(name, suffix))))
+        raise _foreign(self.path(name, suffix))
 
     def _key(self, name: str) -> ec.EllipticCurvePrivateKey:
         with suppress(ValueError, TypeError, UnsupportedAlgorithm):
@@ -274,6 +344,12 @@ class Pki:
             if isinstance(key, ec.EllipticCurvePrivateKey):
                 return key
         raise _foreign(self.path(name, "key"))
+
+
+def _new_ca(name: str) -> Pair:
+    """Its subject is unique, so that a browser can tell the certificates of two clusters apart."""
+    subject, until = f"znoded {name} {secrets.token_hex(4)}", datetime.now(UTC) + timedelta(days=CA_DAYS)
+    return issue(subject, None, CA_CONSTRAINTS, CA_USAGE, until=until, with_key_ids=True)
 
 
 def _lists_in(paths: Sequence[Path]) -> list[RevocationList]:

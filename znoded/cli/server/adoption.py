@@ -1,0 +1,93 @@
+"""Derives `cluster.toml` from bundles that have none, as those of release 0.6, with their hand edits."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+import tomli_w
+
+from znoded.addresses import host_of
+from znoded.cli.server import bundles
+from znoded.cli.server.bundles import CONFIG_FILE, PROMETHEUS, SUPERUSERS, Keys, flat, nested
+from znoded.cli.server.cluster_file import GROUPS, TEMPLATE, Cluster, Server, Table, parse_cluster, with_added
+from znoded.cli.server.pki import ANY_PROXY, Pki
+from znoded.input_files import read_tables
+
+
+def read_configs(folders: list[Path]) -> dict[str, Table]:
+    """The configurations in these bundles, in the order of their numbers."""
+    configs = {}
+    for folder in sorted(folders, key=lambda each: (len(each.name), each.name)):
+        try:
+            if (folder / CONFIG_FILE).exists():
+                configs[folder.name] = read_tables(str(folder / CONFIG_FILE))
+        except ValueError as error:
+            raise click.ClickException(f"{folder / CONFIG_FILE}: {error}") from error
+    return configs
+
+
+def listed_servers(pki: Pki, configs: Mapping[str, Table]) -> list[Server]:
+    """The servers that the bundles list. A member has left if a later one omits it, and knows its own line best."""
+    lines: dict[int, Table] = {}
+    servers = []
+    for name, config in configs.items():
+        kind, own = name.partition("-")[0], int(name.partition("-")[2])
+        try:
+            if kind == "member":
+                listed = {int(n): {"peer": each["peer"], **each} for n, each in config["cluster"]["members"].items()}
+                lines = {n: lines.get(n, each) if n < own else each for n, each in listed.items()} | {
+                    n: each for n, each in lines.items() if n > own
+                }
+            elif pki.has(name):
+                names, zone = [each for each in pki.hosts_of(name) if each != ANY_PROXY], config["proxy"].get("zone")
+                servers.append(Server(kind, own, names, {"zone": zone} if zone else {}))
+        except (KeyError, TypeError, ValueError, AttributeError) as error:
+            raise click.ClickException(f"{name}/{CONFIG_FILE} must list each member's peer address") from error
+    for number, line in sorted(lines.items()):
+        plain = Server("member", number, [host_of(str(line["peer"]))], {})
+        further = [each for each in pki.hosts_of(plain.bundle) if "*" not in each] if pki.has(plain.bundle) else []
+        keys = {key: value for key, value in line.items() if plain.entry.get(key) != value}
+        servers.append(plain._replace(names=list(dict.fromkeys(plain.names + further)), keys=keys))
+    return servers
+
+
+def adopted(pki: Pki) -> str:
+    """The text of a `cluster.toml` that generates the settings that the bundles have."""
+    configs = read_configs(pki.bundles)
+    servers = listed_servers(pki, configs)
+    present = [each for each in servers if each.bundle in configs]
+    clients = [name for name in pki.holders() if name != PROMETHEUS and not (pki.hosts_of(name) or pki.needs_key(name))]
+    lists = [flat(configs[each.bundle]).get(SUPERUSERS, []) for each in present if each.kind == "member"]
+    operators = [name for name in clients if all(f"x509:CN={name}" in each for each in lists)]
+    operators.sort(key=lambda name: name != bundles.ADMIN)
+    text = with_added(TEMPLATE, servers, operators=operators, clients=clients)
+    cluster = parse_cluster(tomllib.loads(text))
+    peers = [value for each in configs.values() for path, value in flat(each).items() if path[-1] == "peer"]
+    scopes: dict[str, Keys] = {}
+    for kind, group in GROUPS.items():
+        edits = {
+            each.bundle: _edits(cluster, each, configs[each.bundle], peers) for each in present if each.kind == kind
+        }
+        first: Keys = next(iter(edits.values()), {})
+        scopes[group] = {k: value for k, value in first.items() if all(each.get(k) == value for each in edits.values())}
+        for name, own in edits.items():
+            scopes[name] = {path: value for path, value in own.items() if path not in scopes[group]}
+    settings = {name: nested(keys) for name, keys in scopes.items() if keys}
+    return text + ("\n" + tomli_w.dumps({"settings": settings}) if settings else "")
+
+
+def _edits(cluster: Cluster, server: Server, config: Table, peers: list[Any]) -> Keys:
+    """How a configuration differs from the generated one. Lists of members and operators follow `cluster.toml`."""
+    ours, theirs = flat(tomllib.loads(bundles.configuration(cluster, server))), flat(config)
+    edits = {path: value for path, value in theirs.items() if ours.get(path) != value and path[1:2] != ("members",)}
+    if all(each in peers for each in edits.get(("proxy", "upstream"), [None])):
+        del edits["proxy", "upstream"]
+    if others := [each for each in edits.pop(SUPERUSERS, []) if each not in ours.get(SUPERUSERS, [])]:
+        edits[SUPERUSERS] = others
+    if gone := [".".join(path) for path in ours if path not in theirs and path[1:2] != ("members",)]:
+        edits["unset",] = gone
+    return edits

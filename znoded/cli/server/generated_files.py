@@ -1,0 +1,127 @@
+"""Writes the generated files of `znoded init`, and tells them from those that were edited by hand."""
+
+from __future__ import annotations
+
+import difflib
+import hashlib
+import json
+import re
+import tomllib
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+
+import click
+
+from znoded.addresses import host_of
+from znoded.cli.output import warn
+from znoded.cli.server.bundles import CONFIG_FILE, INSTALLER, installer, packaged
+from znoded.cli.server.pki import PUBLIC, write_file
+from znoded.input_files import read_text
+
+RECORD = "generated.json"
+#: The SHA-256 of the installer, the alert rules and the dashboard of 0.6.0, which kept no record.
+_OF_0_6 = (
+    "165c7aef5a2101a3dcfe4d1f9b8b7abe997716a9b6b81f31828844f58088099d",
+    "bbe4240e55feb25ab2e7122f6915fe387a8a731c9084c5f7bd9d055fbbbb1314",
+    "12af69a69e17a363c75ebf0bac70ba02e3421d4a365aff152580e02e60c72673",
+)
+_SERVER_LIST = re.compile(r'(?:(?<=^hosts = )|(?<=- targets: ))(?:".*?"|\[.*?\])', re.MULTILINE)
+
+
+def checksum(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def _text(path: Path) -> str:
+    return read_text(str(path), fallback="latin-1") if path.exists() else ""
+
+
+def _is_of_0_6(path: Path) -> bool:
+    text = _text(path)
+    return checksum(text.replace(path.parent.name, "@NAME@") if path.name == INSTALLER else text) in _OF_0_6
+
+
+def update_installer(bundle: Path) -> None:
+    """Replace the unedited installer of 0.6.0, which would put an older revocation list over a newer one."""
+    if _is_of_0_6(bundle / INSTALLER):
+        write_file(bundle / INSTALLER, installer(bundle.name, packaged).encode(), 0o755)
+
+
+class GeneratedFiles:
+    """Collects `changes` by their paths in the directory. Nothing is written before `write`."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self.changes: dict[str, str] = {}
+        self._record: dict[str, str] = {}
+        with suppress(ValueError, TypeError):  # without a record, each file that differs counts as edited
+            self._record = dict(json.loads(_text(directory / RECORD)))
+
+    def text(self, name: str) -> str:
+        """What a file will have; empty if there is none."""
+        return self.changes.get(name) or _text(self._directory / name)
+
+    def is_edited(self, name: str) -> bool:
+        """Whether a file has text that is neither generated nor adopted."""
+        text = self.text(name)
+        is_ours = checksum(text) == self._record.get(name) or _is_of_0_6(self._directory / name)
+        return not is_ours and text not in ("", self.text(f"{name}.adopted"))
+
+    def update(self, name: str, new: str, hosts: Collection[str] = ()) -> None:
+        """Bring a file up to date. `hosts` are those of all servers so far. Raises for an edit that cannot stay."""
+        old, path = self.text(name), self._directory / name
+        has_changed = self._record.get(name) != checksum(new)
+        if old == new or not self.is_edited(name):
+            self.changes[name] = new
+        elif path.name == CONFIG_FILE:
+            if not _is_same_toml(old, new):
+                raise self._conflict(name, new, "cluster.toml")
+            if has_changed:
+                self.changes |= {f"{name}.edited": old, name: new}
+        elif path.suffix == ".crt":
+            if has_changed and (name in self._record or not set(new.split()) <= set(old.split())):
+                raise self._conflict(name, new, "the directory's ca.crt")
+        elif merged := _with_servers(old, new, hosts):
+            self.changes[name] = merged
+        elif has_changed:
+            self.changes[f"{name}.new"] = new
+        if self.text(f"{name}.new"):
+            warn(f"warning: {path} keeps its hand edits; merge {path.name}.new into it, and delete that")
+        self._record[name] = checksum(new)
+
+    def _conflict(self, name: str, new: str, place: str) -> click.ClickException:
+        click.echo(self.difference(name, new), err=True, nl=False)
+        advice = f"Put the edit above into {place}, or else drop it; then delete that file. Nothing was changed"
+        return click.ClickException(f"{self._directory / name} was edited by hand. {advice}")
+
+    def difference(self, name: str, new: str) -> str:
+        """A unified diff from the stored file."""
+        old = _text(self._directory / name)
+        lines = difflib.unified_diff(old.splitlines(), new.splitlines(), name, f"{name} (generated)", lineterm="")
+        return "".join(f"{line}\n" for line in lines)
+
+    def write(self) -> list[str]:
+        """Write the files that differ, and return their names."""
+        changes = self.changes | {RECORD: json.dumps(self._record, indent=2, sort_keys=True) + "\n"}
+        names = [name for name, text in changes.items() if text != _text(self._directory / name)]
+        for name in names:
+            path = (self._directory / name).resolve()
+            mode = path.stat().st_mode & 0o777 if path.exists() else 0o755 if name.endswith(".sh") else PUBLIC
+            write_file(path, changes[name].encode(), mode)
+        return [name for name in names if name != RECORD]
+
+
+def _is_same_toml(old: str, new: str) -> bool:
+    with suppress(ValueError):
+        return tomllib.loads(old) == tomllib.loads(new)
+    return False
+
+
+def _with_servers(old: str, new: str, hosts: Collection[str]) -> str:
+    """An edited profile or Prometheus job with the new lists of servers; empty if its lists are not ours."""
+    old_lists, new_lists = _SERVER_LIST.findall(old), _SERVER_LIST.findall(new)
+    addresses = re.findall(r"[^\"', ]{2,}", " ".join(each[1:-1] for each in old_lists))
+    is_ours = all(host_of(each) in hosts and f":{each.rpartition(':')[2]}" in new for each in addresses)
+    fits = is_ours and 0 < len(old_lists) == len(new_lists)
+    return _SERVER_LIST.sub(lambda _: new_lists.pop(0), old) if fits else ""
