@@ -73,7 +73,8 @@ def run_once(notifications):
         return False
     server = spawn(*values("ExecStart"), user)
     while server.poll() is None and not STOP.exists():
-        if select.select([notifications], [], [], 4 * PAUSE_S)[0] and b"READY=1" in notifications.recv(4096):
+        message = notifications.recv(4096) if select.select([notifications], [], [], 4 * PAUSE_S)[0] else b""
+        if b"READY=1" in message and state() == "activating":
             enter("active", server.pid)
     enter("deactivating", server.pid)
     with suppress(ProcessLookupError, subprocess.TimeoutExpired):
