@@ -101,3 +101,12 @@ def test_status_compares_only_servers_that_report_the_same_ca():
     ]
     (warning,) = health_warnings(servers, 0)
     assert warning.message.startswith("behind lacks the revocation list that new has")
+
+
+def test_a_port_that_names_the_list_admits_the_clients_of_the_next_ca(pki, tmp_path):
+    main(["certs", str(tmp_path), "--hosts=a", "--clients=ann,bob"])
+    bob = SimpleNamespace(pem=tmp_path / "bob")
+    for step in "--revoke=ann", "--new-ca=trust", "--new-ca=sign", "--new-ca=finish":
+        assert not main(["certs", str(tmp_path), step])
+        bob.pem.write_bytes((tmp_path / "bob.key").read_bytes() + (tmp_path / "bob.crt").read_bytes())
+        assert "TLSv" in handshake(server(pki, client_ca=tmp_path / "ca.crt", crl=tmp_path / "ca.crl"), bob), step

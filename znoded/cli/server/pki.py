@@ -119,7 +119,8 @@ class Pki:
         with self._locked():
             lists = _lists_in(self._list_files)
             for ca in CA, METRICS_CA:
-                if revoked := [self._certificate(name) for name in names if self._issuer_of(name) == ca]:
+                revoked = [self._certificate(name) for name in names if self._issuer_of(name) == ca]
+                if revoked or (ca == CA and not names):
                     lists = with_revoked(lists, self._pair(ca), revoked)
             lists.sort(key=lambda each: not each.is_of(self._certificate(CA)))  # some programs read only the first
             for path in self._list_files:
@@ -220,6 +221,8 @@ class Pki:
                 self.add(name, self.hosts_of(name), days)
         for name in self.holders():  # an interrupted run may have stopped between a certificate and its store
             self._update_pkcs12(name)
+        if (lists := _lists_in(self._list_files)) and not any(each.is_of(self._certificate(CA)) for each in lists):
+            self.revoke([])  # an empty list: a port whose `crl` has none of a trusted CA refuses everybody
 
     def drop_previous_ca(self) -> None:
         """Stop trusting the CAs that were replaced."""
