@@ -82,7 +82,7 @@ def adopted(pki: Pki) -> str:
 
 def _edits(cluster: Cluster, server: Server, config: Table, peers: list[Any]) -> Keys:
     """How a configuration differs from the generated one. Lists of members and operators follow `cluster.toml`."""
-    ours, theirs = flat(tomllib.loads(bundles.configuration(cluster, server))), flat(config)
+    ours, theirs = bundles.keys_of(cluster, server), flat(config)
     edits = {path: value for path, value in theirs.items() if ours.get(path) != value and path[1:2] != ("members",)}
     if all(each in peers for each in edits.get(("proxy", "upstream"), [None])):
         del edits["proxy", "upstream"]

@@ -69,9 +69,15 @@ def generate(
 
 
 def configuration(cluster: Cluster, server: Server) -> str:
-    """A server's znoded.toml, with the settings for all, for its kind and for itself."""
-    text = (_member_keys if server.kind == "member" else _proxy_keys)(cluster, server) + _listeners(server)
-    keys = flat(tomllib.loads(text))
+    """A server's znoded.toml."""
+    document = tomlkit.parse(_default_text(cluster, server))
+    _make_equal(document, nested(keys_of(cluster, server)))
+    return tomlkit.dumps(document)
+
+
+def keys_of(cluster: Cluster, server: Server) -> Keys:
+    """A server's keys, with the settings for all, for its kind and for itself. Raises ValueError."""
+    keys = flat(tomllib.loads(_default_text(cluster, server)))
     for scope in "", GROUPS[server.kind], server.bundle:
         settings = flat(cluster.settings.get(scope, {}))
         if server.kind == "proxy" and not scope:
@@ -86,9 +92,7 @@ def configuration(cluster: Cluster, server: Server) -> str:
         ):
             raise ValueError(f"unset names {absent[0]}, which {server.bundle} does not have")
         keys = _without(keys, unset) | settings
-    document = tomlkit.parse(text)
-    _make_equal(document, nested(keys))
-    return tomlkit.dumps(document)
+    return keys
 
 
 def _make_equal(document: Any, table: Table) -> None:
@@ -128,7 +132,7 @@ def _without(keys: Keys, dotted: list[str]) -> Keys:
     return {path: value for path, value in keys.items() if not f"{'.'.join(path)}.".startswith(prefixes)}
 
 
-def _member_keys(cluster: Cluster, server: Server) -> str:
+def _member_text(cluster: Cluster, server: Server) -> str:
     number, host, members = server.number, server.names[0], cluster.entries
     lines = "\n".join(member_line(each, members) for each in members)
     return f"""\
@@ -163,7 +167,7 @@ def member_line(number: int, members: Members) -> str:
     return f"{number} = {{ {keys} }}"
 
 
-def _proxy_keys(cluster: Cluster, server: Server) -> str:
+def _proxy_text(cluster: Cluster, server: Server) -> str:
     """It inherits `[auth]` from the members."""
     number, host, zone, members = server.number, server.names[0], server.keys.get("zone", ""), cluster.entries
     return f"""\
@@ -177,10 +181,11 @@ upstream = {json.dumps([member["peer"] for member in members.values()])}
 """
 
 
-def _listeners(server: Server) -> str:
+def _default_text(cluster: Cluster, server: Server) -> str:
     name, names, host = server.bundle, server.names, server.names[0]
     own = f'certificate = "{name}.crt"\nprivate_key = "{name}.key"'
-    return f"""
+    head = _member_text(cluster, server) if server.kind == "member" else _proxy_text(cluster, server)
+    return f"""{head}
 [cluster.tls]
 {own}
 ca = "ca.crt"
@@ -276,7 +281,7 @@ def _addresses(cluster: Cluster, kind: str, *table: str) -> dict[str, str]:
     """Where the servers of a kind have the first listener of this table, by bundle."""
     addresses = {}
     for server in sorted(getattr(cluster, GROUPS[kind]).values()):
-        listen = flat(tomllib.loads(configuration(cluster, server))).get((*table, "listen"))
+        listen = keys_of(cluster, server).get((*table, "listen"))
         if port := re.search(r'(?:"tcp6?:|:(?=[0-9]+"))([0-9]+)', json.dumps(listen)):
             addresses[server.bundle] = str(Address(server.names[0], int(port[1])))
     return addresses

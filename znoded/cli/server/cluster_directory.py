@@ -38,7 +38,7 @@ def read_cluster(directory: Path, text: str = "") -> Cluster:
         cluster = parse_cluster(tomllib.loads(text) if text else read_tables(str(path)))
         for name, server in cluster.servers.items():
             try:
-                parse(tomllib.loads(bundles.configuration(cluster, server)), source=str(directory / name / CONFIG_FILE))
+                parse(bundles.nested(bundles.keys_of(cluster, server)), source=str(directory / name / CONFIG_FILE))
             except ConfigError as error:
                 if problems := [str(each) for each in error.problems if os.strerror(errno.ENOENT) not in each.message]:
                     raise ValueError(f"the settings of {name}: {'; '.join(problems)}") from error

@@ -148,7 +148,7 @@ def check_hosts(hosts: list[str]) -> None:
 
 def with_added(text: str, servers: Iterable[Server] = (), **names: Iterable[str]) -> str:
     """The file with the lines of these servers, and with further `operators` or `clients`. Comments stay."""
-    document: Any = tomlkit.parse(text)
+    document: Any = tomlkit.parse(text if text.endswith("\n") else f"{text}\n")
     for server in servers:
         line = tomlkit.inline_table()
         line.update({"host": "+".join(server.names), **server.keys})
