@@ -56,6 +56,7 @@ class MemberView:
     listens_at: str = ""
     #: Whether `/cluster` has all that can be known of it, so that its client port need not be asked.
     is_surveyed: bool = False
+    peer_host: str = ""
     zone: str = ""
     priority: int | None = None
     #: Why it is unfit. Unlike a member with a `problem`, it still counts towards the quorum.
@@ -367,6 +368,7 @@ def _listed(answer: dict[str, Any]) -> ClusterView:
             each["phase"] == "voter",
             each["lag_entries"],
             each["blocks"] or ("" if each["connected"] else "not connected"),
+            peer_host=host_of(each["peer"]),
             zone=each.get("zone", ""),  # 0.5 reports none of these three
             priority=each.get("priority"),
             unfit=each.get("unfit", ""),

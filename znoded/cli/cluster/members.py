@@ -13,6 +13,7 @@ from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options, by_admin, connection_flags, connection_of, given_flags
 from znoded.cli.connection.servers import Server
+from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.output import json_option, print_json, printable, warn
 
 TIMEOUT_S = 5.0
@@ -37,9 +38,9 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
         context.default_map = {context.invoked_subcommand: {"as_json": as_json}}
         return 0
     try:
-        connection = by_admin(connection_of(given_flags()))
-        client = connection.admin
-        client.find()
+        with with_remedy(by_admin(connection_of(given_flags()))) as connection:
+            client = connection.admin
+            client.find()
     except click.BadParameter as error:
         if error.param_hint != "--admin":
             raise

@@ -11,6 +11,7 @@ from typing import NamedTuple
 import click
 from rich.filesize import decimal
 
+from znoded.addresses import Address
 from znoded.cli.cluster.cluster_view import (
     CellView,
     ClusterView,
@@ -27,9 +28,12 @@ from znoded.cli.cluster.zones import Voter, placement_columns, survives_zone_los
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import connection_options
+from znoded.cli.connection.profile import profile_path
+from znoded.cli.connection.stale_files import remedy
 from znoded.cli.connection.zk_client import WORD_TIMEOUT_S, Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped, warn
 from znoded.feature_level import first_release
+from znoded.input_files import read_text
 from znoded.status.health_warnings import ServerMetrics, health_warnings
 from znoded.units import counted, rough_duration
 from znoded.zab_raft.causes import HANDSHAKE_FAILS
@@ -99,6 +103,10 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
     failed = [each for each in view.members if each.problem]
+    if advice := remedy(connection, "\n".join(each.problem for each in failed if each.is_unasked)):
+        if connection.profile and not as_json and all("certificate" in each.problem for each in view.members):
+            raise click.ClickException(f"cannot ask {failed[0].name}: {failed[0].problem}")
+        warn(advice)
     all_serve = (leader is not None or view.has_only_proxies) and (
         not failed or _are_unlisted(failed, connection, admin)
     )
@@ -174,10 +182,29 @@ def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
         return _hosts_beside(view.own, connection), None
     add_hosts_reasons(view, cluster.servers)
     has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
+    former = _former_members(connection, view) if "hosts" in connection.from_profile else []
+    if connection.profile and "hosts" not in connection.from_profile:  # the question is about these very servers
+        members = [each for each in members if cluster.servers[each].has_leader]
     if has_hosts and not any(each.problem for each in view.members):
-        view.members += unreachable(connection, [each for each in connection.addresses if each not in members])
-    warn_of_outsiders(cluster.servers, {each.number for each in view.members if each.not_serving})
+        view.members += unreachable(connection, [each for each in connection.addresses if each not in members + former])
+    current = {address: each for address, each in cluster.servers.items() if address not in former}
+    warn_of_outsiders(current, {each.number for each in view.members if each.not_serving})
     return view, admin
+
+
+def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
+    """Warn of the profile's hosts that have left the cluster. A silent one may be a proxy, unless `init` listed it."""
+    path, servers = profile_path(connection.profile or ""), connection.cluster.servers
+    former = [address for address, each in servers.items() if "was removed from the cluster" in each.not_serving]
+    is_of_init = path.is_file() and "--profile THIS_FILE" in read_text(str(path))
+    if is_of_init and view.leader and view.term and not any(each.is_proxy for each in servers.values()):
+        known = {each.peer_host for each in view.members}
+        proxies = "".join(read_text(str(each)) for each in path.resolve().parent.glob("proxy-*/znoded.toml"))
+        silent = [each for each in connection.addresses if each not in servers]
+        former += [each for each in silent if each.host not in known and f'"{each}"' not in proxies]
+    for each in former:
+        warn(f"{path} is out of date: {each} is not a member; correct its hosts, or get the current file")
+    return former
 
 
 def _hosts_beside(waiting: MemberView, connection: Connection) -> ClusterView:

@@ -20,6 +20,7 @@ from znoded.cli.connection.admin_listener import DEFAULT_URL
 from znoded.cli.connection.own_server import INSTALLED, is_installed_default
 from znoded.cli.connection.profile import profile_names, read_profile
 from znoded.cli.connection.servers import OtherCluster
+from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.connection.trust import Origin, Proof, Trust, trust
 from znoded.cli.connection.zk_client import DEFAULT_HOSTS, Command, Connection, checked_path
 from znoded.cli.output import stacked, warn
@@ -122,7 +123,7 @@ def connection_of(flags: Mapping[str, Any]) -> Connection:
         variables = {}  # they are for another cluster, and so is their login
         if "profile" not in flags:
             warn(f"ZNODED_PROFILE names the cluster; ignoring {', '.join(foreign)} and the other variables")
-    stored = _overlaid(variables, profile | {"profile": name})
+    stored = _overlaid(variables, profile | {"profile": name, "from_profile": frozenset(profile.keys() - flags)})
     connection = Connection(**_overlaid(stored, flags), named_by=_named_by(flags, stored))
     logins = {"auth", "add_auth"} & (profile.keys() - flags)
     is_elsewhere = any(not _items(flags, each) <= _items(stored, each) for each in _ADDRESSES)
@@ -197,7 +198,8 @@ def connection_options(command: Command) -> Command:
     @connection_flags()
     @wraps(command)
     def with_connection(**others: Any) -> int | None:
-        return command(connection=connection_of(given_flags()), **others)
+        with with_remedy(connection_of(given_flags())) as connection:
+            return command(connection=connection, **others)
 
     return with_connection  # type: ignore[no-any-return]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 from contextlib import suppress
 from pathlib import Path
@@ -23,17 +24,17 @@ def server_profile(config: Any, directory: Path) -> dict[str, object]:
 
     try:
         tls = config["client"]["tls"]
-        interface, port = Address.parse(tls["listen"][0])
+        port = re.findall(r"(?:'tcp6?:|:(?=\d+'))(\d+)", listen := repr(tls["listen"]))[0]
         names = host_names(next(pem_certificates((directory / tls["certificate"]).read_bytes())))
         own = config.get("cluster", {}).get("members", {}).get(str(config.get("member")), {})
         named = host_of(own.get("peer") or config.get("proxy", {}).get("name", ""))
-        host = next((each for each in (interface, named) if each in names), names[0])  # others may share a name
+        host = max(names, key=lambda each: (f"'{each}:" in listen, each == named))  # other servers may share a name
         files = {"tls_ca": tls["client_ca"], "tls_cert": tls["certificate"], "tls_key": tls["private_key"]}
         if "data_dir" in config and os.access(directory / config["data_dir"] / "operator-token", os.R_OK):
             files["data_dir"] = config["data_dir"]
     except (LookupError, TypeError, AttributeError, StopIteration) as error:
         raise ValueError("[client.tls] needs listen, and certificate, private_key and client_ca as PEM") from error
-    return {"hosts": str(Address(host, port)), **files}
+    return {"hosts": str(Address(host, int(port))), **files}
 
 
 def is_installed_default(default: Address) -> bool:

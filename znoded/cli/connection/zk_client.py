@@ -9,7 +9,7 @@ import ssl
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cache, cached_property, partial
@@ -135,6 +135,8 @@ class Connection:
     admin_key: str | None = None
     cluster_id: str = ""
     profile: str | None = None
+    #: The fields that the profile gives, and no flag.
+    from_profile: Container[str] = ()
     #: Whether `profile` is this machine's server only because nothing else is named or answers.
     is_implied: bool = False
     #: The profile's own addresses, if flags replace them and `cluster_id` was learned there.

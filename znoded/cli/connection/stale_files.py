@@ -1,0 +1,46 @@
+"""Names the file of the operator's that makes a command fail, and the remedy."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import click
+
+from znoded.cli.connection.admin_discovery import NamedBy
+from znoded.cli.connection.own_server import INSTALLED
+from znoded.cli.connection.profile import profile_path
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.output import printable
+
+
+def remedy(connection: Connection, cause: str) -> str:
+    """What to do about the cause of a failure; empty if no file can be behind it."""
+    path, is_down = profile_path(connection.profile or ""), re.search("cannot connect to|client port:", cause)
+    is_running = "not serving" in cause or "certificate" in cause
+    if connection.tls_cert and re.search(r"your client certificate (has|was|is not from)[^(]*\(--tls-cert", cause):
+        return f"{connection.tls_cert} is out of date: get the current one and its key, or renew it (znoded certs)"
+    if connection.tls_ca and re.search("its CA.*verify failed: (unable to get|self.signed|certificate sig)", cause):
+        return f"{connection.tls_ca} lacks the server's CA: if that was replaced, get the current CA and certificate"
+    if "cluster_id" in connection.from_profile and "--cluster-id (" in cause:
+        return f"if the cluster was restored or recovered, cluster_id in {path} is out of date: put the new id there"
+    if is_down and connection.is_implied:
+        return f"see systemctl status znoded; to ask another server, give --profile {path} --hosts HOST:PORT"
+    if is_down and "hosts" in connection.from_profile and path.name != "znoded.toml" and not is_running:
+        return f"if a server was removed or replaced, {path} is out of date: correct its hosts"
+    if is_down and connection.named_by is NamedBy.DEFAULTS and os.path.exists(INSTALLED):
+        return "" if os.access(INSTALLED, os.R_OK) else f"for the server of {INSTALLED}, use sudo or give --profile"
+    return ""
+
+
+@contextmanager
+def with_remedy(connection: Connection) -> Iterator[Connection]:
+    """Add the remedy to the error of a block that uses the connection."""
+    try:
+        yield connection
+    except click.ClickException as error:
+        if advice := remedy(connection, error.message):
+            vars(error)["message"] += printable(f"; {advice}")  # its class has the exit status
+        raise
