@@ -121,6 +121,7 @@ nav:
       - Servers:
           - reference/configuration.md
           - reference/cluster-file.md
+          - reference/without-init.md
           - reference/process.md
           - reference/admin-routes.md
           - reference/authentication.md

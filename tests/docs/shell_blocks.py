@@ -7,11 +7,20 @@ import re
 import subprocess
 import sys
 from collections.abc import Mapping
+from pathlib import Path
 from textwrap import dedent
 
-from tests.support.server_process import ROOT
+from tests.support.server_process import ROOT, ServerProcess
 
 ZNODED = 'znoded() { "$PYTHON" -c "import sys; from znoded.command import main; sys.exit(main())" "$@"; }\n'
+SUDO = 'sudo() { [ "$1" != -u ] || shift 2; "$@"; }\n'
+
+
+def profile_of(member: ServerProcess, hosts: str = "") -> Path:
+    """Write a profile that makes commands the superuser by this member's token."""
+    path = member.directory / "profile.toml"
+    path.write_text(f'hosts = "{hosts or member.address}"\ndata_dir = "{member.data_dir}"\n')
+    return path
 
 
 class ShellBlocks:
@@ -22,13 +31,18 @@ class ShellBlocks:
         self._blocks = [dedent(block) for block in re.findall(r"^ *```sh\n(.*?)^ *```$", text, re.M | re.S)]
         self.not_run = set(self._blocks)
 
-    def run(self, words: str, replacements: Mapping[str, object]) -> str:
-        """The output of the first block that has these words, which must succeed."""
+    def script(self, words: str, replacements: Mapping[str, object]) -> str:
+        """The first block that has these words."""
         block = next(block for block in self._blocks if words in block)
         self.not_run.discard(block)
-        script = re.sub("|".join(map(re.escape, replacements)), lambda found: str(replacements[found[0]]), block)
+        pattern = "|".join(map(re.escape, replacements))
+        return re.sub(pattern, lambda found: str(replacements.get(found[0], "")), block)
+
+    def run(self, words: str, replacements: Mapping[str, object], profile: Path | None = None) -> str:
+        """The output of that block, which must succeed."""
+        script = (f"export ZNODED_PROFILE={profile}\n" if profile else "") + self.script(words, replacements)
         done = subprocess.run(
-            ["bash", "-e", "-o", "pipefail", "-c", ZNODED + script],
+            ["bash", "-e", "-o", "pipefail", "-c", ZNODED + SUDO + script],
             env={**os.environ, "PYTHON": sys.executable, "PYTHONPATH": str(ROOT), "no_proxy": "*"},
             capture_output=True,
             text=True,

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.backup.clients import TIMEOUT_S, connected, token
-from tests.docs.shell_blocks import ShellBlocks
+from tests.docs.shell_blocks import ShellBlocks, profile_of
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 
@@ -20,9 +20,8 @@ TOML = '[auth]\nsuper_digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="\n[cell]\nhea
 def at(member: ServerProcess, backups: Path) -> dict[str, object]:
     return {
         "/var/lib/znoded/data": member.data_dir,
-        "/var/backups": backups,
+        "last.backup": backups / "last.backup",
         "127.0.0.1:8080": f"127.0.0.1:{member.admin_port}",
-        "PASSWORD": "test",
     }
 
 
@@ -34,19 +33,20 @@ def lose_all_disks(cell: CellProcesses) -> None:
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="the page uses curl")
 def test_backup_and_restore(tmp_path: Path) -> None:
-    page = ShellBlocks("operate/backup-and-restore.md")
+    page, reference = ShellBlocks("operate/backup-and-restore.md"), ShellBlocks("reference/backups.md")
     with CellProcesses(tmp_path, lambda _number: TOML) as cell, connected(cell.addresses) as client:
         client.create("/kept", b"data")
         client.create("/owned", ephemeral=True)
-        page.run("znoded backup /var", at(cell[0], tmp_path))
+        page.run("znoded backup", at(cell[0], tmp_path), profile_of(cell[0]))
         client.create("/later")
-        page.run("ZNODED_AUTH", at(cell[1], tmp_path))
-        directory = json.loads(page.run("curl", at(cell[2], tmp_path)))["path"]
+        (tmp_path / "super.toml").write_text(f'hosts = "{cell[1].address}"\nauth = "digest:super:test"')
+        reference.run("gzip", at(cell[1], tmp_path), tmp_path / "super.toml")
+        directory = json.loads(ShellBlocks("reference/without-init.md").run("POST", at(cell[2], tmp_path)))["path"]
         tokens = [token(client)]
 
         lose_all_disks(cell)
-        page.run("gunzip", at(cell[1], tmp_path))
-        page.run("znoded restore /var", at(cell[2], tmp_path))
+        reference.run("gunzip", at(cell[1], tmp_path))
+        page.run("znoded restore", at(cell[2], tmp_path))
         cell.start()
         tokens.append(token(client))
         assert client.exists("/later"), "the newer backup wins"
@@ -62,7 +62,7 @@ def test_backup_and_restore(tmp_path: Path) -> None:
             with connected(member.address) as other:
                 assert other.get("/kept")[0] == b"data"
     assert tokens[0] < tokens[1] < tokens[2] < 1 << 53
-    assert not page.not_run
+    assert not page.not_run | reference.not_run
 
 
 def test_disaster_recovery(tmp_path: Path) -> None:

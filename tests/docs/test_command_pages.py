@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 
 from tests.cli.running import Znoded, connected
-from tests.docs.shell_blocks import ShellBlocks
+from tests.docs.shell_blocks import ShellBlocks, profile_of
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, free_port
 from znoded.cli.cluster.drill import longest_gap_s
@@ -64,18 +64,14 @@ def test_command_line(cell, tmp_path, monkeypatch):
 
 def test_failover_drill(cell):
     page, znoded = ShellBlocks("operate/failover-drill.md"), Znoded(admin_port=cell[0].admin_port)
-    places = {
-        "127.0.0.1:8080": f"127.0.0.1:{cell[0].admin_port} --observe 2 --timeout 30",
-        "/var/lib/znoded/data": cell[0].data_dir,
-        "127.0.0.1:2181": cell.addresses,
-        "127.0.0.1:9797": f"127.0.0.1:{free_port()} --count 1",
-    }
+    places, profile = {"drill": "drill --observe 2 --timeout 30"}, profile_of(cell[0], cell.addresses)
     assert "credentials are required" in znoded("drill").err
-    assert page.run("--data-dir", places).endswith("sessions expired: 0 of the drill's, 0 in the cluster\npassed\n")
-    assert " ok " in page.run("--probe", places)
+    assert page.run("drill", places, profile).endswith("sessions expired: 0 of the drill's, 0 in the cluster\npassed\n")
+    assert " ok " in page.run("--probe", {"9797": f"{free_port()} --count 1"}, profile)
     leader = cell.leader()
     crash = {'ssh "$ZNODED_LEADER_HOST" sudo systemctl kill --signal=KILL znoded': f"kill -9 {leader.pid}"}
-    assert page.run("--run", places | crash).endswith("passed\n")
+    profile.write_text(f'hosts = "{cell.addresses}"')
+    assert page.run("--run", places | crash, profile).endswith("passed\n")
     leader.kill()
     survivor = Znoded(cell.addresses, cell.leader().admin_port)
     assert survivor.json("ls") == ["zookeeper"]

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 import pytest
 
 from tests.backup.clients import connected, token
-from tests.docs.shell_blocks import ShellBlocks
+from tests.docs.shell_blocks import ShellBlocks, profile_of
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, ServerProcess
 from tests.support.waiting import wait_for_text, wait_until
@@ -66,7 +66,7 @@ class Site:
         self.start(*self.members)
         with connected(self.members[0].address) as client:
             client.create("/early")
-            self.backup_page.run("znoded backup /var", self.at(self.members[0]))
+            self.backup_page.run("znoded backup", self.at(self.members[0]), profile_of(self.members[0]))
             client.create("/after-the-backup")
             self.wait_for_disks(b"/after-the-backup")
             client.create("/late")
@@ -80,9 +80,8 @@ class Site:
     def at(self, member):
         return {
             "/var/lib/znoded/data": member.data_dir,
-            "/var/backups": self.folder,
+            "last.backup": self.folder / "last.backup",
             "/mnt/snapshot": self.folder / "snapshot",
-            "127.0.0.1:8080": f"127.0.0.1:{member.admin_port}",
         }
 
     def start(self, *members):
@@ -105,7 +104,7 @@ class Site:
         self.start(survivor)
         for number, member in enumerate(self.members.members[:2], 1):
             line = f"server.{number}={self.members.peer_addresses[number - 1]};{member.address}"
-            self.page.run("members add", self.at(survivor) | {"server.1=zk1.example:2888;2181": line})
+            self.page.run("members add", {"server.1=zk1.example:2888": line}, profile_of(survivor))
             self.start(member)
 
     def check(self, lost):
@@ -177,7 +176,7 @@ def backup_only(site):
         shutil.rmtree(member.data_dir / "state")
     site.start_in_vain(["znoded restore BACKUP --data-dir DATA_DIR --replace"] * 3)
     for member in site.members:
-        site.backup_page.run("znoded restore /var", site.at(member))
+        site.backup_page.run("znoded restore", site.at(member))
     site.start(*site.members)
 
 

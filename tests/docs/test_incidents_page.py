@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.cli.running import Znoded, connected
-from tests.docs.shell_blocks import ShellBlocks
+from tests.docs.shell_blocks import ShellBlocks, profile_of
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 
@@ -45,7 +45,7 @@ def flooding(client, path):
         done.result()
 
 
-def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tmp_path, monkeypatch):
+def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tmp_path):
     groups = [
         [f"/app/orders/{group}", *(f"/app/orders/{group}/order-{number}" for number in range(ORDERS))]
         for group in range(GROUPS)
@@ -53,10 +53,7 @@ def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tm
     with CellProcesses(tmp_path, lambda _number: "") as cell:
         ours, theirs = cell[0], cell[1]
         page, znoded = ShellBlocks("operate/incidents.md"), Znoded(cell.addresses, ours.admin_port)
-        for name, value in znoded.environment.items():
-            monkeypatch.setenv(name, value)
-        places, operator = {"/var/lib/znoded/data": ours.data_dir}, ("--data-dir", ours.data_dir)
-        page.run("export", places)
+        profile, operator = profile_of(ours, cell.addresses), ("--data-dir", ours.data_dir)
 
         with connected(theirs.address) as job:
             job.add_auth("digest", "cleanup:secret")
@@ -65,16 +62,16 @@ def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tm
             in_transactions(job, groups, lambda to, path: to.create(path, path.encode(), ACLS[len(path) % 3]))
             before = znoded.json("dump", "/app/orders", "--at", "now", *operator)
             assert len(before["znodes"]) == 10_001
-            assert page.run("znoded du", places).startswith("10001\t")
+            assert page.run("znoded du", {}, profile).startswith("10001\t")
             with flooding(job, "/app/status"):
                 in_transactions(job, map(reversed, groups), lambda to, path: to.delete(path))
                 job.delete("/app/orders")
-                top = page.run("znoded top", places)
+                top = page.run("znoded top", {}, profile)
             session = f"{job.client_id[0]:#x}"
         assert re.search(r"^path\t.*", top, re.M)[0].endswith("\t/app/status")
         assert f"\t{session}\tdigest:cleanup\t127.0.0.1:" in re.search(r"^client\t.*", top, re.M)[0]
 
-        line = page.run("znoded history", places)
+        line = page.run("znoded history", {}, profile)
         told = r"\d+\t\S+\tdeleted\t/app/orders\t-\t10001 znodes, all there at revision (\d+)\t(.*)\n"
         revision, author = re.fullmatch(told, line).groups()
         assert author == f"digest:cleanup 127.0.0.1 {session}"
@@ -84,7 +81,7 @@ def test_a_flood_and_a_mass_deletion_are_traced_and_undone_through_a_failover(tm
         leader = cell.leader()
         with connected(ours.address) as watcher:
             watcher.exists("/app/orders", lambda _event: os.kill(leader.pid, signal.SIGKILL))
-            reverted = page.run("znoded revert", places | {"--to 123": f"--to {revision} --yes"})
+            reverted = page.run("znoded revert", {"--to 123": f"--to {revision} --yes"}, profile)
         assert f"/app/orders is back at revision {revision}" in reverted
         wait_until(lambda: znoded("status").out.startswith("degraded"))
         assert znoded.json("dump", "/app/orders", "--at", "now", *operator) == before

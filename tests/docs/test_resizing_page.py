@@ -1,4 +1,4 @@
-"""The server lines and commands of docs/operate/resizing.md, on clusters of real processes."""
+"""The server lines and commands of docs/operate/resizing.md and docs/reference/without-init.md, on real processes."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.command import main
 
-PAGE = (ROOT / "docs" / "operate/resizing.md").read_text()
+PAGE = "".join((ROOT / "docs" / each).read_text() for each in ("operate/resizing.md", "reference/without-init.md"))
 THREE, FIVE, REPLACED, MOVED = re.findall(r"```properties\n(.*?)```", PAGE, re.DOTALL)
-ADD, REMOVE, REPLACE = re.findall(r"^znoded members .*", PAGE, re.MULTILINE)
+ADD, REMOVE, REPLACE = re.findall(r"^znoded members \w.*", PAGE, re.MULTILINE)
 DEADLINE_S = 60
 
 
@@ -115,9 +115,10 @@ class Cluster:
             ignoring=OSError,
         )
 
-    def run(self, command, at):
-        command = self.local(command).replace(":8080", f":{self[at].admin_port}")
-        return main(shlex.split(command.replace("/var/lib/znoded/data", str(self[at].data_dir)))[1:])
+    def run(self, command, at, is_operator=True):
+        words = shlex.split(self.local(command.replace(":2888", ":2888;2181")))[1:]
+        token = [f"--data-dir={self[at].data_dir}"] if is_operator else []
+        return main([*words, f"--admin=127.0.0.1:{self[at].admin_port}", *token])
 
 
 @pytest.fixture
@@ -192,7 +193,7 @@ def test_the_operator_token_replaces_adds_and_removes(cluster, capsys):
     cluster[1].create("/kept")
     assert cluster[3].has("/kept")
     at = next(number for number in (1, 2) if cluster[number].mode() == "follower")
-    assert cluster.run(REPLACE.partition(" --data-dir")[0], at) == 1
+    assert cluster.run(REPLACE, at, is_operator=False) == 1
     assert "401" in capsys.readouterr().err
     assert cluster.run(REPLACE, at) == 1
     assert "is running" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""The commands of docs/operate/tenants.md run as written, and `znoded tenant` names what is wrong."""
+"""`znoded tenant` names what is wrong. test_pages_on_an_init_cluster.py runs docs/operate/tenants.md."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import re
 import pytest
 
 from tests.cli.running import Znoded, connected
-from tests.docs.shell_blocks import ShellBlocks
 from tests.support.server_process import ROOT
 from tests.tenants.harness import identity
 from znoded.tree.tenants.policy import parse_policy
@@ -24,17 +23,6 @@ def server(start_server):
 def test_the_example_policy_is_valid():
     (text,) = re.findall(r"```json\n(.*?)```", (ROOT / "docs/reference/tenant-policies.md").read_text(), re.S)
     assert parse_policy(b"billing", text.encode()).writes_per_second == 50
-
-
-def test_onboarding(server):
-    page, here = ShellBlocks("operate/tenants.md"), {"127.0.0.1:2181": server.address, "super:PASSWORD": "super:pw"}
-    assert page.run("--max-znodes", here).endswith("billing\t10000\t10485760\t65536\t100000\t5000\t50\trefuse\n")
-    assert page.run("retries=3", here).endswith("refused without a role\n")
-    assert "sasl:deploy" in page.run("--prefix", here)
-    assert Znoded(server.address).ok("get", "/billing/config").strip() == "retries=3"
-    assert "reads_per_second" not in page.run("tenant remove", here)
-    assert Znoded(server.address).json("tenant", "list") == {}
-    assert not page.not_run
 
 
 def test_mistakes_get_one_line_and_change_nothing(server):

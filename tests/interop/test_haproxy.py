@@ -1,4 +1,4 @@
-"""A member behind HAProxy, as docs/operate/systemd.md shows: the PROXY protocol on plain, TLS and API ports."""
+"""A member behind HAProxy, as the manual shows: the PROXY protocol on plain, TLS and API ports."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.support.waiting import wait_until
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 
-EXAMPLE = re.search(r"```haproxy\n(.*?)```", (ROOT / "docs" / "operate/systemd.md").read_text(), re.DOTALL)[1]
+EXAMPLE = re.search(r"```haproxy\n(.*?)```", (ROOT / "docs/reference/without-init.md").read_text(), re.DOTALL)[1]
 #: Linux serves all of 127.0.0.0/8 on loopback.
 BALANCER, ALLOWED, OTHER = "127.0.0.2", "127.0.0.7", "127.0.0.8"
 #: Other health checks than the example's: a four-letter word with a header, one without, and a bare connect.

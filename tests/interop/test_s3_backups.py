@@ -59,6 +59,7 @@ def test_the_page(parts, minio, tmp_path, start_server):
     made = subprocess.run([parts.program("age-keygen", "age"), "-o", key], capture_output=True, text=True, check=True)
     toml = re.search(r"```toml\n(.*?)```", (ROOT / "docs/operate/scheduled-backups.md").read_text(), re.DOTALL)[1]
     toml = re.sub(r"age1\w+", made.stderr.split()[-1], toml).replace("https://s3.example.org", url)
+    toml = toml.replace("settings.members.", "")
     store = s3.S3Store("s3://backups/znoded", url)
     with running():
         server = start_server(toml.replace("3600000", "1000").replace("keep = 24", "keep = 2"))

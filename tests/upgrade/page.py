@@ -1,4 +1,4 @@
-"""Runs the shell blocks of docs/operate/upgrades.md on a server of the tests, which stands in for the systemd unit."""
+"""Runs the manual's upgrade by hand on a server of the tests, which stands in for the systemd unit."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from pathlib import Path
 from tests.support.server_process import ROOT, ServerProcess
 
 PAGE = ROOT / "docs" / "operate/upgrades.md"
+BY_HAND = ROOT / "docs" / "reference/without-init.md"
 ADMIN = "127.0.0.1:8080"
 DATA_DIR = "/var/lib/znoded/data"
 INSTALL = "/opt/znoded/bin/pip install --upgrade --constraint /path/to/checkout/constraints.txt /path/to/checkout"
@@ -20,7 +21,9 @@ COMMAND_TIMEOUT_S = 120
 
 def blocks() -> dict[str, list[str]]:
     """The lines of the block under each heading that has one."""
-    sections = re.findall(r"^#+ ([^\n]+)\n(.*?)(?=^#+ |\Z)", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    steps = BY_HAND.read_text().partition("\n## Upgrade\n")[2].partition("\n## ")[0]
+    steps += "".join(PAGE.read_text().partition("\n## Stored formats")[1:]).replace("sudo ", "")
+    sections = re.findall(r"^#+ ([^\n]+)\n(.*?)(?=^#+ |\Z)", steps, re.MULTILINE | re.DOTALL)
     found = {heading: re.findall(r"```sh\n(.*?)```", text, re.DOTALL) for heading, text in sections}
     return {heading: "".join(texts).splitlines() for heading, texts in found.items() if texts}
 

@@ -34,7 +34,7 @@ def text(server):
 
 
 def test_the_page_names_the_variable():
-    assert f"Environment={HOLD_VARIABLE}={CURRENT - 1}\n" in page.PAGE.read_text()
+    assert f"Environment={HOLD_VARIABLE}={CURRENT - 1}\n" in page.BY_HAND.read_text()
 
 
 @pytest.mark.parametrize("release", EARLIER[1:], indirect=True)

@@ -104,9 +104,9 @@ def test_check_config_shows_the_routes_of_the_example():
 
 def test_the_examples_of_the_page_are_usable(tmp_path):
     pki = Pki(tmp_path)
-    tls = {"listen": ["tcp:2281"], "certificate": str(pki.issue("proxy").pem), "client_ca": str(pki.ca)}
+    tls = {"client.tls.certificate": str(pki.issue("proxy").pem), "client.tls.client_ca": str(pki.ca)}
     blocks = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/operate/several-cells.md").read_text(), re.DOTALL)
-    assert len(parse(tomllib.loads("".join(blocks)), {"client.tls": tls}).proxy.routes) == 4
+    assert len(parse(tomllib.loads("".join(blocks)), tls).proxy.routes) == 4
 
 
 def test_a_route_names_attributes_as_openssl_prints_them():

@@ -50,13 +50,9 @@ def test_the_commands_of_the_page(servers, tmp_path):
         Znoded(source.address),
         Znoded(target.address),
     )
-    here = {
-        "http://a1.example.com:8080": url(source),
-        "http://b1.example.com:8080": url(target),
-        "a1.example.com:2181": source.address,
-        "super:PASSWORD_A": "super:pw",
-        "super:PASSWORD_B": "super:pw",
-    }
+    here = {"east/admin.toml": tmp_path / "east.toml", "west/admin.toml": tmp_path / "west.toml"}
+    for profile, server in zip(here.values(), servers, strict=True):
+        profile.write_text(f'hosts = "{server.address}"\nauth = "{AUTH}"')
     at_source.ok("create", "/billing/config", "retries=3")
     interrupt(source, target, "release")
     assert "frozen for a move" in at_source.fails("set", "/billing/config", "x")
@@ -81,7 +77,7 @@ def test_the_commands_of_the_page(servers, tmp_path):
         )
 
     assert page.run("--abort", here) == "aborted the move of billing\n"
-    assert page.run("--from-auth", here).startswith("moved billing from")
+    assert page.run("tenant move", here).startswith("moved billing from")
     assert at_source.json(*sides(source, target))["result"] == "moved"
     assert at_target.ok("get", "/billing/config").strip() == "retries=3"
     assert f"moved to {url(target)}" in at_source.fails("tenant", "show", "billing")
