@@ -71,6 +71,7 @@ nav:
           - operate/kubernetes.md
       - Secure:
           - operate/security.md
+          - operate/mutual-tls.md
           - operate/peer-certificates.md
           - operate/kerberos.md
           - operate/tenants.md
