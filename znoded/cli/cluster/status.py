@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
@@ -199,7 +200,8 @@ def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
     is_of_init = path.is_file() and "--profile THIS_FILE" in read_text(str(path))
     if is_of_init and view.leader and view.term and not any(each.is_proxy for each in servers.values()):
         known = {each.peer_host for each in view.members}
-        proxies = "".join(read_text(str(each)) for each in path.resolve().parent.glob("proxy-*/znoded.toml"))
+        bundles = path.resolve().parent.glob("proxy-*/znoded.toml")
+        proxies = "".join(read_text(str(each)) for each in bundles if os.access(each, os.R_OK))
         silent = [each for each in connection.addresses if each not in servers]
         former += [each for each in silent if each.host not in known and f'"{each}"' not in proxies]
     for each in former:

@@ -17,8 +17,7 @@ from znoded.cli.completion import safe_to_offer
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.admin_listener import DEFAULT_URL
-from znoded.cli.connection.own_server import INSTALLED, is_installed_default
-from znoded.cli.connection.profile import profile_names, read_profile
+from znoded.cli.connection.profile import INSTALLED, is_installed_default, profile_names, read_profile
 from znoded.cli.connection.servers import OtherCluster
 from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.connection.trust import Origin, Proof, Trust, trust

@@ -10,8 +10,7 @@ from contextlib import contextmanager
 import click
 
 from znoded.cli.connection.admin_discovery import NamedBy
-from znoded.cli.connection.own_server import INSTALLED
-from znoded.cli.connection.profile import profile_path
+from znoded.cli.connection.profile import INSTALLED, profile_path
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable
 
