@@ -5,6 +5,7 @@ import stat
 
 import pytest
 
+from tests.cli.server.directory import contents, peers
 from tests.support.bundles import Operator
 from znoded.command import main
 from znoded.config import load_toml
@@ -12,14 +13,6 @@ from znoded.config import load_toml
 
 def init(directory, arguments):
     return main(["init", str(directory), *arguments.split()])
-
-
-def contents(directory):
-    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
-
-
-def peers(bundle):
-    return {number: each.peer[:-5] for number, each in load_toml(f"{bundle}/znoded.toml").cell.members.items()}
 
 
 def test_each_bundle_has_only_its_own_key_and_is_usable_wherever_it_is(tmp_path, capsys):

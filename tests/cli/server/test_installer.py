@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from tests.cli.server.test_update import add, edit, run, update
+from tests.cli.server.directory import add, edit, run, update
 from tests.support.bundles import Operator
 
 ETC, DATA = "../machines/m/etc/znoded", "../machines/m/var/lib/znoded/data"

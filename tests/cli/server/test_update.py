@@ -12,7 +12,7 @@ import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from tests.cli.server.test_init import contents, peers
+from tests.cli.server.directory import add, contents, edit, peers, run, update
 from tests.support.server_process import ROOT
 from znoded.cli.server import pki
 from znoded.command import main
@@ -25,24 +25,6 @@ HERE = Path()
 def directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert run("init . --hosts a,b,c --proxies p") == 0
-
-
-def run(command):
-    return main(command.split())
-
-
-def update():
-    return run("init . --update")
-
-
-def edit(name, old, new):
-    text = Path(name).read_text()
-    assert old in text
-    Path(name).write_text(text.replace(old, new, 1))
-
-
-def add(table, lines):
-    edit("cluster.toml", f"[{table}]\n", f"[{table}]\n{lines}\n")
 
 
 def tables(name):
