@@ -10,7 +10,7 @@
     patience: 120  # tries of each wait, a second apart
     stage: /var/cache/znoded-rollout
     number: "{{ inventory_hostname.split('-')[1] }}"
-    servers: "{{ ansible_play_hosts_all | map('extract', hostvars) | list }}"
+    with_data: "{{ ansible_play_hosts | map('extract', hostvars, ['plan', 'stdout']) | select('search', 'has data') | list }}"
     has_program: "{{ (playbook_dir ~ '/znoded.tar') is file }}"
     backup: "{{ restore | default('') if 'members' in group_names else '' }}"
     installer: sh {{ stage }}/{{ inventory_hostname }}/install.sh {{ '--force' if force | default(false) | bool else '' }}
@@ -62,20 +62,21 @@
       <<: *probe
     - name: Show the plan
       debug: {msg: "{{ plan.stdout_lines + plan.stderr_lines }}"}
-    - name: Refuse to serve an empty tree
+    - name: Check that the members may start empty
       assert:
         that: restore is defined or bootstrap | default(false) | bool or (playbook_dir ~ '/deployed') is not exists
         fail_msg: >-
           This cluster was deployed before, and none of these members has data.
           Give -e restore=BACKUP, or -e bootstrap=true to start it empty.
           If the cluster still runs, keep one of its members in cluster.toml and in --limit.
-      when: "'members' in group_names and servers | selectattr('plan.stdout', 'search', 'has data') | list == []"
+        quiet: true
+      when: "'members' in group_names and with_data == []"
       run_once: true
     - meta: end_play
       when: ansible_check_mode
     - name: Take a backup before an upgrade
       command: znoded backup {{ playbook_dir | quote }}/before-upgrade.backup {{ login }}
-      when: servers | rejectattr('plan.stdout', 'search', 'running.* program') | selectattr('plan.stdout', 'search', 'has data') | list == [] and plan.stdout is search('running, has data')
+      when: with_data != [] and with_data | reject('search', 'running.* program') | list == []
       run_once: true
       <<: *here
     - name: Install keys and revocations
@@ -95,7 +96,7 @@
       failed_when: "'\"leads\": true' not in membership.stdout"
       run_once: true
       <<: [*here, &wait {retries: "{{ patience }}", delay: 1, changed_when: false}]
-    - name: Refuse a membership that was changed by hand
+    - name: Check that the members were not changed by hand
       assert:
         that:
           - live_names | difference(groups.members + groups.removed) == []
@@ -143,6 +144,7 @@
     - name: Stop the server, if its machine answers
       script: "{{ inventory_hostname }}/install.sh --remove"
       ignore_unreachable: true
+      any_errors_fatal: false
     - name: Retire its bundle
       file: {path: "{{ playbook_dir }}/{{ inventory_hostname }}/{{ item }}", state: absent}
       loop: [znoded.toml, install.sh]

@@ -35,7 +35,7 @@ configuration() {
         -e "s|^( *destination *= *)[\"'][^/][^\"':]*[\"']|\1\"$BACKUPS\"|" "${1:-znoded.toml}"
 }
 
-# show members|peers|data_dir|settings: that part of the configuration on standard input, however it is laid out.
+# show members|peers|data_dir|s3_endpoint|settings: that part of the configuration on standard input, however it is laid out.
 # The settings are all that needs a restart: a server learns of the other members from its cluster.
 show() {
     "$python" -ISc '
@@ -58,6 +58,7 @@ try:
         "members": ",".join("{}={peer}/{role}/{client}".format(n, **each) for n, each in members.items()),
         "peers": " ".join(each["peer"] for each in members.values() if each is not own),
         "data_dir": config.get("data_dir", ""),
+        "s3_endpoint": config.get("backup", {}).get("s3_endpoint", ""),
         "settings": "\n".join(lines(config)),
     }[sys.argv[1]])
 except (ValueError, TypeError, KeyError, AttributeError):
@@ -259,7 +260,9 @@ restore() {
     [ ! -e "$UNIT" ] || systemctl disable --quiet --now znoded
     install -d -m 750 "$STATE" "$data"
     chown -R "$(id -u)" "$data/"
-    "$PROGRAM" restore "$backup" --data-dir "$data" --replace ${identity:+--identity "$identity"} >/dev/null || failed=true
+    endpoint=$(show s3_endpoint <znoded.toml)
+    "$PROGRAM" restore "$backup" --data-dir "$data" --replace ${identity:+--identity "$identity"} \
+        ${endpoint:+--s3-endpoint "$endpoint"} >/dev/null || failed=true
     chown -R znoded:znoded "$STATE" "$data/"
     ! ${failed:-false} || exit 1
     backup_checksum >"$RECORD/restored"
