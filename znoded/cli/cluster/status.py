@@ -99,7 +99,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     Without an admin listener it asks only the servers at --hosts, which may be ZooKeeper. If those are proxies, it
     exits with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
     """
-    view, admin = _look(connection)
+    view, admin = _look(connection, strict)
     warnings = health_warnings(view.servers, time.time())
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
@@ -163,7 +163,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     return exit_status
 
 
-def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
+def _look(connection: Connection, strict: bool) -> tuple[ClusterView, AdminClient | None]:
     """The whole cluster and the listener that showed it; or else, or if they are proxies, the servers at the hosts."""
     named_by, cluster, admin = connection.named_by, connection.cluster, connection.admin
     try:
@@ -183,7 +183,7 @@ def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
         return _hosts_beside(view.own, connection), None
     add_hosts_reasons(view, cluster.servers)
     has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
-    former = _former_members(connection, view) if "hosts" in connection.from_profile else []
+    former = _former_members(connection, view) if "hosts" in connection.from_profile and not strict else []
     if connection.profile and "hosts" not in connection.from_profile:  # the question is about these very servers
         members = [each for each in members if cluster.servers[each].has_leader]
     if has_hosts and not any(each.problem for each in view.members):
