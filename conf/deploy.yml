@@ -17,7 +17,6 @@
     update: >-
       {{ installer }} --update {{ '--program ' ~ stage ~ '/znoded.tar' if has_program else '' }}
       {{ '--restore ' ~ (backup if '://' in backup else stage ~ '/restore') | quote if backup else '--bootstrap' }}
-      {{ '--identity ' ~ stage ~ '/identity' if backup and identity is defined else '' }}
     login: --profile {{ (playbook_dir ~ '/' ~ profile) | quote }}
     live: "{{ (membership.stdout | default('{}', true) | from_json).members | default([]) }}"
     live_names: "{{ live | map(attribute='number') | map('string') | map('regex_replace', '^', 'member-') | list }}"
@@ -31,6 +30,10 @@
       changed_when: not generated.stdout.endswith('is up to date')
     - name: Show what it said
       debug: {msg: "{{ generated.stdout_lines + generated.stderr_lines }}"}
+      run_once: true
+    - name: Say what --check cannot try
+      debug: {msg: "The servers are checked with the bundles from before this edit. For the new ones, run: znoded init . --update"}
+      when: ansible_check_mode and generated is changed
       run_once: true
     - meta: refresh_inventory
 
@@ -52,7 +55,6 @@
       with_dict:
         znoded.tar: "{{ 'znoded.tar' if has_program else '' }}"
         restore: "{{ '' if '://' in backup else backup }}"
-        identity: "{{ identity | default('') if backup else '' }}"
       when: item.value != ''
       diff: false
       <<: *probe
@@ -83,7 +85,9 @@
       command: "{{ installer }}"
       when: plan.stdout is search('running.* files') and 'program' not in plan.stdout
     - name: Install and start
-      command: "{{ update }}"
+      vars: {key: "{{ lookup('file', identity) if backup and identity is defined else '' }}"}
+      shell: cd {{ stage }} && trap 'rm identity' EXIT && cat >identity && {{ update }} {{ key and '--identity identity' }}
+      args: {stdin: "{{ key or '-' }}"}
       when: "'running' not in plan.stdout or 'restore' in plan.stdout"
     - name: Mark the cluster as deployed
       copy: {content: "", dest: "{{ playbook_dir }}/deployed", force: false}
@@ -156,7 +160,7 @@
   <<: *play
   tasks:
     - *not_in_check
-    - name: Wait until the cluster is healthy
+    - name: Wait until the cluster is healthy (to mend a sick server, run `systemctl stop znoded` there first)
       command: znoded status {{ login }}
       when: plan.stdout is search('running.* restart')
       <<: [*here, *wait, &healthy {register: status, until: status.rc == 0}]

@@ -11,7 +11,7 @@ BACKUPS=/var/backups/znoded
 UNIT=/etc/systemd/system/znoded.service
 LINK=/usr/local/bin/znoded
 VENV=${PROGRAM%/bin/znoded}
-# Files as they were installed, the checksum of a restored backup, and whether a restart is due.
+# Files and lists of members as they were installed, the checksum of a restored backup, and whether a restart is due.
 RECORD=$ETC/installed
 USAGE="usage: sh install.sh [OPTION...]
 Without an option, a second run installs only keys, certificates and revocations, and restarts nothing.
@@ -35,11 +35,11 @@ configuration() {
         -e "s|^( *destination *= *)[\"'][^/][^\"':]*[\"']|\1\"$BACKUPS\"|" "${1:-znoded.toml}"
 }
 
-# show members|peers|data_dir|s3_endpoint|settings: that part of the configuration on standard input, however it is laid out.
+# show members|peers|address|data_dir|s3_endpoint|settings: that part of the configuration on standard input, however it is laid out.
 # The settings are all that needs a restart: a server learns of the other members from its cluster.
 show() {
     "$python" -ISc '
-import sys, tomllib
+import re, sys, tomllib
 
 def lines(table, prefix=""):
     for key, value in sorted(table.items()):
@@ -54,7 +54,9 @@ try:
     own = members.get(str(config.get("member", 1)), {})
     config["own"] = {key: value for key, value in own.items() if key not in ("role", "client")}
     config.get("proxy", {}).pop("upstream", None)
+    ports = re.findall(r":([0-9]+)(?:$|:[a-z]{5})", "".join(config.get("client", {}).get("tls", {}).get("listen", [])[:1]))
     print({
+        "address": ":".join([own.get("peer", "").rpartition(":")[0], *ports[:1]]),
         "members": ",".join("{}={peer}/{role}/{client}".format(n, **each) for n, each in members.items()),
         "peers": " ".join(each["peer"] for each in members.values() if each is not own),
         "data_dir": config.get("data_dir", ""),
@@ -66,9 +68,10 @@ except (ValueError, TypeError, KeyError, AttributeError):
 ' "$1"
 }
 
-# The members that the running cluster has, as `show members` prints them.
+# The members that the running cluster has, as `show members` prints them. Release 0.6 needs these options.
 live_members() {
-    "$PROGRAM" members --json --profile "$ETC/znoded.toml" 2>/dev/null | "$python" -ISc '
+    "$PROGRAM" members --json --hosts "$(show address <"$ETC/znoded.toml")" \
+        --tls-ca "$ETC/ca.crt" --tls-cert "$ETC/$NAME.crt" --tls-key "$ETC/$NAME.key" 2>/dev/null | "$python" -ISc '
 import json, sys
 print(",".join("{number}={peer}/{role}/{client}".format(**each) for each in json.load(sys.stdin)["members"]))' 2>/dev/null
 }
@@ -169,14 +172,17 @@ refuse() {
 
 # Refuses the bundle of another server or CA, and one whose history lacks what is installed.
 check_bundle() {
+    known=$(cut -d ' ' -f 3 history 2>/dev/null || true)
     if [ -e "$ETC/history" ] && ! grep -qsxF "$(tail -n 1 "$ETC/history")" history; then
         if [ ! -e history ] || grep -qxF "$(head -n 1 history)" "$ETC/history"; then
             refuse "This bundle of $NAME is older than the installed one, or from a stale copy of the cluster's directory."
         fi
+        known='' # a bundle that was made anew may be older or newer
     fi
     [ $mode != replace ] || return 0
     [ -e "$ETC/$NAME.crt" ] ||
-        fail "$ETC has the files of another server than $NAME. Nothing was changed; --replace overwrites them."
+        fail "$ETC has the files of another server than $NAME. Nothing was changed.
+Remove that server first, in a roll-out of its own or with its install.sh --remove; --replace overwrites its files."
     cmp -s ca.crt "$ETC/ca.crt" || { trusts . "$ETC" && trusts "$ETC" .; } ||
         refuse "$ETC has another CA than this bundle: it is another cluster's, or has missed a step of a new CA."
     check_trust ca.crt
@@ -188,12 +194,22 @@ check_trust() {
         refuse "$ETC/$1 was edited by hand. Append its further CAs to ca.crt in the cluster's directory."
 }
 
-# A changed list changes the membership at the next restart, so the bundle must follow from the installed list.
+has_line() {
+    [ -n "$2" ] && printf '%s\n' "$1" | grep -qxF "$2"
+}
+
+# A changed list changes the membership at the next restart. So the bundle's history must have the installed or the
+# live list, unless somebody has added members to the bundle that were never installed.
 check_members() {
     old=$(show members <"$ETC/znoded.toml") new=$(show members <znoded.toml)
-    [ -z "$old" ] || [ "$old" = "$new" ] || cut -d ' ' -f 3 history 2>/dev/null | grep -qxF "$old" ||
-        { [ -e znoded.toml.adopted ] && [ "$old" = "$(show members <znoded.toml.adopted)" ]; } ||
-        [ "$new" = "$(live_members)" ] ||
+    [ -n "$old" ] && [ "$old" != "$new" ] || return 0
+    if ! has_line "$known" "$new" && grep -qsxF "$new" "$RECORD/members"; then
+        known='' # an edit of the bundle that was installed before, and undone
+    fi
+    ! has_line "$known" "$old" || return 0
+    case $new in "$old",*) grep -qsF "$new" history "$RECORD/members" || return 0 ;; esac
+    live=$(live_members) || true
+    [ "$new" = "$live" ] || has_line "$known" "$live" ||
         refuse "This bundle would change the members from $old to $new. Correct cluster.toml, or use \`znoded members\` first."
 }
 
@@ -252,7 +268,7 @@ install_program() {
 }
 
 backup_checksum() {
-    if [ -f "$backup" ]; then sha256sum <"$backup"; else echo "$backup"; fi
+    if [ -e "$backup" ]; then find "$backup" -type f -exec sha256sum {} + | cut -c -64 | sort; else echo "$backup"; fi
 }
 
 # The unit stays disabled until this has succeeded, so that no reboot starts the member empty.
@@ -383,6 +399,8 @@ done
 ! will unit || install -m 644 znoded.service "$UNIT"
 ! cmp -s znoded.service "$UNIT" || cp znoded.service "$RECORD"
 if will configuration; then
+    [ ! -e "$ETC/znoded.toml" ] || show members <"$ETC/znoded.toml" >>"$RECORD/members"
+    show members <znoded.toml >>"$RECORD/members"
     if [ -e "$ETC/znoded.toml" ] && ! last_configuration | cmp -s - "$ETC/znoded.toml"; then
         put znoded.toml.edited <"$ETC/znoded.toml"
         echo "The edited configuration is kept as $ETC/znoded.toml.edited."

@@ -26,7 +26,7 @@ umount --lazy /mnt
 pwconv
 useradd --system sshd
 useradd --shell /bin/bash --password '*' deploy
-chown -R deploy: /home/deploy
+chown -R deploy: ~deploy
 /usr/sbin/sshd -E /var/log/sshd
 echo booted
 cat >/dev/null

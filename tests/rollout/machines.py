@@ -138,7 +138,7 @@ class Machine:
             *("nsenter", f"--target={self._init.pid}", "--net", "--mount", "--uts", "--ipc"),
             f"--pid=/proc/{self._init.pid}/ns/pid_for_children",
             *("/usr/bin/setpriv", "--reuid=deploy", "--regid=deploy", "--init-groups", "--reset-env"),
-            *("/usr/bin/env", "--chdir=/home/deploy", "LANG=C.UTF-8"),
+            *("/usr/bin/env", f"--chdir=/{self.home.relative_to(self.root)}", "LANG=C.UTF-8"),
         ]
 
     def attempt(self, script: str) -> tuple[int, str]:

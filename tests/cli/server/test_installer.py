@@ -70,6 +70,10 @@ def test_members_may_be_edited_in_a_bundle_and_its_earlier_copy_does_not_undo_th
     install(operator, "--replace")
     assert "would change the members" in install(operator, "--replace", "old", fails=True)
     assert "stays" in install(operator, "", "old")
+    edit("member-1/znoded.toml", "[cluster.members]", '[cluster.members]\n5 = {peer = "127.0.81.5:2888"}')
+    install(operator, "--replace")
+    install(operator, "--replace --force", "old")
+    assert "would change the members" in install(operator, "--replace", fails=True)
 
 
 def test_an_edit_on_the_machine_is_not_lost(operator):

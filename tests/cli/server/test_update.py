@@ -152,6 +152,19 @@ def test_adoption_finds_added_and_replaced_members():
     assert tables("proxy-1/znoded.toml")["proxy"]["upstream"] == ["a:2888", "b:2888", "d:2888"]
 
 
+def test_adoption_leaves_out_a_member_that_a_list_skips_and_names_the_other_lists(capsys):
+    forget_the_description()
+    assert run("init . --hosts d") == run("certs . --new-ca trust") == 0
+    assert run("certs . --new-ca sign") == 1
+    edit("member-1/znoded.toml", '3 = { peer = "c:', '4 = { peer = "d:')
+    edit("admin.toml", "a:2281,b:2281,c:2281", "p:2281")
+    assert update() == run("init . --hosts e") == 0
+    assert list(peers("member-2")) == [1, 2, 4]
+    assert "member-4 lists 1=a:2888 2=b:2888 3=c:2888" in capsys.readouterr().err
+    assert tables("admin.toml")["hosts"] == "p:2281"
+    assert Path("member-5/deployed").exists()
+
+
 def test_a_bad_description_names_its_fault_and_writes_nothing(capsys):
     before = contents(HERE)
     for old, new, cause in [
@@ -209,7 +222,7 @@ def test_each_step_of_a_new_ca_works_with_the_one_before():
 
 
 def test_an_interrupted_signing_is_completed(tmp_path_factory, monkeypatch):
-    assert run("certs . --new-ca trust") == 0
+    assert run("certs . --new-ca trust") == update() == 0
     write_file = pki.write_file
     for allowed in range(9):
         copy, left = shutil.copytree(HERE, tmp_path_factory.mktemp("copy") / "c"), [None] * allowed

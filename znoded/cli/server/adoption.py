@@ -11,9 +11,19 @@ import click
 import tomli_w
 
 from znoded.addresses import host_of
+from znoded.cli.output import warn
 from znoded.cli.server import bundles
 from znoded.cli.server.bundles import CONFIG_FILE, PROMETHEUS, SUPERUSERS, Keys, flat, nested
-from znoded.cli.server.cluster_file import GROUPS, TEMPLATE, Cluster, Server, Table, parse_cluster, with_added
+from znoded.cli.server.cluster_file import (
+    GROUPS,
+    MAX_NUMBER,
+    TEMPLATE,
+    Cluster,
+    Server,
+    Table,
+    parse_cluster,
+    with_added,
+)
 from znoded.cli.server.pki import ANY_PROXY, Pki
 from znoded.input_files import read_tables
 
@@ -31,23 +41,22 @@ def read_configs(folders: list[Path]) -> dict[str, Table]:
 
 
 def listed_servers(pki: Pki, configs: Mapping[str, Table]) -> list[Server]:
-    """The servers that the bundles list. A member has left if a later one omits it, and knows its own line best."""
+    """The servers that the bundles list. A member knows its own line best, and has left if a list skips it."""
     lines: dict[int, Table] = {}
-    servers = []
+    servers, left = [], set[int]()
     for name, config in configs.items():
         kind, own = name.partition("-")[0], int(name.partition("-")[2])
         try:
             if kind == "member":
                 listed = {int(n): {"peer": each["peer"], **each} for n, each in config["cluster"]["members"].items()}
-                lines = {n: lines.get(n, each) if n < own else each for n, each in listed.items()} | {
-                    n: each for n, each in lines.items() if n > own
-                }
+                lines |= {n: each for n, each in listed.items() if n >= own or n not in lines}
+                left |= set(range(min(max(listed), MAX_NUMBER))) - listed.keys()
             elif pki.has(name):
                 names, zone = [each for each in pki.hosts_of(name) if each != ANY_PROXY], config["proxy"].get("zone")
                 servers.append(Server(kind, own, names, {"zone": zone} if zone else {}))
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             raise click.ClickException(f"{name}/{CONFIG_FILE} must list each member's peer address") from error
-    for number, line in sorted(lines.items()):
+    for number, line in sorted(each for each in lines.items() if each[0] not in left):
         plain = Server("member", number, [host_of(str(line["peer"]))], {})
         further = [each for each in pki.hosts_of(plain.bundle) if "*" not in each] if pki.has(plain.bundle) else []
         keys = {key: value for key, value in line.items() if plain.entry.get(key) != value}
@@ -65,19 +74,32 @@ def adopted(pki: Pki) -> str:
     operators = [name for name in clients if all(f"x509:CN={name}" in each for each in lists)]
     operators.sort(key=lambda name: name != bundles.ADMIN)
     text = with_added(TEMPLATE, servers, operators=operators, clients=clients)
-    cluster = parse_cluster(tomllib.loads(text))
+    try:
+        cluster = parse_cluster(tomllib.loads(text))
+    except click.UsageError as error:
+        raise click.ClickException(
+            f"put the members into [cluster.members] of member-N/{CONFIG_FILE}: {error}"
+        ) from error
+    for name, config in configs.items():
+        if name.startswith("member") and _peers(config["cluster"]["members"]) != _peers(cluster.entries):
+            found = f"{name} lists {_peers(config['cluster']['members'])}, and cluster.toml {_peers(cluster.entries)}"
+            warn(f"warning: {found}; compare that with `znoded members` before you roll out")
     peers = [value for each in configs.values() for path, value in flat(each).items() if path[-1] == "peer"]
     scopes: dict[str, Keys] = {}
     for kind, group in GROUPS.items():
         edits = {
             each.bundle: _edits(cluster, each, configs[each.bundle], peers) for each in present if each.kind == kind
         }
-        first: Keys = next(iter(edits.values()), {})
+        first: Keys = next(iter(edits.values())) if len(edits) > 1 else {}
         scopes[group] = {k: value for k, value in first.items() if all(each.get(k) == value for each in edits.values())}
         for name, own in edits.items():
             scopes[name] = {path: value for path, value in own.items() if path not in scopes[group]}
     settings = {name: nested(keys) for name, keys in scopes.items() if keys}
     return text + ("\n" + tomli_w.dumps({"settings": settings}) if settings else "")
+
+
+def _peers(lines: Mapping[Any, Table]) -> str:
+    return " ".join(sorted(f"{number}={each['peer']}" for number, each in lines.items()))
 
 
 def _edits(cluster: Cluster, server: Server, config: Table, peers: list[Any]) -> Keys:

@@ -10,6 +10,7 @@ import shlex
 import tarfile
 import tomllib
 from collections.abc import Collection, Iterable, Mapping
+from datetime import UTC, datetime
 from pathlib import Path
 
 import click
@@ -61,11 +62,10 @@ def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) 
     holders = pki.holders()
     own = [name for name in wanted if name in holders or not pki.has(name)]  # the others are of the operator's own CA
     new = {name: wanted[name] for name in own if pki.needs_key(name) or wanted[name] != pki.hosts_of(name)}
-    hosts = {host for names in (*wanted.values(), *map(pki.hosts_of, holders)) for host in names}
+    hosts = [*wanted.values(), *map(pki.hosts_of, holders)]
     for name, text in generate(directory, cluster).items():
-        files.update(name, text, hosts)
-    if (directory / DEPLOYED).exists() or DEPLOYED in files.changes:
-        files.changes |= {f"{each.bundle}/{DEPLOYED}": "\n" for each in cluster.members.values()}
+        listed = [each for each in hosts if name.startswith(f"{PROMETHEUS}/") or ANY_PROXY not in each]
+        files.update(name, text, {host for each in listed for host in each})
     report = [f"{pki.path(name).name}: a new certificate" for name in new]
     if program and program != _stored_program(directory):
         report.append(f"{PROGRAM}: another program, which the next roll-out installs")
@@ -78,6 +78,8 @@ def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) 
         make_keys(directory, new, days)
         report += [f"wrote {name}" for name in write(directory, cluster, cluster.servers, files, program)]
     click.echo("\n".join(report) or f"{directory} is up to date")
+    if expired := [name for name in wanted if pki.has(name) and pki.expiry(name) < datetime.now(UTC)]:
+        warn(f"warning: the certificates of {', '.join(expired)} have expired; renew them with `znoded certs --renew`")
     if unlisted := [name for name in pki.holders() if name not in wanted and not pki.needs_key(name)]:
         command = shlex.join(["znoded", "certs", str(directory), "--revoke", ",".join(unlisted)])
         warn(f"warning: keys that {CLUSTER_FILE} does not list are valid. Once they are out of use, run: {command}")
@@ -96,7 +98,7 @@ def wanted_certificates(pki: Pki, servers: Iterable[Server], clients: Collection
     """The hosts of each certificate that is needed. The further names of an old server need not be given again."""
     wanted = {each.bundle: each.names + [ANY_PROXY] * (each.kind == "proxy") for each in servers} | {PROMETHEUS: []}
     for name in filter(pki.has, wanted):
-        if set(wanted[name]) <= set(pki.hosts_of(name)):
+        if set(wanted[name]) <= {ANY_PROXY, *pki.hosts_of(name)}:
             wanted[name] = pki.hosts_of(name)
     if taken := [name for name in clients if name in wanted]:
         raise click.UsageError(f"a client cannot be called {taken[0]}, which is the name of a bundle")
@@ -136,6 +138,8 @@ def write(
     )
     revoked = (directory / LIST_FILE).read_bytes().hex() if (directory / LIST_FILE).exists() else ""
     for name in names:
+        if (directory / DEPLOYED).exists() or DEPLOYED in files.changes:
+            files.changes[f"{name}/{DEPLOYED}"] = "\n"
         content = "".join(files.text(f"{name}/{each}") for each in (CONFIG_FILE, f"{name}.crt", f"{CA}.crt"))
         line, history = f"{checksum(source + revoked + content)[:16]} {members}\n", files.text(f"{name}/{HISTORY}")
         if not history.endswith(line):

@@ -80,10 +80,12 @@ class GeneratedFiles:
             if has_changed:
                 self.changes |= {f"{name}.edited": old, name: new}
         elif path.suffix == ".crt":
-            if has_changed and (name in self._record or not set(new.split()) <= set(old.split())):
+            if name not in self._record and set(old.split()) <= set(new.split()):
+                self.changes[name] = new
+            elif has_changed and (name in self._record or not set(new.split()) <= set(old.split())):
                 raise self._conflict(name, new, "the directory's ca.crt")
-        elif merged := _with_servers(old, new, hosts):
-            self.changes[name] = merged
+        elif has_changed and (merged := _with_servers(old, new, hosts)):
+            self.changes |= {f"{name}.edited": old, name: merged} if merged != old else {}
         elif has_changed:
             self.changes[f"{name}.new"] = new
         if self.text(f"{name}.new"):

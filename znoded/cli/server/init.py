@@ -90,7 +90,7 @@ def _add(
         raise click.UsageError("Missing option '--hosts'.")
     named = _numbered(pki, "member", hosts, zones, old.values())
     named += _numbered(pki, "proxy", proxies, zones[len(hosts) :], old.values())
-    is_first_run = not (directory / PROFILE).exists()
+    is_first_run = not any(pki.has(each.stem) for each in directory.glob("*.toml"))
     clients = [FIRST_CLIENT] if clients is None and is_first_run else clients or []
     unlisted = [each for each in named if each.bundle not in old]
     described = with_added(text or with_added(TEMPLATE, operators=[ADMIN]), unlisted, clients=clients)
@@ -180,7 +180,7 @@ def _first_steps(directory: Path, cluster: Cluster) -> Iterator[str]:
         yield f"Roll out, now and after each edit of {CLUSTER_FILE}: cd {quoted} && ansible-playbook deploy.yml"
     yield f"Then check the cluster: znoded status --profile {quoted}/{PROFILE}"
     yield f"Keep {directory} safe and off the servers: its {CA}.key can make any identity."
-    yield f"Renew the certificates before {Pki(directory).expiry(ADMIN):%Y-%m-%d}: znoded certs {quoted} --renew"
+    yield f"Renew the certificates before {Pki(directory).expiry(PROMETHEUS):%Y-%m-%d}: znoded certs {quoted} --renew"
 
 
 def _steps_to_add(directory: Path, added: Sequence[Server], old: Collection[str], members: Members) -> Iterator[str]:

@@ -207,6 +207,8 @@ class Pki:
         """Give each holder a new key from the next CAs, since the old ones may have leaked. Revoked holders go."""
         if not (self.path(CA, "next").exists() or self.path(CA, "previous").exists()):
             raise click.ClickException("there is no new CA; begin with --new-ca trust, and roll that out")
+        if self.has_bundles and not set(self._trusted(CA)) <= set(self._trusted(f"prometheus/{CA}")):
+            raise click.ClickException("the bundles do not trust the new CA yet; roll out first")
         for ca in METRICS_CA, CA:
             if self.path(ca, "next").exists():
                 if not self.path(ca, "previous").exists():
@@ -246,6 +248,7 @@ class Pki:
         """Another machine gets another key. The old certificate then stays as NAME-HOST, so that it can be revoked."""
         old_host = self.hosts_of(name)[0]
         if old_host not in hosts:
+            click.echo(f"warning: if {old_host} still runs, run there: systemctl disable --now znoded", err=True)
             write_file(self.path(f"{name}-{old_host.replace(':', '.')}"), self.path(name).read_bytes())
         self.add(name, hosts, days, key=self._key(name) if old_host in hosts else None)
 
