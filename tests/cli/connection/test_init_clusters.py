@@ -53,7 +53,8 @@ def test_a_former_member_blames_the_profile_and_a_dead_server_does_not(run):
     run("znoded members remove 4 && soon sh -c 'znoded status 2>&1 | grep out.of.date'")
     for step in "true", "stop member-4", "sed -i s/127.0.0.4/gone.example/ admin.toml":
         run(step)
-        warning, headline, *_ = run("znoded status --strict").splitlines()
+        assert "admin.toml is out of date" in run("znoded status --strict", int(step != "true"))
+        warning, headline, *_ = run("znoded status").splitlines()
         assert (warning.partition(":")[0], headline.partition(":")[0]) == ("admin.toml is out of date", "healthy")
         run("znoded members --json")
         run("znoded status --hosts 127.0.0.4:2281", 1)

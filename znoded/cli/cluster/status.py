@@ -183,7 +183,9 @@ def _look(connection: Connection, strict: bool) -> tuple[ClusterView, AdminClien
         return _hosts_beside(view.own, connection), None
     add_hosts_reasons(view, cluster.servers)
     has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
-    former = _former_members(connection, view) if "hosts" in connection.from_profile and not strict else []
+    former = _former_members(connection, view) if "hosts" in connection.from_profile else []
+    if strict:  # a silent host may also be a proxy that was added by hand
+        former = [each for each in former if each in cluster.servers]
     if connection.profile and "hosts" not in connection.from_profile:  # the question is about these very servers
         members = [each for each in members if cluster.servers[each].has_leader]
     if has_hosts and not any(each.problem for each in view.members):
