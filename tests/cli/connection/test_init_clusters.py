@@ -54,7 +54,7 @@ def test_a_former_member_blames_the_profile_and_a_dead_server_does_not(run):
     for step in "true", "stop member-4", "sed -i s/127.0.0.4/gone.example/ admin.toml":
         run(step)
         assert "admin.toml is out of date" in run("znoded status --strict", int(step != "true"))
-        warning, headline, *_ = run("znoded status").splitlines()
+        warning, headline, *_ = run("znoded status", int(step != "true")).splitlines()
         assert (warning.partition(":")[0], headline.partition(":")[0]) == ("admin.toml is out of date", "healthy")
         run("znoded members --json")
         run("znoded status --hosts 127.0.0.4:2281", 1)

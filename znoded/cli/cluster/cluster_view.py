@@ -119,6 +119,8 @@ class ClusterView:
     asked: int | None = None
     #: The metrics of all members and proxies.
     servers: list[ServerMetrics] = field(default_factory=list)
+    #: A host of the profile is no member and does not answer: a stale line, or a proxy that is down.
+    has_silent_outsider: bool = False
 
     @property
     def leader(self) -> MemberView | None:

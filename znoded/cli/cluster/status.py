@@ -99,7 +99,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     Without an admin listener it asks only the servers at --hosts, which may be ZooKeeper. If those are proxies, it
     exits with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
     """
-    view, admin = _look(connection, strict)
+    view, admin = _look(connection)
     warnings = health_warnings(view.servers, time.time())
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
@@ -115,7 +115,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     alarms = max(member.count("divergence_alarms") or 0 for member in view.members)
     is_sound = all_serve and not alarms and not any(cell.problem for cell in cells)
     is_healthy = is_sound and not any(map(_fault, view.members))
-    exit_status = int(not (is_healthy if strict else is_sound))
+    exit_status = int(view.has_silent_outsider or not (is_healthy if strict else is_sound))
     source = leader if leader and leader.figures else max(view.members, key=lambda member: len(member.figures))
     totals = {name: source.count(key) for name, key in _TOTALS.items()}
     sizes = {key: source.count(key) for key in ("keyspace_bytes", "keyspace_limit_bytes")}
@@ -163,7 +163,7 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     return exit_status
 
 
-def _look(connection: Connection, strict: bool) -> tuple[ClusterView, AdminClient | None]:
+def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
     """The whole cluster and the listener that showed it; or else, or if they are proxies, the servers at the hosts."""
     named_by, cluster, admin = connection.named_by, connection.cluster, connection.admin
     try:
@@ -184,8 +184,7 @@ def _look(connection: Connection, strict: bool) -> tuple[ClusterView, AdminClien
     add_hosts_reasons(view, cluster.servers)
     has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
     former = _former_members(connection, view) if "hosts" in connection.from_profile else []
-    if strict:  # a silent host may also be a proxy that was added by hand
-        former = [each for each in former if each in cluster.servers]
+    view.has_silent_outsider = any(each not in cluster.servers for each in former)
     if connection.profile and "hosts" not in connection.from_profile:  # the question is about these very servers
         members = [each for each in members if cluster.servers[each].has_leader]
     if has_hosts and not any(each.problem for each in view.members):
