@@ -104,6 +104,8 @@ class AdminConfig:
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["zk1.example.org"]'), ())
     #: Whether the member starts without this listener if it cannot be opened.
     optional: bool = key(values.boolean, False)
+    #: Whether the web page may create, change and delete znodes, with the rights of its viewer.
+    edit: bool = key(values.boolean, False)
     tls: ServerTlsConfig | None = section(ServerTlsConfig, optional=True)
 
 
