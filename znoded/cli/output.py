@@ -6,6 +6,7 @@ Names and values stay text: neither rich markup nor terminal escape sequences in
 from __future__ import annotations
 
 import base64
+import difflib
 import json
 import os
 import shutil
@@ -15,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import reduce
+from itertools import islice
 from typing import Any, NamedTuple
 
 import click
@@ -161,6 +163,17 @@ def preview(value: bytes | None) -> str:
     if text is None:
         return f"(binary, {len(value)} bytes)"
     return text if len(text) <= PREVIEW_CHARACTERS else text[: PREVIEW_CHARACTERS - 3] + "..."
+
+
+def print_diff(old: bytes, new: bytes) -> None:
+    """Print the changed lines of a value, and of a binary one in hexadecimal."""
+    for line in islice(difflib.unified_diff(_lines(old), _lines(new), lineterm=""), 2, None):
+        print_line(line.expandtabs(), {"+": "green", "-": "red"}.get(line[0], ""))
+
+
+def _lines(value: bytes) -> list[str]:
+    text = as_text(value)
+    return value.hex("\n", -32).split("\n") if text is None else text.splitlines()
 
 
 def time_text(time_ms: int) -> str:

@@ -31,9 +31,7 @@ def disconnected(client):
         may_return.set()
 
 
-class TreeCommands:
-    replays_watches = False
-
+class Chrooted:
     @pytest.fixture
     def chrooted(self, hosts, request):
         """Each test has a chroot of its own."""
@@ -48,6 +46,10 @@ class TreeCommands:
     def client(self, chrooted):
         with connected(chrooted, auth_data=[("digest", "ann:pw")]) as client:
             yield client
+
+
+class TreeCommands(Chrooted):
+    replays_watches = False
 
     def test_values_are_exact_in_a_pipe_and_harmless_on_a_terminal(self, znoded, client):
         binary = bytes(range(256))

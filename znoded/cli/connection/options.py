@@ -241,11 +241,13 @@ def _complete_path(context: click.Context, _parameter: click.Parameter, typed: s
     return safe_to_offer(f"{parent}/{name}" for name in names if name.startswith(start))
 
 
-def path_argument(default: str | None = None) -> Callable[[Command], Command]:
+def path_argument(
+    default: str | None = None, name: str = "path", metavar: str | None = None
+) -> Callable[[Command], Command]:
     """The argument PATH: checked, and completed from the server by the shell."""
 
     def check(context: click.Context, _parameter: click.Parameter, text: str) -> str:
         return text if context.resilient_parsing else checked_path(text)
 
     optional: dict[str, Any] = {} if default is None else {"default": default}
-    return click.argument("path", callback=check, shell_complete=_complete_path, **optional)
+    return click.argument(name, metavar=metavar, callback=check, shell_complete=_complete_path, **optional)

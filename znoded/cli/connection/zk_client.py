@@ -153,7 +153,7 @@ class Connection:
         """Each host and port of `hosts`."""
         return [Address(*each) for each in self._parsed()[0]]
 
-    @property
+    @cached_property
     def chroot(self) -> str:
         """The chroot; empty if there is none."""
         chroot = checked_path(self._parsed()[1] or "/")
@@ -259,6 +259,10 @@ class Connection:
         except (AdminError, click.BadParameter):
             return None
         return self.admin
+
+    def admin_if_znoded(self) -> AdminClient | None:
+        """As `admin_if_found`, once a session is open. It looks for none beside ZooKeeper."""
+        return self.admin_if_found() if any(each.is_znoded for each in self.cluster.sources.values()) else None
 
     def _admin_listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
         yield from self._admin_discovery.listeners(timeout_s, failures)

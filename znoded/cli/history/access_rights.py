@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from kazoo.exceptions import UnimplementedError
 from kazoo.security import ACL, Id
 
 from znoded.cli.connection.zk_client import Connection
 from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import Reader
 from znoded.jute.records import Acl, WhoAmIReply
-from znoded.login_schemes import DIGEST, IP, WORLD, scheme_of
+from znoded.login_schemes import AUTH, DIGEST, IP, WORLD, scheme_of
 from znoded.recipes.connection import send_request
 from znoded.tree.acl import READ, SUPER, Acls, Identity, allowed, digest_id, shown_id
 
@@ -21,7 +22,8 @@ _ANYONE = Id(WORLD.text, "anyone")
 class Rights:
     """Those of one connection."""
 
-    def __init__(self, identities: Sequence[Identity]) -> None:
+    def __init__(self, identities: Sequence[Identity], is_complete: bool = True) -> None:
+        self._is_complete = is_complete
         self._identities = identities
         #: Without ADMIN an ACL is shown without its hashes, so the user's name must do.
         self._matching = [
@@ -33,13 +35,27 @@ class Rights:
     def of(cls, connection: Connection, client: Any) -> Rights:
         """Asks the server."""
         digests = [(DIGEST.name, digest_id(secret.encode())) for of, secret in client.auth_data if of == DIGEST.text]
-        return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != DIGEST.name)])
+        try:
+            return cls([*sorted(digests), *(each for each in who_am_i(connection, client) if each[0] != DIGEST.name)])
+        except UnimplementedError:  # ZooKeeper before 3.7
+            return cls(sorted(digests), is_complete=False)
 
     def missing(self, acl: Sequence[Any], needed: int) -> list[Perm]:
-        """Those of the needed permissions that the ACL does not give."""
+        """Those of the needed permissions that the ACL does not give. In doubt, the server is left to decide."""
+        if not self._is_complete and any(entry.id.scheme not in (DIGEST.text, WORLD.text) for entry in acl):
+            return []
         stored = stored_acl(acl) if needed else ()
         wanted = (Perm.CREATE, Perm.DELETE, Perm.WRITE, Perm.ADMIN)
         return [perm for perm in wanted if perm & needed and not allowed(stored, perm, self._matching)]
+
+    def resolved(self, acl: Sequence[Any]) -> list[Any]:
+        """The ACL as the server would store it, with this caller's logins for the scheme `auth`."""
+        logins = [
+            Id(of.decode(), name.decode(errors="replace")) for of, name in self._identities if scheme_of(of).is_user
+        ]
+        return [
+            ACL(perms, each) for perms, who in acl for each in (logins if logins and who.scheme == AUTH.text else [who])
+        ]
 
     def own_entries(self) -> list[Any]:
         """Entries that let this caller write, also in a later run. Others share an address, so it gets no READ."""

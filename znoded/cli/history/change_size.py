@@ -34,7 +34,7 @@ def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limi
     walk = ((znode.path, znode.stat.data_length) for znode, _ in Walk(tree, root, system=False) if znode.stat)
     sample = dict(islice(walk, BLOCK_CHANGES))
     values_bytes = sum(sample.values())
-    total_bytes = values_bytes + sum(_record_bytes(tree, path) for path in sample)
+    total_bytes = values_bytes + sum(record_bytes(tree, path) for path in sample)
     acl_bytes = _acl_bytes(list(_acls(tree, sample)), total_bytes)
     total_bytes += acl_bytes
     if len(sample) < BLOCK_CHANGES:
@@ -46,7 +46,7 @@ def deletion_bytes(tree: LiveTree, root: str, listener: AdminClient | None, limi
                 return int(report["bytes"] + report["znodes"] * (total_bytes - values_bytes) / len(sample))
     with count_progress("measuring", None) as advance:
         for path, value_bytes in walk:
-            total_bytes += _record_bytes(tree, path) + value_bytes + acl_bytes // len(sample)
+            total_bytes += record_bytes(tree, path) + value_bytes + acl_bytes // len(sample)
             if total_bytes > limit_bytes:
                 break
             advance(1)
@@ -62,12 +62,12 @@ def revert_bytes(tree: LiveTree, writes: Iterable[Write], then: State, now: Stat
             ends = [Znode(znode.path, None)] * 2
         elif action is Action.SET_ACL:
             ends = [ends[0], ends[-1]]
-        total_bytes += sum(_record_bytes(tree, each.path) + len(each.value or b"") for each in ends)
+        total_bytes += sum(record_bytes(tree, each.path) + len(each.value or b"") for each in ends)
         acls.append(ends[0].acl)
     return total_bytes + _acl_bytes(acls, total_bytes)
 
 
-def _record_bytes(tree: LiveTree, path: str) -> int:
+def record_bytes(tree: LiveTree, path: str) -> int:
     """Count a path twice: it is in the record, and in the segment's directory."""
     return RECORD_BYTES + 2 * len(server_path(tree.connection, path).encode())
 

@@ -22,7 +22,7 @@ from znoded.cli.history.access_rights import stored_acl, without_hashes
 from znoded.cli.output import printable
 from znoded.cli.znodes.tree_reader import LiveTree, Znode, child_path, parent_path, server_path
 from znoded.jute.fields import Record
-from znoded.jute.multi import MultiItems, MultiReply, MultiRequest
+from znoded.jute.multi import MULTI_HEADER, MultiItems, MultiReply, MultiRequest
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import (
@@ -106,17 +106,27 @@ class Writer:
         self._step_name = f"znoded-step-{secrets.token_hex(4)}"
         self.done: Counter[Action] = Counter()
 
-    def run(self, writes: Iterable[Write], advance: Callable[[int], None] = lambda _count: None) -> None:
-        """Raises ClickException at the first write that fails."""
+    def run(
+        self,
+        writes: Iterable[Write],
+        advance: Callable[[int], None] = lambda _count: None,
+        limit_bytes: int | None = BATCH_BYTES,
+    ) -> None:
+        """Raises ClickException at the first write that fails. Without a limit, all but ACLs is one transaction."""
         pace = BatchSize(BATCH_WRITES, self._tree.connection.timeout_s)
         pace.size = FIRST_BATCH_WRITES
-        for batch in self._batches(writes, pace):
+        for batch in self._batches(writes, pace, limit_bytes):
             with about(batch[0].znode.path):
                 self._write(batch)
             pace.adjust()
             advance(len(batch))
 
-    def _batches(self, writes: Iterable[Write], pace: BatchSize) -> Iterator[list[Write]]:
+    def request_bytes(self, writes: Iterable[Write]) -> int:
+        """The size of the multi that makes these writes."""
+        operations = (record for write in writes for _, record in self._operations(write))
+        return sum(MULTI_HEADER.size + len(record.encode()) for record in operations) + MULTI_HEADER.size
+
+    def _batches(self, writes: Iterable[Write], pace: BatchSize, limit_bytes: int | None) -> Iterator[list[Write]]:
         """A transaction, or changes of ACLs, which cannot be in one."""
         batch: list[Write] = []
         batch_bytes, chroot_bytes = 0, len(self._tree.connection.chroot.encode())
@@ -125,8 +135,8 @@ class Writer:
             size_bytes = 2 * (chroot_bytes + len(znode.path.encode())) + len(znode.value or b"") + 150
             size_bytes += sum(len(entry.id.id or "") + 20 for entry in znode.acl)
             if batch and (
-                len(batch) >= pace.size
-                or batch_bytes + size_bytes > BATCH_BYTES
+                (len(batch) >= pace.size and (limit_bytes or write.action is Action.SET_ACL))
+                or (limit_bytes and batch_bytes + size_bytes > limit_bytes)
                 or (write.action is Action.SET_ACL) != (batch[0].action is Action.SET_ACL)
                 or (write.action is Action.SET_ACL and any(each.znode.path == znode.path for each in batch))
             ):
@@ -212,6 +222,12 @@ class Writer:
 
     def _set_acls(self, batch: list[Write]) -> None:
         client, answered = self._tree.client, list[tuple[Write, Stat | None]]()
+        # Before 3.8.2, ZooKeeper answers a create in a multi without its Stat.
+        created = self._tree.read([each.path for _, each, _ in batch if each.path not in self._stats])
+        self._stats |= {each.path: each.stat._replace(aversion=0) for each in created if each.stat}
+        for _, each, _ in batch:
+            if each.path not in self._stats:
+                raise ConcurrentChange(each.path)
         requests = [
             client.set_acls_async(each.path, list(each.acl), self._stats[each.path].aversion) for _, each, _ in batch
         ]

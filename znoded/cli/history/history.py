@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterator
 from http import HTTPStatus
 from itertools import islice
@@ -17,10 +16,10 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.history.deletions import PAGE_CHANGES, SUBTREE_TIMEOUT_S, hint_with_deleted
 from znoded.cli.output import (
     Coloured,
-    as_text,
     is_terminal,
     json_option,
     preview,
+    print_diff,
     print_json,
     print_line,
     print_table,
@@ -31,7 +30,7 @@ from znoded.cli.output import (
 from znoded.cli.znodes.tree_reader import PastTree, is_missing, server_path, stat_fields, znode_of
 from znoded.units import counted
 
-_COLOURS = {"created": "green", "deleted": "red", "+": "green", "-": "red"}
+_COLOURS = {"created": "green", "deleted": "red"}
 #: What made a change, where that was no request of a client.
 _CAUSES = {
     "close": "close of session",
@@ -198,13 +197,4 @@ def _print_diff(change: Any) -> None:
         author and f"by {author}",
     )
     print_line("  ".join([f"revision {change['revision']}", *filter(None, parts)]), "bold")
-    for line in islice(
-        difflib.unified_diff(_lines(change["previous"]), _lines(change["current"]), lineterm=""), 2, None
-    ):
-        print_line(line.expandtabs(), _COLOURS.get(line[0], ""))
-
-
-def _lines(version: Any) -> list[str]:
-    value = (version and znode_of("", version).value) or b""
-    text = as_text(value)
-    return value.hex("\n", -32).split("\n") if text is None else text.splitlines()
+    print_diff(*((change[each] and znode_of("", change[each]).value) or b"" for each in ("previous", "current")))

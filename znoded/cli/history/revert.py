@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import posixpath
 import sys
-import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -22,25 +21,25 @@ from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, about
 from znoded.cli.history.access_rights import Rights
 from znoded.cli.history.change_size import revert_bytes
-from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Action, Writer
+from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Writer
 from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.history.history_limit import HistoryLimit
 from znoded.cli.history.moment import FORMS, Moment, MomentType, Point, history_reach, point_of
 from znoded.cli.history.revert_plan import WAY_IN, Difference, Plan, Refusal, State, only_deleted, stat_of
-from znoded.cli.history.revert_text import difference_fields, print_difference, summary
+from znoded.cli.history.revert_text import difference_fields, print_difference, summary, warn_of_stop
+from znoded.cli.history.subtree_change import read_subtree
 from znoded.cli.history.undo_command import UndoNotice, present_revision, print_command, revert_command
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.dump import write_dump
+from znoded.cli.znodes.dump import temporary_dump
 from znoded.cli.znodes.tree_reader import (
-    SYSTEM,
     LiveTree,
     PastTree,
     TreeReader,
-    Walk,
     Znode,
     parent_path,
     path_hint,
+    require_outside_system,
     server_path,
 )
 from znoded.platforms import require_posix
@@ -94,8 +93,7 @@ def revert(
         raise click.UsageError("--identity and --s3-endpoint need --from-backup")
     if as_json and not (yes or dry_run):
         raise click.UsageError("--json needs --yes or --dry-run")
-    if f"{server_path(connection, path)}/".startswith(f"{SYSTEM}/"):
-        raise click.ClickException(f"refusing to revert {SYSTEM}: it belongs to the server")
+    require_outside_system(connection, path, "revert")
     history = connection.admin
     connection.check()
     past = partial(PastTree, connection, history, own_hash=True)
@@ -158,7 +156,7 @@ def revert(
             if deleted_only:
                 top = posixpath.commonpath([*difference.created, *difference.acls, *difference.counters])
                 warn(f"an undo also takes back what others write in {top} from now on")
-            notice.begin("to undo this", top, present, skip_denied)
+            notice.begin("to undo this", top, present, ["--skip-denied"] * skip_denied)
             again = revert_command(connection, history.url, path, [*source, *flags, *counters.options])
             # The history also holds the change that is reverted, which is about as large.
             saved = _save(difference) if backup is None and not limit.has_room(2 * change_bytes) else None
@@ -213,25 +211,14 @@ def _before_the_first_write(history: AdminClient) -> Iterator[None]:
         raise Refusal(reason, way_out) from error
 
 
-def _read(tree: TreeReader, root: str) -> dict[str, Znode]:
-    """All of a subtree; empty if it does not exist."""
-    found: dict[str, Znode] = {}
-    if list(tree.read([root])):
-        with count_progress("reading", None) as advance:
-            for znode, _ in Walk(tree, root, full=True, system=False):
-                found[znode.path] = znode
-                advance(1)
-    return found
-
-
 def _read_again(present: PastTree, live: LiveTree, root: str) -> State:
     """The member at `--admin` may have gone down during the question. The others can finish the job."""
     try:
-        return _read(present, root)
+        return read_subtree(present, root)
     except AdminError as error:
         if error.status:
             raise
-        return _read(live, root)
+        return read_subtree(live, root)
 
 
 def _readable(tree: TreeReader, path: str) -> Iterator[Znode]:
@@ -243,7 +230,7 @@ def _states(
 ) -> tuple[State, State]:
     """Read the old znodes, from `deletions` if given, and the present ones. Missing parents are among the old."""
     if deletions is None:
-        then = _read(target, path)
+        then = read_subtree(target, path)
     else:
         list(target.read([path]))  # fails for a revision that the history does not have
         then = deletions.of_subtree(path)
@@ -252,7 +239,7 @@ def _states(
             if not skip_denied:
                 raise Refusal(reason, f"{WAY_IN}; --skip-denied brings back the others")
             warn(reason)
-    now = _read(present, path)
+    now = read_subtree(present, path)
     while then and not now and path != "/" and not list(present.read([path := parent_path(path)])):
         if (parent := deletions.of_path(path) if deletions else next(_readable(target, path), None)) is None:
             raise Refusal(f"the parent {path} is missing, and this identity may not read what it was", WAY_IN)
@@ -394,14 +381,8 @@ def _write(
         with count_progress("reverting", len(plan)) as advance:
             writer.run(plan, advance)
     except (click.ClickException, KeyboardInterrupt):
-        done = writer.done
-        created, deleted = counted(done[Action.CREATE], "znode"), done[Action.DELETE]
-        values, acls = counted(done[Action.SET_VALUE], "value"), counted(done[Action.SET_ACL], "ACL")
-        warn(f"stopped after creating {created}, deleting {deleted}, and setting {values} and {acls}")
-        if plan.temporary and done:
-            count = counted(len(plan.temporary), "znode")
-            warn(f"until the rest is done, {count} may have a temporary ACL, such as {plan.temporary[0]}")
-        if done and not has_copy:
+        warn_of_stop(plan, writer.done)
+        if writer.done and not has_copy:
             _save(difference)
         if command := again():
             print_command(live.connection, "to do the rest", command)
@@ -417,17 +398,11 @@ def _save(difference: Difference) -> str | None:
     if not paths:
         return None
     root = next(iter(difference.then))
-    name = None
+    old = ((each, path in with_acl) for path, each in difference.then.items() if path in paths)
     try:
-        descriptor, name = tempfile.mkstemp(prefix="znoded-revert-", suffix=".json")
-        with open(descriptor, "w") as file:
-            write_dump(
-                file, root, ((each, path in with_acl) for path, each in difference.then.items() if path in paths)
-            )
+        name = temporary_dump("revert", root, old)
     except OSError as error:
         warn(f"cannot save the old values and ACLs in a temporary file: {error.strerror}")
-        if name:
-            Path(name).unlink(missing_ok=True)
         return None
     warn(f"if this revert cannot be finished, `znoded load --overwrite` takes the old state for {root} from {name}")
     return name

@@ -1,4 +1,4 @@
-"""What `znoded revert` does: the difference between two states of a subtree, and the writes that remove it. No I/O."""
+"""Plans `revert`, `apply`, `cp` and `mv`: the difference between two states, and the writes that remove it. No I/O."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ WAY_IN = "give --auth with an identity that may, or --data-dir to be the superus
 
 
 class Refusal(click.ClickException):
-    """A reason, found before the first write, why the revert cannot be complete."""
+    """A reason, found before the first write, why the change cannot be complete."""
 
     def __init__(self, reason: str, way_out: str = "") -> None:
         super().__init__(printable(f"{reason}; nothing was changed" + (f"; {way_out}" if way_out else "")))
@@ -138,7 +138,7 @@ def _hidden(then: State, now: State) -> Iterator[tuple[str, str]]:
     for path, znode in then.items():
         ends = [znode, *([now[path]] if path in now else [])]
         is_compared = all(each.stat and not each.stat.ephemeral_owner for each in ends)
-        if is_compared and any(map(_hides_hashes, ends)) and (path not in now or _acls_differ(now[path], znode)):
+        if is_compared and any(map(hides_hashes, ends)) and (path not in now or _acls_differ(now[path], znode)):
             yield path, "only the admin permission shows the password hashes of its ACL"
 
 
@@ -155,12 +155,13 @@ def _is_same(now: Znode, then: Znode) -> bool:
     return (stat_of(now).czxid, stat_of(now).ctime) == (stat_of(then).czxid, stat_of(then).ctime)
 
 
-def _hides_hashes(znode: Znode) -> bool:
+def hides_hashes(znode: Znode) -> bool:
+    """Whether its ACL was read without the password hashes."""
     return any(entry.id.id.endswith(":x") for entry in znode.acl if lacks_hash(entry))
 
 
 def _acls_differ(now: Znode, then: Znode) -> bool:
-    if not (_hides_hashes(now) or _hides_hashes(then)):
+    if not (hides_hashes(now) or hides_hashes(then)):
         return set(now.acl) != set(then.acl)
     is_untouched = _is_same(now, then) and stat_of(now).aversion == stat_of(then).aversion
     return not is_untouched or without_hashes(now.acl) != without_hashes(then.acl)

@@ -1,18 +1,33 @@
-"""How `znoded revert` shows a difference."""
+"""Shows a difference, and how much of it was written."""
 
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Callable, Sequence
 
-from znoded.cli.history.revert_plan import Difference
-from znoded.cli.output import PREVIEW_CHARACTERS, Coloured, as_text, is_terminal, preview, print_table, value_fields
+from znoded.cli.history.conditional_writes import Action
+from znoded.cli.history.revert_plan import Difference, Plan
+from znoded.cli.output import (
+    PREVIEW_CHARACTERS,
+    Coloured,
+    as_text,
+    is_terminal,
+    preview,
+    print_diff,
+    print_line,
+    print_table,
+    value_fields,
+    warn,
+)
 from znoded.cli.znodes.acl_text import entry_text
 from znoded.cli.znodes.tree_reader import Znode
 from znoded.units import counted
 
 #: Of each kind of change, on a terminal.
 SHOWN_ROWS = 12
+#: Comparing longer texts can take minutes.
+DIFF_LINES = 5000
 
 
 def print_difference(difference: Difference) -> None:
@@ -38,6 +53,27 @@ def print_difference(difference: Difference) -> None:
         if len(shown) < len(paths):
             rows.append((Coloured(name, colour), f"... and {len(paths) - len(shown)} more", "(a pipe gets all)"))
     print_table((), rows)
+
+
+def print_changed_lines(difference: Difference) -> None:
+    """Print a diff of each changed text that is too long for its row."""
+    for path in difference.values:
+        old, new = values = [state[path].value or b"" for state in (difference.now, difference.then)]
+        is_comparable = all(as_text(each) is not None and each.count(b"\n") <= DIFF_LINES for each in values)
+        is_long = any(len(each) > PREVIEW_CHARACTERS or b"\n" in each[:-1] for each in values)
+        if is_comparable and is_long and old.splitlines() != new.splitlines():
+            print_line(path, "bold")
+            print_diff(old, new)
+
+
+def warn_of_stop(plan: Plan, done: Counter[Action]) -> None:
+    """Say what an interrupted plan has written."""
+    created, deleted = counted(done[Action.CREATE], "znode"), done[Action.DELETE]
+    values, acls = counted(done[Action.SET_VALUE], "value"), counted(done[Action.SET_ACL], "ACL")
+    warn(f"stopped after creating {created}, deleting {deleted}, and setting {values} and {acls}")
+    if plan.temporary and done:
+        count = counted(len(plan.temporary), "znode")
+        warn(f"until the rest is done, {count} may have a temporary ACL, such as {plan.temporary[0]}")
 
 
 def summary(difference: Difference) -> str:

@@ -1,4 +1,4 @@
-"""The `znoded revert` command that undoes a change, as a line to paste into a shell."""
+"""The command that undoes a change, as a line to paste into a shell."""
 
 from __future__ import annotations
 
@@ -28,8 +28,13 @@ def present_revision(connection: Connection, client: Any) -> int:
 
 
 def revert_command(connection: Connection, admin_url: str, path: str, source: Sequence[str]) -> str:
-    """The command with the running one's profile and flags, or without a profile all its options; but no password."""
-    words, defaults = ["znoded", "revert", path, *source], Connection()
+    """The `revert` command for this connection."""
+    return command_line(connection, ["revert", path, *source], admin_url)
+
+
+def command_line(connection: Connection, arguments: Sequence[str], admin_url: str = "") -> str:
+    """A command with the running one's profile and flags, or without a profile all its options; but no password."""
+    words, defaults = ["znoded", *arguments], Connection()
     names = {"profile", *given_flags()} if connection.profile else FLAGS
     for name, flag in FLAGS.items():
         value = getattr(connection, name)
@@ -85,10 +90,10 @@ class UndoNotice:
         if not self._has_room:
             warn(self._warning)
 
-    def begin(self, heading: str, path: str, revision: int, skip_denied: bool) -> None:
+    def begin(self, heading: str, path: str, revision: int, flags: Sequence[str]) -> None:
         """Note the command before a write, and print it if it is new and there is room."""
         self._heading, self._path, self._revision = heading, path, revision
-        self._options = ["--to", str(revision), *["--skip-denied"] * skip_denied]
+        self._options = ["--to", str(revision), *flags]
         previous, self.command = self.command, self._make_command()
         if self._has_room and self.command != previous:
             self._print(self.command)

@@ -6,6 +6,7 @@ import io
 import json
 import os
 import sys
+import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TextIO
@@ -63,6 +64,18 @@ def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]]) ->
         file.write(f"{start}  {json.dumps(_fields(znode, znode.stat, with_acl))}")
         start = ",\n"
     file.write("\n]}\n")
+
+
+def temporary_dump(purpose: str, root: str, znodes: Iterable[tuple[Znode, bool]]) -> str:
+    """Write a dump into a new file that only its owner reads, and return its name. Raises OSError."""
+    descriptor, name = tempfile.mkstemp(prefix=f"znoded-{purpose}-", suffix=".json")
+    try:
+        with open(descriptor, "w") as file:
+            write_dump(file, root, znodes)
+    except OSError as error:
+        os.unlink(name)
+        raise OSError(error.errno, error.strerror, name) from error
+    return name
 
 
 def _fields(znode: Znode, stat: Stat, with_acl: bool) -> dict[str, object]:

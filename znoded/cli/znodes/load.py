@@ -28,14 +28,7 @@ from znoded.units import counted
 #: The name of the random identity that may write below a guarded parent.
 USER = "znoded-load"
 
-
-@click.command()
-@path_argument()
-@click.argument("file", type=click.File("rb"), default="-")
-@click.option("--overwrite", is_flag=True, help="Replace the values and ACLs of znodes that exist.")
-@click.option("--skip-existing", is_flag=True, help="Leave znodes that exist as they are.")
-@click.option("--no-acl", is_flag=True, help="Ignore the ACLs of the dump: new znodes get the open ACL.")
-@click.option(
+sequence_steps_option = click.option(
     "--max-sequence-steps",
     metavar="N",
     type=click.IntRange(0),
@@ -43,6 +36,15 @@ USER = "znoded-load"
     show_default=True,
     help="Leave a sequence counter that is farther behind, with a warning. Each step is two writes.",
 )
+
+
+@click.command()
+@path_argument()
+@click.argument("file", type=click.File("rb"), default="-")
+@click.option("--overwrite", is_flag=True, help="Replace the values and ACLs of znodes that exist.")
+@click.option("--skip-existing", is_flag=True, help="Leave znodes that exist as they are.")
+@click.option("--no-acl", is_flag=True, help="Ignore the ACLs of the dump: new znodes get the open ACL.")
+@sequence_steps_option
 @click.option("-n", "--dry-run", is_flag=True, help="Only check and count.")
 @json_option
 @session_options

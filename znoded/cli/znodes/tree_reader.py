@@ -121,7 +121,7 @@ class PastTree:
             except NoNodeError:
                 continue
             else:
-                if self._walked is not None and f"{path}/".startswith(child_path(self._walked, "")):
+                if self._walked is not None and is_within(path, self._walked):
                     self._fetch_page(self._walked, znode)
                 yield znode
 
@@ -179,6 +179,17 @@ def child_path(parent: str, name: str) -> str:
 def parent_path(path: str) -> str:
     """The path of the parent; empty for the root."""
     return "" if path == "/" else path.rpartition("/")[0] or "/"
+
+
+def is_within(path: str, top: str) -> bool:
+    """Whether a path is `top` or below it."""
+    return f"{path}/".startswith(child_path(top, ""))
+
+
+def require_outside_system(connection: Connection, path: str, verb: str) -> None:
+    """Raise ClickException for a path in the server's own subtree."""
+    if is_within(server_path(connection, path), SYSTEM):
+        raise click.ClickException(f"refusing to {verb} {SYSTEM}: it belongs to the server")
 
 
 def whole_znode(path: str, answer: Any) -> Znode:

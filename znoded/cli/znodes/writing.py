@@ -199,14 +199,14 @@ def rm(
             warn(f"{path}: no such znode{hint}")
         in_batches = 0
         walk = Walk(tree, path, depth=None if recursive else 0, system=False)
-        show_undo = stack.enter_context(deletion_notice(tree, path, walk)) if paths and recursive else lambda: None
+        show_undo = stack.enter_context(deletion_notice(tree, path)) if paths and recursive else lambda _flags: None
         if paths and (recursive or dry_run):
             paths = []
             for znode, names in walk:
                 if znode.path != "/":
                     paths.append(znode.path)
                 if len(names) >= BATCH_CHILDREN and not dry_run:
-                    show_undo()
+                    show_undo(["--skip-denied"] * bool(walk.denied))
                     in_batches += _delete_leaves(tree, znode.path, names)
             paths.reverse()
         if dry_run:
@@ -218,7 +218,7 @@ def rm(
             return 0
         if recursive:
             if paths:
-                show_undo()
+                show_undo(["--skip-denied"] * bool(walk.denied))
             done = write_each(tree, "deleting", paths, client.delete_async, missing_is_done=True, may_repeat=True)
         else:
             done = write_each(

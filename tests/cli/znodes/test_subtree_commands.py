@@ -1,0 +1,111 @@
+"""`find`, `cp`, `mv` and `apply` on znoded."""
+
+import time
+from unittest.mock import patch
+
+import pytest
+
+from tests.cli.running import Znoded, connected
+from tests.cli.znodes.subtree_commands import SubtreeCommands, state, undo, write_files
+from tests.cli.znodes.tree_commands import ANN, disconnected
+from tests.support.server_process import ServerProcess
+from tests.support.waiting import wait_until
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.history import access_rights
+from znoded.cli.history.conditional_writes import multi
+from znoded.cli.znodes import scan
+from znoded.cli.znodes.tree_reader import PastTree
+from znoded.jute.ops import CreateFlags, Op
+from znoded.jute.records import CreateTtlRequest
+from znoded.recipes.connection import send_request
+from znoded.tree.acl import OPEN_ACL
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with ServerProcess(tmp_path_factory.mktemp("subtrees"), "client.drain_ms = 0") as process:
+        yield process
+
+
+class TestOnZnoded(SubtreeCommands):
+    @pytest.fixture
+    def hosts(self, server):
+        return server.address
+
+    def test_find_reads_narrow_trees_in_batches_and_goes_on_after_a_lost_connection(self, znoded, client):
+        with client.transaction() as transaction:
+            for number in range(300):
+                transaction.create(f"/{number}")
+                transaction.create(f"/{number}/leaf")
+        sent = []
+
+        def send(own, *request):
+            sent.append(request)
+            if len(sent) != 10:
+                return send_request(own, *request)
+            with disconnected(own):
+                return send_request(own, *request)
+
+        with patch.object(scan, "send_request", send):
+            assert len(znoded.ok("find", "--empty", "--timeout", 600).split()) == 300
+        assert len(sent) < 40
+
+    def test_a_lock_that_was_just_used_is_not_old(self, znoded, client):
+        client.create("/busy")
+        created_s = client.create("/idle", include_data=True)[1].created
+        wait_until(lambda: time.time() > created_s + 3)
+        client.delete(client.create("/busy/holder"))
+        done = znoded("find", "--empty", "--older-than", "3s", "--delete")
+        assert done.out == "/idle\n"
+        undo(znoded, done.err.splitlines()[1])
+        assert client.exists("/idle")
+
+    def test_a_copy_keeps_a_time_to_live(self, znoded, chrooted, client):
+        connection = Connection(chrooted)
+        request = CreateTtlRequest(f"{client.chroot}/a".encode(), b"", OPEN_ACL, CreateFlags.PERSISTENT_WITH_TTL, 10**7)
+        multi(connection, client, ((Op.CREATE_TTL, request),))
+        znoded.ok("cp", "/a", "/b")
+        znoded.ok("mv", "/a", "/c")
+        assert [each.kind for each in PastTree(connection, connection.admin, None).read(["/b", "/c"])] == [10**7] * 2
+
+    def test_an_identity_that_only_the_client_port_gets(self, znoded, client, original):
+        znoded.ok("mv", "/a", "/b", "--add-auth", "digest:ann:pw")
+        assert state(client, "/b") == original
+
+    def test_a_server_that_lacks_the_newer_requests(self, znoded, client, original):
+        def send(own, op, *rest):
+            return send_request(own, 999 if op in (Op.MULTI_READ, Op.WHO_AM_I) else op, *rest)
+
+        with patch.object(scan, "send_request", send), patch.object(access_rights, "send_request", send):
+            assert znoded("find", "/a").out == "/a\n/a/binary\n"
+            znoded.ok("mv", "/a", "/b", *ANN)
+        assert state(client, "/b") == original
+
+
+def test_the_servers_own_subtree_is_not_written(server, tmp_path):
+    znoded = Znoded(server.address)
+    znoded.ok("create", "/mine")
+    for command in (
+        ("find", "/zookeeper", "--delete"),
+        ("cp", "/mine", "/zookeeper/x"),
+        ("mv", "/zookeeper/quota", "/x"),
+        ("apply", "/", write_files(tmp_path, {"zookeeper/x": b""})),
+    ):
+        assert "belongs to the server" in znoded.fails(*command)
+    assert znoded("find", "--name", "quota", "--delete").out == ""
+    assert znoded("find", "--name", "quota").out == "/zookeeper/quota\n"
+
+
+def test_a_server_with_low_limits(tmp_path):
+    toml = "client.drain_ms = 0\nlimits.frame_bytes = 50000\nlimits.multi_read_bytes = 65536\nhistory.bytes = 1048576"
+    source = write_files(tmp_path / "source", {str(number): b"a" * 40_000 for number in range(20)})
+    with ServerProcess(tmp_path, toml) as server, connected(server.address) as client:
+        znoded = Znoded(server.address)
+        assert not znoded.json("apply", "/a", source)["atomic"]
+        assert len(znoded.json("find", "/a", "--value", "a")["paths"]) == 20
+        assert "too large for one multi" in znoded.fails("mv", "/a", "/b")
+        was = state(client, "/a")
+        write_files(source, {str(number): b"b" * 40_000 for number in range(20)})
+        with patch("tempfile.tempdir", str(tmp_path)):
+            undo(znoded, znoded.json("apply", "/a", source)["undo"])
+        assert state(client, "/a") == was

@@ -1,0 +1,164 @@
+"""`znoded cp` and `mv`."""
+
+from __future__ import annotations
+
+import click
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+from znoded.cli.connection.options import path_argument, session_options
+from znoded.cli.connection.zk_client import Connection, failure
+from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST
+from znoded.cli.history.revert_plan import WAY_IN, Difference, Refusal, State, hides_hashes, stat_of
+from znoded.cli.history.revert_text import print_difference
+from znoded.cli.history.subtree_change import Change, Present, keep_near_counters
+from znoded.cli.output import json_option, print_json, stacked, warn
+from znoded.cli.znodes.load import sequence_steps_option
+from znoded.cli.znodes.tree_reader import Znode, about_typed, is_within, require_outside_system
+from znoded.units import counted
+
+_BY_COPY = "`znoded cp -r` and then `znoded rm -r` move it in several steps"
+
+_shared_options = stacked(
+    path_argument(name="source", metavar="FROM"),
+    path_argument(name="target", metavar="TO"),
+    click.option("--overwrite", is_flag=True, help="Replace the znodes that exist. Other children of TO stay."),
+    click.option("-n", "--dry-run", is_flag=True, help="Only show the changes."),
+    json_option,
+    session_options,
+)
+
+
+@click.command()
+@click.option("-r", "--recursive", is_flag=True, help="Copy the whole subtree, but for its ephemerals.")
+@click.option("--skip-denied", is_flag=True, help="Leave out what cannot be read, instead of refusing.")
+@sequence_steps_option
+@_shared_options
+def cp(
+    connection: Connection,
+    source: str,
+    target: str,
+    recursive: bool,
+    skip_denied: bool,
+    max_sequence_steps: int,
+    overwrite: bool,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Copy a znode or a subtree, with values and ACLs. TO is the path of the copy, not of its parent."""
+    if source == target or (recursive and (is_within(target, source) or is_within(source, target))):
+        raise Refusal(f"{source} and {target} overlap", "use `znoded dump` and `znoded load`")
+    with connection.open(writes=not dry_run) as client:
+        present, depth, undo = Present(connection, client), None if recursive else 0, None
+        originals, denied = _read_source(present, source, depth)
+        if denied and (not skip_denied or source in denied):
+            way_out = WAY_IN if source in denied else f"{WAY_IN}; --skip-denied copies the others"
+            raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", way_out)
+        if stat_of(originals[source]).ephemeral_owner:
+            raise Refusal(f"{source} is ephemeral", "`znoded get` and `znoded create` copy its value")
+        existing = present.read(target, depth)
+        copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
+        parents, above = present.parents(target)
+        difference = Difference(parents | copies, replaced, skip_denied=skip_denied)
+        if recursive:
+            keep_near_counters(difference, max_sequence_steps)
+        elif stat_of(originals[source]).num_children:
+            warn(f"the children of {source} are not copied; -r copies them")
+        change = Change(present, difference, target, above)
+        if skipped := len(originals) - len(copies):
+            warn(f"{counted(skipped, 'ephemeral znode')} left out")
+        for path, reason in difference.left.items():
+            warn(f"{path} is left as it is: {reason}")
+        if not dry_run:
+            undo = change.print_undo(existing) if replaced else None
+            change.write("copying", "to do the rest, repeat the command with --overwrite")
+    denied += difference.left
+    _report(difference, dry_run, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped, denied=denied, undo=undo)
+
+
+@click.command()
+@click.option("--allow-sequence-reuse", is_flag=True, help="Do not keep sequence counters, so their numbers repeat.")
+@_shared_options
+def mv(
+    connection: Connection,
+    source: str,
+    target: str,
+    allow_sequence_reuse: bool,
+    overwrite: bool,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Move a subtree in one transaction, with values and ACLs. TO is its new path, not its new parent."""
+    if is_within(target, source) or is_within(source, target):
+        raise Refusal(f"{source} and {target} overlap", "TO is the whole new path, and lies outside FROM")
+    require_outside_system(connection, source, "move")
+    with connection.open(writes=not dry_run) as client:
+        present = Present(connection, client)
+        originals, denied = _read_source(present, source, None)
+        if denied:
+            raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", WAY_IN)
+        for path, znode in originals.items():
+            if stat_of(znode).ephemeral_owner:
+                raise Refusal(f"{path} is ephemeral, and belongs to its session", "stop its client first")
+        copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
+        # Without its kind, a container that vanishes meanwhile is a conflict, as any other znode is.
+        now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
+        difference = Difference(present.parents(target)[0] | copies, now, skip_denied=True)
+        for path, reason in difference.left.items():
+            raise Refusal(f"{path}: {reason}", WAY_IN)
+        if not allow_sequence_reuse:
+            difference.keep_counters({}, SEQUENCE_STEPS_MOST)
+        steps = sum(wanted - reached for reached, wanted in difference.counters.values())
+        if steps > SEQUENCE_STEPS_MOST or not (change := Change(present, difference, target, None)).fits:
+            counters = f"; --allow-sequence-reuse saves {counted(steps, 'step')} of sequence counters" if steps else ""
+            raise Refusal(f"{source} is too large for one multi", _BY_COPY + counters)
+        for path in (*difference.acls, *change.plan.temporary):
+            raise Refusal(f"the ACL of {path} would have to be set, which a multi cannot do", _BY_COPY)
+        if not dry_run:
+            change.write("moving", f"check {source} and {target}")
+    _report(difference, dry_run, as_json, deleted=len(difference.deleted), atomic=True)
+
+
+def _read_source(present: Present, root: str, depth: int | None) -> tuple[dict[str, Znode], list[str]]:
+    """Return the znodes that can be copied whole, and the tops of the other subtrees, which it names."""
+    with about_typed(present.live, root):
+        if not (found := present.read(root, depth)):
+            raise NoNodeError
+    whole, denied = dict[str, Znode](), list[str]()
+    for path, znode in found.items():
+        if denied and is_within(path, denied[-1]):
+            continue
+        if znode.stat is None:
+            warn(failure(path, NoAuthError()).message)
+            denied.append(path)
+        elif hides_hashes(znode) and not znode.stat.ephemeral_owner:
+            warn(f"{path}: only the admin permission shows the password hashes of its ACL")
+            denied.append(path)
+        else:
+            whole[path] = znode
+    return whole, denied
+
+
+def _copies(
+    connection: Connection, originals: State, source: str, target: str, existing: State, overwrite: bool
+) -> tuple[dict[str, Znode], dict[str, Znode]]:
+    """Return the persistent znodes under their new paths, and those of the `existing` ones that they replace."""
+    require_outside_system(connection, target, "write to")
+    if existing and not existing[target].stat:
+        raise failure(target, NoAuthError())
+    if existing and not overwrite:
+        raise Refusal(f"{target} exists already", "give the whole new path, or --overwrite")
+    moved = (each._replace(path=target + path[len(source) :]) for path, each in originals.items())
+    copies = {each.path: each for each in moved if not stat_of(each).ephemeral_owner}
+    replaced = {path: znode for path, znode in existing.items() if path in copies}
+    for path, znode in replaced.items():
+        if znode.stat and znode.stat.ephemeral_owner:
+            raise Refusal(f"{path} is ephemeral, and cannot be overwritten", "stop its client first")
+    return copies, replaced
+
+
+def _report(difference: Difference, is_dry_run: bool, as_json: bool, **fields: object) -> None:
+    if as_json:
+        overwritten = len({*difference.values, *difference.acls})
+        print_json({"created": len(difference.created), "overwritten": overwritten, **fields, "dry_run": is_dry_run})
+    elif is_dry_run:
+        print_difference(difference)

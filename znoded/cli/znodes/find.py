@@ -1,0 +1,175 @@
+"""`znoded find`: lists or deletes the znodes of a subtree that pass some tests."""
+
+from __future__ import annotations
+
+import fnmatch
+import posixpath
+import re
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+
+import click
+from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError
+
+from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection.options import path_argument, session_options
+from znoded.cli.connection.repeats import MAX_REPEATS, wait_for_reconnect
+from znoded.cli.connection.zk_client import CONNECTION_LOST, WINDOW, Connection, about, failure
+from znoded.cli.history.change_size import record_bytes
+from znoded.cli.history.deletion_notice import deletion_notice
+from znoded.cli.history.undo_command import present_revision
+from znoded.cli.output import json_option, print_json, print_line, warn
+from znoded.cli.progress import count_progress
+from znoded.cli.znodes.scan import Scan
+from znoded.cli.znodes.tree_reader import SYSTEM, LiveTree, about_typed, require_outside_system
+from znoded.jute.records import GetDataReply
+from znoded.jute.stat import Stat
+from znoded.units import DURATION_FORM, counted, duration_ms
+
+Test = Callable[[GetDataReply], object]
+
+
+def _regex(text: str) -> re.Pattern[str]:
+    try:
+        return re.compile(text, re.MULTILINE)
+    except (re.error, OverflowError, RecursionError) as error:
+        raise click.BadParameter(f"not a regular expression: {error}") from error
+
+
+def _age_ms(text: str) -> int:
+    """A plain number is refused: it means days to those who know find(1), and seconds in our other options."""
+    if (age_ms := duration_ms(text)) is None:
+        raise click.BadParameter(f"{text!r} is not {DURATION_FORM}")
+    return age_ms
+
+
+@click.command()
+@path_argument("/")
+@click.option("--name", metavar="GLOB", default="*", help="The last part of the path matches, such as 'lock-*'.")
+@click.option("--value", metavar="REGEX", type=_regex, help="The value contains a match.")
+@click.option("--ephemeral", is_flag=True, help="It belongs to a session.")
+@click.option("--empty", is_flag=True, help="It has neither a value nor children.")
+@click.option("--older-than", "age_ms", metavar="AGE", type=_age_ms, help="It was last written before, such as 7d.")
+@click.option("--delete", is_flag=True, help="Delete the matches without children; ephemerals only with --ephemeral.")
+@json_option
+@session_options
+def find(
+    connection: Connection,
+    path: str,
+    name: str,
+    value: re.Pattern[str] | None,
+    ephemeral: bool,
+    empty: bool,
+    age_ms: int | None,
+    delete: bool,
+    as_json: bool,
+) -> int:
+    """Find znodes by name, value, kind or age. It prints the paths in a subtree that pass all given tests."""
+    if "/" in name:
+        raise click.UsageError("--name is matched against the last part of a path, which has no slash")
+    if delete:
+        require_outside_system(connection, path, "delete in")
+    with connection.open(writes=delete) as client, about_typed(tree := LiveTree(connection, client), path):
+        tests: list[Test] = [] if age_ms is None else [_age_test(connection, age_ms)]
+        if ephemeral:
+            tests.append(lambda data: data.stat.ephemeral_owner)
+        if empty:
+            tests.append(lambda data: not (data.data or data.stat.num_children))
+        if value:
+            tests.append(lambda data: value.search((data.data or b"").decode(errors="surrogateescape")))
+        if delete and path == "/" and name == "*" and not tests:
+            raise click.UsageError("--delete in / needs a test, such as --empty")
+        matches, read_count, denied = _search(tree, path, name, tests, delete)
+        deleted, refused = list[str](), list[str]()
+        leaves = {
+            each: stat
+            for each, stat in matches.items()
+            if delete and stat and each != "/" and not stat.num_children and (ephemeral or not stat.ephemeral_owner)
+        }
+        for each in _delete(tree, leaves, refused, has_denied=bool(denied)) if delete else matches:
+            if delete:
+                deleted.append(each)
+            if not as_json:
+                print_line(each)
+        for each in (*denied, *refused):
+            warn(connection.explained(client, failure(each, NoAuthError())).message)
+    if as_json:
+        outcome = {"deleted": deleted, "refused": refused} if delete else {}
+        print_json({"paths": list(matches), "read": read_count, "denied": denied, **outcome})
+    if delete and (kept := len(matches) - len(deleted) - len(refused)):
+        warn(f"kept {counted(kept, 'znode')}: with children, changed meanwhile, or ephemeral without --ephemeral")
+    if denied:
+        warn(f"{counted(len(denied), 'znode')} could not be read, and nothing below was searched")
+    return int(bool(denied or refused))
+
+
+def _age_test(connection: Connection, age_ms: int) -> Test:
+    """Test the time of the value. Only znoded's history tells when a znode lost its last child, as a busy lock does."""
+    time_ms, revision = time.time() * 1000 - age_ms, float("inf")
+    if admin := connection.admin_if_znoded():
+        with suppress(AdminError):
+            then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")
+            time_ms, revision = then["time_ms"], then["revision"] or then["oldest_revision"]
+    return lambda data: data.stat.mtime < time_ms and (data.stat.num_children or data.stat.pzxid <= revision)
+
+
+def _search(
+    tree: LiveTree, root: str, glob: str, tests: list[Test], will_delete: bool
+) -> tuple[dict[str, Stat | None], int, list[str]]:
+    """Return the matches in the order of `znoded tree`, the number of znodes read, and the denied paths."""
+    pattern, needs_data = re.compile(fnmatch.translate(glob)), will_delete or bool(tests)
+
+    def has_name(path: str) -> bool:
+        return bool(pattern.match(path.rpartition("/")[2]))
+
+    left_out = SYSTEM if will_delete and not tree.connection.chroot else ""
+    scan, matches, count = Scan(tree, root, lambda path: needs_data and has_name(path), left_out), {}, 0
+    with count_progress("searching", None) as advance:
+        for path, data in scan:
+            if has_name(path) if data is None else all(test(data) for test in tests):
+                matches[path] = None if data is None else data.stat
+            count += 1
+            advance(1)
+    return dict(sorted(matches.items(), key=lambda each: each[0].replace("/", "\0"))), count, sorted(scan.denied)
+
+
+def _delete(tree: LiveTree, leaves: Mapping[str, Stat], refused: list[str], has_denied: bool) -> Iterator[str]:
+    """Delete the znodes that still have their Stat, and yield their paths. Those that an ACL keeps join `refused`."""
+    if not (paths := list(leaves)):
+        return
+    size_bytes = sum(record_bytes(tree, path) + stat.data_length for path, stat in leaves.items())
+    with deletion_notice(tree, posixpath.commonpath(paths), size_bytes) as show_undo:
+        if not all(stat.ephemeral_owner for stat in leaves.values()):
+            show_undo(["--deleted-only", *["--skip-denied"] * has_denied])
+        with count_progress("deleting", len(paths)) as advance:
+            for start in range(0, len(paths), WINDOW):
+                with about(paths[start]):
+                    yield from _delete_batch(
+                        tree, {each: leaves[each] for each in paths[start : start + WINDOW]}, refused
+                    )
+                advance(WINDOW)
+
+
+def _delete_batch(tree: LiveTree, left: dict[str, Stat], refused: list[str]) -> Iterator[str]:
+    """A version does not show that a znode was created again or had a child, so each attempt compares the Stats."""
+    connection, client = tree.connection, tree.client
+    for repeats_left in reversed(range(MAX_REPEATS)):
+        present_revision(connection, client)  # a follower may be behind
+        found = {znode.path: znode.stat for znode in tree.read(left)}
+        yield from (path for path in left if path not in found)
+        left = {path: stat for path, stat in left.items() if found.get(path) == stat}
+        try:
+            for path, request in [(path, client.delete_async(path, stat.version)) for path, stat in left.items()]:
+                try:
+                    with suppress(BadVersionError, NotEmptyError, NoNodeError):
+                        connection.result(request)
+                        yield path
+                except NoAuthError:
+                    refused.append(path)
+                del left[path]
+            return
+        except CONNECTION_LOST:
+            if not repeats_left:
+                raise
+            wait_for_reconnect(connection, client)
