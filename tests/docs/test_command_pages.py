@@ -28,6 +28,10 @@ def test_command_line(cell, tmp_path, monkeypatch):
     places = {"/var/lib/znoded/data": cell[0].data_dir, "app.json": tmp_path / "app.json"}
     assert page.run("znoded ls", places).endswith("green")
     assert "/scratch/a/b\n/scratch/a\n/scratch\n" in page.run("znoded rm", places)
+    assert page.run("znoded find", places) == "/app/config/colour\n"
+    page.run("znoded mv", places)
+    assert znoded.ok("get", "/trial/settings/colour") == "green"
+    assert "in one transaction" in page.run("znoded apply", {"shop-config": tmp_path / "shop"})
     assert "world:anyone:r\n" in page.run("znoded acl", places)
     assert page.run("--diff", places).endswith("blue")
     assert "\tgreen -> blue\n" in page.run("znoded revert", places)

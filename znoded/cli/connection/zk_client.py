@@ -198,6 +198,11 @@ class Connection:
             cluster.add(f"--data-dir {self.token_dir}", token_owner(self.token_dir))
         return cluster
 
+    @property
+    def is_znoded(self) -> bool:
+        """Whether a server has shown that it is no ZooKeeper. They are asked when a session is opened."""
+        return any(each.is_znoded for each in self.cluster.sources.values())
+
     def ask_cluster_id(self) -> str:
         """The cluster's id; empty if no server shows one soon."""
         if self.named_by is not NamedBy.ADMIN:
@@ -259,10 +264,6 @@ class Connection:
         except (AdminError, click.BadParameter):
             return None
         return self.admin
-
-    def admin_if_znoded(self) -> AdminClient | None:
-        """As `admin_if_found`, once a session is open. It looks for none beside ZooKeeper."""
-        return self.admin_if_found() if any(each.is_znoded for each in self.cluster.sources.values()) else None
 
     def _admin_listeners(self, timeout_s: float, failures: list[AdminError]) -> Iterator[tuple[Listener, str]]:
         yield from self._admin_discovery.listeners(timeout_s, failures)

@@ -104,6 +104,8 @@ class Writer:
         self._own_acls: set[str] = set()
         self._swept: set[str] = set()
         self._step_name = f"znoded-step-{secrets.token_hex(4)}"
+        # In a multi, ZooKeeper 3.4 refuses create2, and later versions may answer it without the Stat.
+        self._create_op = Op.CREATE2 if tree.connection.is_znoded else Op.CREATE
         self.done: Counter[Action] = Counter()
 
     def run(
@@ -218,11 +220,10 @@ class Writer:
             ]
         if znode.kind is not None:
             return [(Op.CREATE_CONTAINER, CreateRequest(path, znode.value, acl, CreateFlags.CONTAINER))]
-        return [(Op.CREATE2, CreateRequest(path, znode.value, acl, CreateFlags.PERSISTENT))]
+        return [(self._create_op, CreateRequest(path, znode.value, acl, CreateFlags.PERSISTENT))]
 
     def _set_acls(self, batch: list[Write]) -> None:
         client, answered = self._tree.client, list[tuple[Write, Stat | None]]()
-        # Before 3.8.2, ZooKeeper answers a create in a multi without its Stat.
         created = self._tree.read([each.path for _, each, _ in batch if each.path not in self._stats])
         self._stats |= {each.path: each.stat._replace(aversion=0) for each in created if each.stat}
         for _, each, _ in batch:

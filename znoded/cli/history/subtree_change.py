@@ -65,7 +65,7 @@ class Present:
         self.rights = Rights.of(connection, client)
         self.revision = present_revision(connection, client)
         #: None once the history has failed to serve a read.
-        self.history = connection.admin_if_znoded()
+        self.history = connection.admin_if_found() if connection.is_znoded else None
 
     def read(self, root: str, depth: int | None = None) -> dict[str, Znode]:
         """Return a subtree; empty if it does not exist."""
@@ -111,6 +111,8 @@ class Change:
         self._present, self._live = present, present.live
         self._difference = difference
         self.plan = Plan(difference, present.rights, root, above)
+        if self.plan.temporary and not present.rights.own_entries():  # ZooKeeper before 3.7 names no identities
+            raise Refusal(f"{self.plan.temporary[0]} needs a temporary ACL", "give --auth with any digest login")
         self._writer = Writer(self._live, {path: stat_of(znode) for path, znode in difference.now.items()})
         writes = [each for each in self.plan if each.action is not Action.SET_ACL]
         self.fits = (size_bytes := self._writer.request_bytes(writes)) <= MULTI_BYTES and self._server_takes(size_bytes)

@@ -107,7 +107,7 @@ def find(
 def _age_test(connection: Connection, age_ms: int) -> Test:
     """Test the time of the value. Only znoded's history tells when a znode lost its last child, as a busy lock does."""
     time_ms, revision = time.time() * 1000 - age_ms, float("inf")
-    if admin := connection.admin_if_znoded():
+    if connection.is_znoded and (admin := connection.admin_if_found()):
         with suppress(AdminError):
             then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")
             time_ms, revision = then["time_ms"], then["revision"] or then["oldest_revision"]
