@@ -15,7 +15,7 @@ from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmpty
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS, wait_for_reconnect
-from znoded.cli.connection.zk_client import CONNECTION_LOST, WINDOW, Connection, about, failure
+from znoded.cli.connection.zk_client import CONNECTION_LOST, WINDOW, Connection, failure
 from znoded.cli.history.change_size import record_bytes
 from znoded.cli.history.deletion_notice import deletion_notice
 from znoded.cli.history.undo_command import present_revision
@@ -87,11 +87,12 @@ def find(
             for each, stat in matches.items()
             if delete and stat and each != "/" and not stat.num_children and (ephemeral or not stat.ephemeral_owner)
         }
-        for each in _delete(tree, leaves, refused, has_denied=bool(denied)) if delete else matches:
-            if delete:
-                deleted.append(each)
+        try:
+            deleted.extend(_delete(tree, leaves, refused, has_denied=bool(denied)))
+        finally:  # an interrupted run tells what it has deleted
             if not as_json:
-                print_line(each)
+                for each in deleted if delete else matches:
+                    print_line(each)
         for each in (*denied, *refused):
             warn(connection.explained(client, failure(each, NoAuthError())).message)
     if as_json:
@@ -144,11 +145,9 @@ def _delete(tree: LiveTree, leaves: Mapping[str, Stat], refused: list[str], has_
             show_undo(["--deleted-only", *["--skip-denied"] * has_denied])
         with count_progress("deleting", len(paths)) as advance:
             for start in range(0, len(paths), WINDOW):
-                with about(paths[start]):
-                    yield from _delete_batch(
-                        tree, {each: leaves[each] for each in paths[start : start + WINDOW]}, refused
-                    )
-                advance(WINDOW)
+                batch = {each: leaves[each] for each in paths[start : start + WINDOW]}
+                yield from _delete_batch(tree, batch, refused)
+                advance(len(batch))
 
 
 def _delete_batch(tree: LiveTree, left: dict[str, Stat], refused: list[str]) -> Iterator[str]:
