@@ -103,6 +103,7 @@ class Deployment(ExitStack):
         lines = [
             own,
             "client.drain_ms = 0",
+            "admin.edit = true",
             'auth.sasl_users.app = "secret"',
             f'admin.tls = {{{certificate}, client_ca = "{home}/both.crt", {optional}}}',
         ]
@@ -179,6 +180,8 @@ def may_call(protection, kind, caller, method, path):
         return True
     if is_foreign_token:
         return False
+    if path == "/ui/api/txn":  # being an operator is not enough
+        return caller in clients
     is_for_operators = path in DOWNLOADS if method == "GET" else path not in ("/backup", "/znode/counters")
     return caller in OPERATORS or (caller in clients and not is_for_operators)
 

@@ -8,8 +8,9 @@ import subprocess
 import threading
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from kazoo.client import KazooClient
@@ -17,8 +18,9 @@ from kazoo.security import make_acl, make_digest_acl
 
 from tests.proxy.cells.tier import Tier
 from tests.support.cluster_processes import CellProcesses
+from tests.support.pki import Pki
 from tests.support.proxy_process import ProxyProcess
-from tests.support.server_process import ServerProcess
+from tests.support.server_process import ServerProcess, free_port
 from tests.tenants.harness import identity
 from znoded.admin.changes import MAX_LISTED
 from znoded.recipes import FencedLock
@@ -78,7 +80,7 @@ def url(server: ServerProcess, place: str = "") -> str:
 
 
 def sign_in(page, user: str, password: str) -> None:
-    page.get_by_role("button", name="Sign in").click()
+    page.get_by_role("button", name="Sign in").last.click()
     page.get_by_label("User").fill(user)
     page.get_by_label("Password").fill(password)
     page.keyboard.press("Enter")
@@ -445,3 +447,226 @@ def test_a_proxy_with_several_cells_has_a_page_for_each(page, expect, tmp_path):
         expect(page.locator("tbody").first).to_contain_text("not served")
         page.get_by_role("link", name="Tenants").click()
         expect(page.locator("main")).to_contain_text("billing")
+
+
+# ---- edits
+
+EDIT = "[admin]\nedit = true\n"
+
+
+@pytest.fixture(scope="module")
+def editable(browser, tmp_path_factory):
+    """A server that lets the page edit, and has no HTTP API."""
+    with ServerProcess(tmp_path_factory.mktemp("edit"), EDIT) as server:
+        yield server
+
+
+@pytest.fixture
+def other(editable):
+    with connected(editable.address) as client:
+        yield client
+
+
+def press(page, *names: str) -> None:
+    for name in names:
+        page.get_by_role("button", name=name, exact=True).last.click()
+
+
+def save(page) -> None:
+    press(page, "Review", "Save")
+    page.locator(".editor").wait_for(state="detached")
+
+
+def edit(page, address: str, text: str) -> None:
+    page.goto(address)
+    press(page, "Edit")
+    page.locator("textarea").fill(text)
+
+
+def test_a_default_install_offers_no_edit(page, expect, server):
+    page.goto(url(server, "tree/zookeeper"))
+    expect(page.locator("#about")).to_contain_text("read-only")
+    expect(page.locator("main")).to_contain_text("world:anyone")
+    expect(page.locator("main").get_by_role("button")).to_have_count(0)
+
+
+def test_hostile_text_is_created_and_a_delete_checks_the_version(page, expect, editable, other):
+    other.create("/made", acl=[make_acl("world", "anyone", read=True, write=True, create=True, delete=True)])
+    page.goto(url(editable, "tree/made"))
+    press(page, "New child")
+    page.get_by_label("Name").fill(MARKUP)
+    page.locator("textarea").fill(text := f"</textarea>{MARKUP}\u202e")
+    page.get_by_role("button", name="Review").dblclick()
+    expect(page.locator(".added")).to_have_text(f"+ </textarea>{MARKUP}⟨U+202E⟩")
+    assert (page.locator("dialog img").count(), other.get_children("/made")) == (0, [])
+    press(page, "Save")
+    expect(page.locator("pre.value")).to_have_text(text)
+    assert other.get(path := f"/made/{MARKUP}")[0] == text.encode()
+    assert other.get_acls(path)[0] == other.get_acls("/made")[0]
+    press(page, "Delete")
+    other.set(path, b"newer")
+    press(page, "Delete")
+    expect(page.locator(".editor")).to_contain_text("- newerConflict")
+    press(page, "Delete")
+    expect(page).to_have_url(url(editable, "tree/made"))
+    assert other.get_children("/made") == []
+
+
+def test_the_text_survives_refreshes_and_each_kind_of_conflict(page, expect, editable, other):
+    def conflicts(what):
+        press(page, "Review", "Save")
+        expect(page.locator(".editor")).to_contain_text(f"Conflict: the znode was {what} meanwhile")
+        expect(page.locator("textarea")).to_have_value("mine")
+
+    other.create("/contested", b"old")
+    edit(page, url(editable, "tree/contested"), "mine")
+    page.keyboard.press("Escape")
+    other.delete("/contested")
+    other.create("/contested", b"old")
+    conflicts("deleted and created again")
+    other.set("/contested", b"theirs")
+    expect(page.locator("pre.value")).to_have_text("theirs")
+    conflicts("changed")
+    expect(page.locator(".added")).to_have_text("+ theirs")
+    assert other.get("/contested")[0] == b"theirs"
+    other.delete("/contested")
+    conflicts("deleted")
+    save(page)
+    assert other.get("/contested")[0] == b"mine"
+
+
+def test_a_refused_write_succeeds_after_a_sign_in_and_sessions_show_logins(page, expect, editable, other):
+    other.add_auth("digest", "<b>ann:pw")
+    other.add_auth("digest", "only-a-secret")
+    other.create("/guarded", acl=[make_acl("world", "anyone", read=True), make_digest_acl("<b>ann", "pw", all=True)])
+    edit(page, url(editable, "tree/guarded"), "new")
+    press(page, "Review", "Save")
+    expect(page.locator(".editor")).to_contain_text("Refused: permission denied")
+    sign_in(page, "<b>ann", "pw")
+    expect(page.locator("#identity")).to_have_text("Sign out digest:<b>ann")
+    press(page, "Save")
+    expect(page.locator("pre.value")).to_have_text("new")
+    page.goto(url(editable, "sessions"))
+    expect(logins := page.locator("td[data-label=Identities]")).to_have_text(["shown to operators"])
+    page.locator("#identity").click()
+    sign_in_as_operator(page, editable)
+    expect(logins).to_have_text(["digest:<b>ann; digest"])
+    page.get_by_role("link", name="Show 1 internal session").click()
+    expect(logins).to_have_count(2)
+
+
+VALUES = {
+    "binary": (bytes(range(256)), " 21"),
+    "crlf": (b"\xef\xbb\xbfa\r\nb\r\n", "!"),
+    "mixed": (b"a\r\nb\nc\r", " 21"),
+    "json": (b'\n{"a":1.0,  "b":12345678901234567890}', "!"),
+    "null": (None, "!"),
+    "large": ((b"x" * 99 + b"\n") * 10_480, "!"),
+}
+
+
+@pytest.mark.parametrize("name", VALUES)
+def test_an_edit_changes_no_other_byte(page, expect, editable, other, name):
+    value, typed = VALUES[name]
+    other.create(f"/{name}", value)
+    page.goto(url(editable, f"tree/{name}"))
+    press(page, "Edit", "Review")
+    expect(page.locator(".editor [role=alert]")).to_contain_text("Nothing to save")
+    if typed != "!":
+        page.get_by_label("Format").select_option("Text")
+        expect(page.locator(".editor [role=alert]")).to_contain_text("would change these bytes")
+    page.locator("textarea").press("Control+End")
+    page.keyboard.type(typed)
+    save(page)
+    assert other.get(f"/{name}")[0] == (value or b"") + b"!"
+
+
+class ForeignPage(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n<body>another site")
+
+
+POST_IN_EVERY_WAY = """async (url) => {
+  const body = JSON.stringify({ then: [{ op: "create", key: "/forged", text: "" }] });
+  for (const mode of ["cors", "no-cors"]) for (const type of ["application/json", "text/plain"]) {
+    const headers = { "content-type": type };
+    await fetch(url, { method: "POST", mode, body, credentials: "include", headers }).catch(() => {});
+  }
+}"""
+FRAME = """(src) => new Promise((onload) =>
+  document.body.append(Object.assign(document.createElement("iframe"), { src, onload })))"""
+
+
+def test_a_certificate_writes_from_the_own_page_and_from_no_other(browser, expect, tmp_path):
+    pki, api_port = Pki(tmp_path), free_port()
+    tls, pem = f'tls = {{certificate = "{pki.issue("server").pem}", client_ca = "{pki.ca}"}}', pki.issue("ops").pem
+    toml = f'{EDIT}{tls}\n[api]\nlisten = "127.0.0.1:{api_port}"\n{tls}\n[auth]\nsuperusers = ["x509:CN=ops"]'
+    toml = toml.replace("}", ', client_auth = "want", port_unification = true}')
+    with ServerProcess(tmp_path, toml) as server, connected(server.address) as client, ExitStack() as stack:
+        site = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), ForeignPage))
+        threading.Thread(target=site.serve_forever).start()
+        stack.callback(site.shutdown)
+        admin, api = (f"https://127.0.0.1:{port}" for port in (server.admin_port, api_port))
+        certificates = [{"origin": each, "certPath": pem, "keyPath": pem} for each in (admin, api)]
+        page = stack.enter_context(browser.new_page(client_certificates=certificates, ignore_https_errors=True))
+        client.create("/ours", acl=[make_acl("x509", "CN=ops", all=True)])
+        edit(page, f"{admin}/#/tree/ours", "new")
+        expect(page.locator("#identity")).to_have_text("x509:CN=ops (superuser)")
+        save(page)
+        statuses = []
+        page.goto(f"http://127.0.0.1:{site.server_port}/")
+        page.on("response", lambda answer: answer.request.method == "POST" and statuses.append(answer.status))
+        expire = f"{admin}/sessions/expire?id={client.client_id[0]}"
+        for target in f"{admin}/ui/api/txn", expire, f"{api}/v1/txn":
+            page.evaluate(POST_IN_EVERY_WAY, target)
+        page.evaluate(FRAME, admin)
+        assert page.frames[1].locator("#identity").count() == 0
+        assert (set(statuses), client.exists("/forged")) == ({400, 403}, None)
+        page.goto(admin)
+        page.evaluate(POST_IN_EVERY_WAY, f"{admin}/ui/api/txn")
+        assert client.exists("/forged")
+
+
+def test_a_follower_and_a_proxy_edit_and_show_the_roles_and_the_logins_at_others(page, expect, tmp_path):
+    toml = f'{EDIT}[auth]\nsuper_digest = "{identity("super").removeprefix("digest:")}"\n'
+    with (
+        CellProcesses(tmp_path, lambda _number: toml, size=2) as cell,
+        ProxyProcess(tmp_path / "proxy", cell.peer_addresses, EDIT) as proxy,
+        connected((leader := cell.leader()).address) as client,
+    ):
+        client.add_auth("digest", "super:pw")
+        policy = {"roles": {"writer": [identity("<b>ann")]}}
+        client.create("/zookeeper/tenants/shop", json.dumps(policy).encode(), makepath=True)
+        client.create("/shop")
+        for place in next(member for member in cell if member is not leader), proxy:
+            page.goto(url(place, "sessions"))
+            sign_in(page, "super", "pw")
+            expect(page.locator("td[data-label=Identities]")).to_have_text(["digest:super; super"])
+            edit(page, url(place, "tree/shop"), place.address)
+            save(page)
+            assert client.get("/shop")[0] == place.address.encode()
+            expect(page.locator("section", has_text="Your role")).to_contain_text("digest:<b>ann:xwriter")
+
+
+def test_the_page_of_a_cell_edits_only_what_belongs_there(page, expect, tmp_path):
+    with Tier(tmp_path, more=EDIT) as tier:
+        tier.start(tier.east, tier.west, tier.proxy)
+        tier.onboard(tier.west, "billing")
+        edit(page, url(tier.proxy, "tree/billing").replace("#", "cells/west/#"), "new")
+        save(page)
+        page.goto(url(tier.proxy, "tree/").replace("#", "cells/east/#"))
+        press(page, "New child")
+        page.get_by_label("Name").fill("billing")
+        press(page, "Review", "Save")
+        expect(page.locator(".editor")).to_contain_text("this tenant is in cell west")
+
+
+def test_a_server_with_workers_and_a_required_login_is_edited_after_a_sign_in(page, expect, tmp_path):
+    toml = f'{EDIT}[client]\nworkers = 1\n[auth]\nrequire = ["sasl"]\nsasl_users.ann = "pw"'
+    with ServerProcess(tmp_path, toml) as server:
+        page.goto(url(server))
+        sign_in(page, "ann", "pw")
+        expect(page.locator("#status")).to_have_text("Live")
+        edit(page, url(server, "tree/"), "new")
+        save(page)
+        expect(page.locator("pre.value")).to_have_text("new")

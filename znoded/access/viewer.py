@@ -30,7 +30,7 @@ from znoded.tree.tree import Tree
 
 NEEDS_CERTIFICATE = (
     "the client ports need a certificate, so this route does too: give one that they accept (--admin-cert FILE, "
-    "with client_ca in [admin.tls]), or an operator's credentials"
+    "with client_ca in [admin.tls]), or an operator's credentials to read"
 )
 
 
@@ -67,18 +67,30 @@ class Viewers:
         """
         if self._operators.is_operator(request):
             return Viewer((SUPER,))
-        config = self._config()
         try:
-            identities = self._by_header(request, config.auth) + self._by_certificate(request)
-            if needs_certificate(config.client, request.getHost()) and X509.name not in dict(identities):
-                raise auth.AuthFailed(NEEDS_CERTIFICATE)
-            if IP.text not in config.auth.require and not logins.has_required(identities, config.auth):
-                raise auth.AuthFailed(logins.what_is_required(config.auth))
+            identities = self.as_client(request)
         except auth.AuthFailed as failed:
             if request.getHeader(b"authorization") is not None:
                 self._operators.log_refusal(request, str(failed))
             raise
-        return Viewer((SUPER,) if config.auth.skip_acl else identities)
+        return Viewer((SUPER,) if self._config().auth.skip_acl else identities)
+
+    def writer(self, request: LimitedRequest) -> Identities:
+        """Give the identities of a write. An operator too has only those of the client ports. Raises AuthFailed."""
+        identities = self.as_client(request) + ((SUPER,) if self._config().auth.skip_acl else ())
+        auth.require_room((), identities, self._config().limits.identity_bytes_per_connection)
+        # The address is for the audit log and the history. With the suffix it matches no `ip:` entry.
+        return ((IP.name, request.channel.host.encode() + (b"" if SUPER in identities else b" (page)")), *identities)
+
+    def as_client(self, request: LimitedRequest) -> Identities:
+        """Give what the header and the certificate would prove at the client ports. Raises AuthFailed."""
+        config, is_token = self._config(), self._operators.is_token(request.getHeader(b"authorization") or b"")
+        identities = ((SUPER,) if is_token else self._by_header(request, config.auth)) + self._by_certificate(request)
+        if needs_certificate(config.client, request.getHost()) and X509.name not in dict(identities):
+            raise auth.AuthFailed(NEEDS_CERTIFICATE)
+        if IP.text not in config.auth.require and not logins.has_required(identities, config.auth):
+            raise auth.AuthFailed(logins.what_is_required(config.auth))
+        return identities
 
     def _by_certificate(self, request: LimitedRequest) -> Identities:
         """The admin listener may trust other CAs than the client ports do, or have no revocation list."""

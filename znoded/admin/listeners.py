@@ -93,9 +93,9 @@ class OperatorListeners:
         config = self._server.config
         self._stalls.start()
         if config.admin.listen:
-            unread_bytes = buffer_bytes(config, UNREAD_BYTES)
+            gate, unread_bytes = router.gate, buffer_bytes(config, UNREAD_BYTES)
             site = OperatorSite(
-                router, self._reactor, "admin", ADMIN_CONNECTIONS, router.gate.is_operator, unread_bytes
+                router, self._reactor, "admin", ADMIN_CONNECTIONS, gate.is_operator, unread_bytes, gate.takes_edit
             )
             try:
                 self._admin = await self._listen(config.admin.listen, config.admin.tls, site)

@@ -12,6 +12,9 @@ from znoded.http.errors import RouteError, bad_request, disk_full, outcome_unkno
 from znoded.http.reads import PATHS_BYTES, Reads, first_paths
 from znoded.http.route import Answer, Call
 from znoded.net.reactor.interface import wall_ms
+from znoded.server.sessions.live import SessionTracker
+from znoded.status.cluster_survey import ClusterSurvey
+from znoded.tree.acl import login_texts
 from znoded.tree.proposals import expire_session
 from znoded.tree.sessions import Session, as_long
 
@@ -19,6 +22,9 @@ ID_MOST = (1 << 64) - 1
 #: Paths shown of each session in a list, and of a session that is asked for by its id.
 LISTED_PATHS = 10
 SINGLE_PATHS = 10_000
+LOGINS_TOPIC = "logins"
+#: So many sessions fit into one answer of the survey, each with logins of this length, which JSON may make six times.
+MAX_LOGIN_SESSIONS, LOGINS_BYTES = 50, 200
 
 
 def session_text(session_id: int) -> str:
@@ -26,23 +32,40 @@ def session_text(session_id: int) -> str:
     return f"0x{session_id & ID_MOST:x}"
 
 
+def logins_of(tracker: SessionTracker, session_id: int) -> Answer | None:
+    """Tell the survey who is logged in on a session; None if its connection is not in this process."""
+    if (live := tracker.get(session_id)) is None or live.connection is None:
+        return None
+    logins = "; ".join(login_texts(live.connection.identities)).encode()
+    shown = logins[:LOGINS_BYTES].decode(errors="ignore") + ("…" if len(logins) > LOGINS_BYTES else "")
+    return {"internal": live.connection.is_own, "identities": shown}
+
+
 class Sessions:
     """Lists and ends the sessions of the whole cluster."""
 
     def __init__(
-        self, reads: Reads, addresses: ClientAddresses, member: int | None, propose: Callable[[bytes], bool]
+        self,
+        reads: Reads,
+        addresses: ClientAddresses,
+        survey: ClusterSurvey,
+        member: int | None,
+        propose: Callable[[bytes], bool],
     ) -> None:
         """`member` is None at a proxy."""
         self._reads = reads
         self._tree = reads.tree
         self._addresses = addresses
+        self._survey = survey
         self._member = member
         self._propose = propose
 
     async def page(self, call: Call) -> Answer:
         """The sessions behind `after`, or the one of `id`."""
         only, after = call.number("id", most=ID_MOST), call.number("after", most=ID_MOST)
-        limit = call.number("limit", 1, MAX_SESSIONS) or MAX_SESSIONS
+        with_logins, is_operator = call.number("identities", 0, 1), call.is_operator
+        most = MAX_LOGIN_SESSIONS if with_logins else MAX_SESSIONS
+        limit = call.number("limit", 1, most) or most
         await self._reads.barrier(is_serializable=call.is_serializable)
         sessions, viewer = self._tree.sessions, call.viewer
         if only is not None:
@@ -64,6 +87,11 @@ class Sessions:
                 break
         page = list(map(_shown, listed))
         addresses, unanswered = await self._addresses.find(listed)
+        for reply in await self._survey.ask(LOGINS_TOPIC, ids[: len(page)]) if with_logins else ():
+            for shown, found in zip(page, reply.answer if isinstance(reply.answer, list) else (), strict=False):
+                if isinstance(found, dict) and shown["member"] == reply.member:
+                    shown["internal"] = bool(found.get("internal"))
+                    shown["identities"] = str(found.get("identities")) if is_operator else None
         visible = set(await self._reads.findable(viewer, chain.from_iterable(owned)))
         for session, shown, paths in zip(listed, page, owned, strict=True):
             shown["address"] = addresses.get(session.id)

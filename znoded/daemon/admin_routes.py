@@ -21,6 +21,7 @@ from znoded.admin.status import LookAtReadiness, Status
 from znoded.admin.subtree import Subtree
 from znoded.admin.subtree_changes import SubtreeChanges
 from znoded.admin.ui.cluster import ClusterView
+from znoded.admin.ui.edits import Edits
 from znoded.admin.ui.locks import LockViews
 from znoded.admin.ui.page import Page
 from znoded.admin.ui.tenants import TenantViews
@@ -32,7 +33,7 @@ from znoded.backup.routes import Backup
 from znoded.config import Config
 from znoded.daemon.front_end import FrontEnd
 from znoded.daemon.server import Server, api_backend
-from znoded.http.gate import Access, Gate
+from znoded.http.gate import EDIT_PATH, Access, Gate
 from znoded.http.route import Route, RunsOn
 from znoded.http.router import Router
 from znoded.member.health import RolloutReadiness
@@ -114,6 +115,7 @@ ROUTES = (
     Route("GET", "/ui/api/locks", LockViews.locks, CLIENT, ALL, reword=page_error),
     Route("GET", "/ui/api/lock", LockViews.lock, CLIENT, ALL, reword=page_error),
     Route("GET", "/ui/api/tenants", TenantViews.tenants, CLIENT, ALL, reword=page_error),
+    Route("POST", EDIT_PATH, Edits.txn, CLIENT, ALL),
 )
 #: At a proxy with several cells, these come on top of the default cell's. Each cell's own are below `/cells/NAME`.
 CELLS_ROUTES = (
@@ -160,12 +162,13 @@ def front_end_handlers(server: Server[Any], metrics: Collector, readiness: LookA
         Changes(reads, config.is_proxy),
         SubtreeChanges(reads),
         SubtreeSizes(reads),
-        Sessions(reads, server.addresses, number, lambda command: front_end.backend.propose([command])),
+        Sessions(reads, server.addresses, server.survey, number, lambda command: front_end.backend.propose([command])),
         server.report,
         LoadReports(reads, server.survey),
         Page(),
         ClusterView(words, reads.tree, front_end.sessions, lambda: front_end.backend.writable),
         TreeViews(reads),
+        server.edits,
         LockViews(reads, Locks(backend), server.addresses),
         TenantViews(reads, partial(usage_of, server.tenancy)),
     ]

@@ -114,7 +114,7 @@ def _cell_features(process: Process, cell: Cell, proxy: Proxy, site: SharedSite 
     return [
         Feature(start=proxy.start),
         slow_log(process.reactor, lambda: measured_requests(cell.state.stats, process.config)),
-        Feature(start=lambda: site.add(cell) if site else None),
+        Feature(start=lambda: site.add(cell) if site else None, stop=proxy.server.edits.backend.stop),
         Feature(start=process.garbage.freeze),
         replace(feed_port, start=listen_for_proxies),
     ]

@@ -96,6 +96,7 @@ def http_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainable]
     listener = port(listen)
 
     async def stop() -> None:
+        server.edits.backend.stop()
         await listener.stop()
         if site:
             await site.stop()

@@ -11,6 +11,8 @@ from twisted.internet.defer import Deferred
 
 from znoded.admin.client_addresses import ClientAddresses
 from znoded.admin.cluster_report import ClusterReport
+from znoded.admin.sessions import LOGINS_TOPIC, MAX_LOGIN_SESSIONS, logins_of
+from znoded.admin.ui.edits import Edits
 from znoded.api.backend import Backend as ApiBackend
 from znoded.api.waiting import PATIENCE_S, Waiting
 from znoded.daemon.front_end import BackendT, ClientPorts, FrontEnd, Role
@@ -18,6 +20,7 @@ from znoded.http.reads import Reads
 from znoded.migrate.live.listener import MigrationListener
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.shared_lists import revocations_of
+from znoded.proxy.cells.api import require_cell
 from znoded.proxy.cells.router import Router
 from znoded.proxy.feed.feed import Feed, feed_metrics
 from znoded.server.admission import Occupancy
@@ -124,6 +127,8 @@ class Server(Generic[BackendT]):
         status.register(partial(deadline_metrics, state.clients))
         self.report = ClusterReport(status, self.survey, state.is_worker)
         self.addresses = ClientAddresses(state.sessions, self.survey)
+        self.survey.on(LOGINS_TOPIC, lambda ids: [logins_of(state.sessions, each) for each in ids[:MAX_LOGIN_SESSIONS]])
+        self.edits = Edits(api_backend(self), partial(require_cell, router, hosting.cell_name) if router else None)
 
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Deferred[Any]:
         """See `FrontEnd.start`."""

@@ -17,7 +17,7 @@ from znoded.access.viewer import Viewer, Viewers
 from znoded.config import Config
 from znoded.http.errors import RouteError
 from znoded.net.http.channel import LimitedRequest
-from znoded.net.http.hosts import is_known, is_private, name_of
+from znoded.net.http.hosts import is_known, is_own_page, is_private, name_of
 from znoded.tree.acl import SUPER, digest_id
 
 #: What each scheme of `admin.require` is called in a refusal, with the option of the `znoded` command.
@@ -29,6 +29,7 @@ HOW = {
     "token": "this member's operator token (--data-dir DIRECTORY)",
 }
 MAX_NAME_CHARACTERS = 200
+EDIT_PATH = "/ui/api/txn"
 
 
 class Access(Enum):
@@ -50,13 +51,17 @@ class Gate:
     def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
         self._config = config
         self._operators = operators
-        self._viewers = Viewers(config, operators)
+        self.viewers = Viewers(config, operators)
         self.is_operator = operators.is_operator
 
     def admit(self, request: LimitedRequest, access: Access) -> None:
         """Raise RouteError unless the request passes the rule. Wrong credentials are logged."""
-        if request.method == b"POST" and request.getHeader(b"origin") is not None:
-            raise RouteError(HTTPStatus.FORBIDDEN, "cross_origin", "a web page may not POST to this listener")
+        if request.method == b"POST" and (origin := request.getHeader(b"origin")) is not None:
+            if not request.path.endswith(EDIT_PATH.encode()):
+                raise RouteError(HTTPStatus.FORBIDDEN, "cross_origin", "a web page may not POST to this listener")
+            if not is_own_page(origin, request.getHeader(b"sec-fetch-site"), request.hosts, self._config().admin.hosts):
+                message = "only this listener's page may write; a reverse proxy must keep Host, or be in admin.hosts"
+                raise RouteError(HTTPStatus.FORBIDDEN, "cross_origin", message)
         if not self._is_own_host(request, access):
             message = "the name in the Host header is not allowed (DNS rebinding protection): use an IP address or "
             raise RouteError(HTTPStatus.FORBIDDEN, "wrong_host", message + "localhost, or add the name to admin.hosts")
@@ -70,9 +75,14 @@ class Gate:
     def viewer(self, request: LimitedRequest) -> Viewer:
         """The identities of a caller whom the client ports would serve. Raises RouteError."""
         try:
-            return self._viewers.of(request)
+            return self.viewers.of(request)
         except AuthFailed as error:
             raise RouteError(HTTPStatus.FORBIDDEN, "auth_failed", str(error)) from None
+
+    def takes_edit(self, target: bytes, size_bytes: int) -> bool:
+        """Whether a request is a write of the page, of a size that a value in base64 can explain."""
+        config = self._config()
+        return config.admin.edit and target.endswith(EDIT_PATH.encode()) and size_bytes <= 2 * config.limits.frame_bytes
 
     def name_of(self, request: LimitedRequest) -> str:
         """The caller and its address, for the log. It has no secret and no control character."""

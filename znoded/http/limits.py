@@ -111,12 +111,14 @@ class OperatorSite(LimitedSite):
         max_connections: int,
         is_operator: Callable[[LimitedRequest], bool] = lambda _request: False,
         unread_limit_bytes: int = UNREAD_BYTES,
+        takes_edit: Callable[[bytes, int], bool] = lambda _target, _size_bytes: False,
     ) -> None:
         super().__init__(root, LimitedRequest, reactor, BODY_BYTES)
         self.unread_limit_bytes = unread_limit_bytes
         self.unread = Unread(reactor, unread_limit_bytes, lambda _count: None)
         self.name = name
         self._is_operator = is_operator
+        self._takes_edit = takes_edit
         self._max_connections = max_connections
         self._channels: dict[OperatorChannel, None] = {}
         self._closed = dict.fromkeys(CLOSE_REASONS, 0)
@@ -134,8 +136,9 @@ class OperatorSite(LimitedSite):
             port.numberAccepts = ACCEPTS_PER_TURN  # type: ignore[attr-defined]
 
     def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
-        """An operator's request may carry a piece of a tenant."""
-        return size_bytes <= BODY_BYTES or (size_bytes <= OPERATOR_BODY_BYTES and self._is_operator(request))
+        """An operator's request may carry a piece of a tenant, and one of the web page a value."""
+        is_for_anybody = size_bytes <= BODY_BYTES or self._takes_edit(request.channel._path, size_bytes)
+        return is_for_anybody or (size_bytes <= OPERATOR_BODY_BYTES and self._is_operator(request))
 
     def enter(self, channel: OperatorChannel) -> bool:
         """Count a connection in. If there is no room, the address with the most loses its longest waiting one."""

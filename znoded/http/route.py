@@ -59,27 +59,27 @@ class Call:
         self.name = name
         self.body = request.body
         self.header = request.getHeader
-        self._request = request
-        self._gate = gate
+        self.request = request
+        self.gate = gate
 
     @cached_property
     def viewer(self) -> Viewer:
         """The caller's identities. Raises auth_failed if the client ports would not serve the caller."""
-        return self._gate.viewer(self._request)
+        return self.gate.viewer(self.request)
 
     @property
     def is_operator(self) -> bool:
         """Whether the caller is a superuser or has the operator token."""
-        return self._gate.is_operator(self._request)
+        return self.gate.is_operator(self.request)
 
     @property
     def listener(self) -> tuple[int, bool]:
         """The port that the request came to, 0 for a UNIX socket, and whether it came over TLS."""
-        return getattr(self._request.getHost(), "port", 0), bool(self._request.isSecure())
+        return getattr(self.request.getHost(), "port", 0), bool(self.request.isSecure())
 
     def texts(self, name: str) -> list[bytes]:
         """All values of a query parameter."""
-        return self._request.query.get(name.encode(), [])
+        return self.request.query.get(name.encode(), [])
 
     def text(self, name: str) -> bytes:
         """A query parameter; empty if it is absent."""

@@ -44,6 +44,7 @@ def test_it_leaves_no_process_when_it_is_killed(tmp_path):
     with cluster(directory, "-c", tmp_path / "common.toml") as (process, pids, hosts):
         assert "zookeeper" in Znoded(hosts).json("ls", "--timeout=1m")
         assert '"*"' in (directory / "member-3" / "member.toml").read_text()
+        assert "edit = true" in (directory / "member-3" / "member.toml").read_text()
         assert "a cluster is already running" in refused(directory, *ANY_PORTS)
         process.kill()
     wait_until(lambda: all(map(is_gone, pids)))

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sized
+from contextlib import suppress
 
 from znoded import __version__
+from znoded.access.auth import AuthFailed
 from znoded.http.route import Answer, Call
 from znoded.metrics.histogram import BOUNDS_S
 from znoded.status.four_letter_words import Words
-from znoded.tree.acl import SUPER
+from znoded.tree.acl import SUPER, login_texts
 from znoded.tree.keyspace import NO_LIMIT
 from znoded.tree.tree import Tree
 
@@ -31,7 +33,10 @@ class ClusterView:
             "serving": server.serving,
             "not_serving": server.not_serving,
             "superuser": SUPER in call.viewer.identities,
+            "edit_bytes": server.config.limits.frame_bytes if server.config.admin.edit else 0,
         }
+        with suppress(AuthFailed):  # an operator need not be a client
+            view["identities"] = login_texts(filter(SUPER.__ne__, call.gate.viewers.as_client(call.request)))
         if not server.serving:
             return view
         histograms = server.clients.histograms() | server.backend.histograms()

@@ -9,7 +9,9 @@ from znoded.api.items import session_id_of, text_of, value_of
 from znoded.http.errors import bad_request
 from znoded.http.reads import SLICE, Reads, first_paths
 from znoded.http.route import Answer, Call
-from znoded.tree.acl import OPEN_ACL, redacted
+from znoded.jute.primitives import Reader
+from znoded.tree.acl import OPEN_ACL, Acls, redacted
+from znoded.tree.tenants.state import ROOT
 from znoded.tree.znode import parsed_stat, pzxid_of
 
 #: Children in one answer.
@@ -39,14 +41,23 @@ class TreeViews:
         stat = parsed_stat(node)
         return {
             "value": None if call.text("have") == b"%d" % stat.mzxid else value_of(node),
+            "is_null": Reader(node).int() < 0,
             **_summary(node),
             **{name: str(getattr(stat, name)) for name in ("czxid", "mzxid", "pzxid")},
             **{name: getattr(stat, name) for name in ("ctime", "mtime", "version", "cversion", "aversion")},
-            "acl": [
-                {"perms": perms, "scheme": text_of(scheme or b""), "id": text_of(name or b"")}
-                for perms, scheme, name in (acl if tree.may_see_hashes(path, acl, viewer.identities) else redacted(acl))
-            ],
+            "acl": _entries(acl if tree.may_see_hashes(path, acl, viewer.identities) else redacted(acl)),
+            "roles": self._roles(path, call),
         }
+
+    def _roles(self, path: bytes, call: Call) -> Answer | None:
+        """Describe the roles that protect a path. Their holders are for those who may read the tenant's policy."""
+        tree, viewer = self.reads.tree, call.viewer
+        tenant = None if tree.tenants is None else tree.tenants.of(path)
+        if tenant is None or (roles := tenant.policy.roles_at(path)) is None:
+            return None
+        own = next((role for role, at in tenant.policy.roles_of(viewer.identities) if at == roles.path), None)
+        holders = _entries(redacted(roles.acl)) if viewer.may_read(tree, ROOT + b"/" + tenant.name) else None
+        return {"path": text_of(roles.path), "own": own, "holders": holders}
 
     @tree_view
     async def children(self, call: Call) -> Answer:
@@ -69,6 +80,10 @@ class TreeViews:
         ]
         place = bisect_left(found, path.rstrip(b"/") + b"/" + call.text("locate"))
         return {"total": len(found), "offset": offset, "children": rows, "place": place}
+
+
+def _entries(acl: Acls) -> list[Answer]:
+    return [{"perms": perms, "scheme": text_of(scheme or b""), "id": text_of(id_ or b"")} for perms, scheme, id_ in acl]
 
 
 def _summary(node: bytes) -> Answer:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -10,6 +11,7 @@ import click
 
 from znoded.cli.output import stacked
 from znoded.config import Config
+from znoded.config.loading import read_toml
 from znoded.config.options import MEMBER_OPTIONS, PROXY_OPTIONS, ServerOption
 from znoded.config.znoded_data import MEMBER_FILES, is_znoded_directory
 
@@ -78,8 +80,13 @@ def serve(members: int | None, **given: Any) -> None:
     from znoded.cli.server.local_cluster import run_cluster
 
     options.parseOptions(_arguments(given))  # type: ignore[no-untyped-call]
+    is_file = Path(given["config"] or "").is_file()  # a pipe cannot be read again, so its admin.edit stays as it is
+    written: Any = read_toml(given["config"]) if is_file else {}
+    is_unset = "edit" not in written.get("admin", {}) if is_file else not given["config"]
+    admin = replace(options.config.admin, edit=True)
+    config = replace(options.config, admin=admin) if is_unset else options.config
     is_default = given["data_dir"] is None and options.config.data_dir == Config().data_dir
-    run_cluster(members, options.config, Path(CLUSTER_DIRECTORY if is_default else options.config.data_dir).absolute())
+    run_cluster(members, config, Path(CLUSTER_DIRECTORY if is_default else config.data_dir).absolute())
 
 
 @click.command()

@@ -35,6 +35,15 @@ def is_private(hosts: Sequence[bytes], names: Collection[str]) -> bool:
     return all(_is_known(name, names) or "." not in name or name.endswith(PRIVATE_SUFFIXES) for name in asked)
 
 
+def is_own_page(origin: bytes, fetch_site: bytes | None, hosts: Sequence[bytes], names: Collection[str]) -> bool:
+    """Whether a request with these Origin, Sec-Fetch-Site and Host headers is from a page of the listener itself."""
+    if fetch_site is not None:  # browsers send it only over TLS and to localhost, where no name can be rebound
+        return fetch_site == b"same-origin"
+    authority = origin.partition(b"://")[2]
+    is_other_port = any(name_of(host) == name_of(authority) and b":" in host for host in hosts)
+    return authority in hosts or (name_of(authority) in names and not is_other_port)  # a reverse proxy may change Host
+
+
 def _is_known(name: str, names: Collection[str]) -> bool:
     is_local = name == LOCALHOST or name.endswith("." + LOCALHOST)
     return name == "" or is_local or name in names or _is_address(name)

@@ -142,6 +142,18 @@ class _RoutingApi(Api):
             raise refusals[0]
 
 
+async def require_cell(router: Router, name: str, request: Call, asked: Fields) -> None:
+    """Raise ApiError unless a transaction from the web page of the cell `name` belongs in that cell."""
+    choice = _Choice(router, request.channel.site.reactor, request)
+    choice._target = Target(cell=name)
+    try:
+        cell = await choice.cell("txn", asked)
+    except Unplaced as unplaced:
+        raise _error_of(unplaced) from None
+    if cell.name != name:
+        raise errors.ApiError("cross_cell", 400, f"this tenant is in cell {cell.name}", "Use the page of that cell.")
+
+
 def _error_of(unplaced: Unplaced) -> errors.ApiError:
     if unplaced.reason == "moving":
         return errors.tenant_moving(text_of(b"/" + unplaced.tenant))

@@ -94,16 +94,17 @@ function showState() {
   update(byId("banner"), explanation);
   byId("view").classList.toggle("outdated", Boolean(state.lostAt));
   const view = state.cluster;
-  if (view) update(byId("about"), `znoded ${view.version} · ${view.proxy ? `proxy ${view.proxy.name}${view.proxy.cell ? ` · cell ${view.proxy.cell}` : ""}` : view.standalone ? "standalone" : `member ${view.member}`} · read-only`);
+  if (view) update(byId("about"), `znoded ${view.version} · ${view.proxy ? `proxy ${view.proxy.name}${view.proxy.cell ? ` · cell ${view.proxy.cell}` : ""}` : view.standalone ? "standalone" : `member ${view.member}`}${view.edit_bytes ? "" : " · read-only"}`);
 }
 
 function watchCluster() {
   const show = (view) => {
     Object.assign(state, { cluster: view, lostAt: null });
     cluster.record(view);
+    showIdentity(view);
     showState();
   };
-  poll(new AbortController().signal, () => get("ui/api/cluster", {}, null), show, () => {
+  return poll(new AbortController().signal, () => get("ui/api/cluster"), show, () => {
     state.lostAt ??= Date.now();
     showState();
   });
@@ -119,9 +120,18 @@ function watchReport() {
   poll(new AbortController().signal, () => get("cluster", {}, null), show, () => show(null));
 }
 
-function setIdentity(authorization, name) {
+/** Name the viewer, whom a certificate or the browser's own login may identify too, and offer edits if they are on. */
+function showIdentity({ identities = [], superuser, edit_bytes: maxBytes }) {
+  const name = identities.length ? `${identities.join(", ")}${superuser ? " (superuser)" : ""}` : superuser ? "operator" : "";
+  update(byId("identity"), h("span", { title: name }, identity.authorization ? `Sign out ${name}` : name || "Sign in"));
+  identity.maxBytes = maxBytes;
+  document.body.classList.toggle("editable", maxBytes > 0);
+}
+
+function setIdentity(authorization, view = {}) {
   identity.authorization = authorization;
-  update(byId("identity"), authorization ? `Sign out ${name}` : "Sign in");
+  showIdentity(view);
+  reloadCluster();
   route();
 }
 
@@ -140,8 +150,7 @@ function setUpSignIn() {
     const basic = btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)));
     const authorization = user ? `Basic ${basic}` : `Bearer ${encodeURIComponent(password.trim())}`;
     try {
-      const view = await get("ui/api/cluster", {}, authorization);
-      setIdentity(authorization, user ? `${user}${view.superuser ? " (superuser)" : ""}` : "operator");
+      setIdentity(authorization, await get("ui/api/cluster", {}, authorization));
       dialog.close();
     } catch (error) {
       update(byId("sign-in-error"), error instanceof Refused ? `Refused: ${error.message}.` : "This member does not answer.");
@@ -160,7 +169,7 @@ function setUpKeys() {
   const names = Object.keys(TABS);
   update(byId("keys"), h("kbd", "1"), "–", h("kbd", names.length), " tabs ", h("kbd", "/"), " filter ", h("kbd", "↑"), h("kbd", "↓"), h("kbd", "←"), h("kbd", "→"), " tree");
   document.addEventListener("keydown", (event) => {
-    if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, dialog")) return;
+    if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input") || document.querySelector("dialog[open]")) return;
     if (event.key === "/") document.querySelector("main input[type=search]")?.focus();
     else if (names[event.key - 1]) location.hash = href(names[event.key - 1]);
     else return;
@@ -173,5 +182,5 @@ setUpSignIn();
 setUpKeys();
 addEventListener("hashchange", route);
 route();
-watchCluster();
+const reloadCluster = watchCluster();
 watchReport();

@@ -1,24 +1,26 @@
 // Requests to the member, and polling.
 
 const TIMEOUT_MS = 10000;
+const WRITE_TIMEOUT_MS = 30000;
 const INTERVAL_MS = 1000;
 const SLOWEST_MS = 10000;
 // After a slow answer a poll waits this many times as long, so that open pages cannot keep a member busy.
 const BACKOFF = 5;
 
-export const identity = { authorization: null };
+export const identity = { authorization: null, maxBytes: 0 };
 
 /** The member answered with an error. Any other exception of `get` means that it did not answer. */
 export class Refused extends Error {
   constructor(status, { error, code }) {
     super(error?.message ?? error ?? `HTTP status ${status}`);
-    Object.assign(this, { status, code: error?.code ?? code });
+    Object.assign(this, { status, code: error?.code ?? code, action: error?.action });
   }
 }
 
-async function request(route, query, authorization, signal) {
-  const response = await fetch(`${route}?${new URLSearchParams(query)}`, {
-    headers: authorization ? { authorization } : {},
+async function request(route, query, authorization, signal, body) {
+  const response = await fetch(body ? route : `${route}?${new URLSearchParams(query)}`, {
+    ...(body && { method: "POST", body, referrerPolicy: "same-origin" }), // with no-referrer, Origin may be null
+    headers: { ...(authorization && { authorization }), ...(body && { "content-type": "application/json" }) },
     cache: "no-store",
     signal,
   });
@@ -29,6 +31,19 @@ async function request(route, query, authorization, signal) {
 export async function get(route, query = {}, authorization = identity.authorization, signal = AbortSignal.timeout(TIMEOUT_MS)) {
   const response = await request(route, query, authorization, signal);
   return JSON.parse(await response.text(), keepLargeIntegers);
+}
+
+/** Carry out an op of the HTTP API if its znode still has this mzxid, which is 0 for none. Returns whether it had. */
+export async function write(op, mzxid) {
+  const compare = `{"key": ${JSON.stringify(op.key)}, "target": "mod_revision", "is": "=", "number": ${mzxid}}`; // as text, not rounded
+  const body = `{"compare": [${compare}], "then": [${JSON.stringify(op)}]}`;
+  try {
+    const response = await request("ui/api/txn", {}, identity.authorization, AbortSignal.timeout(WRITE_TIMEOUT_MS), body);
+    return (await response.json()).succeeded;
+  } catch (error) {
+    if (error instanceof Refused && error.code !== "outcome_unknown") throw error;
+    throw new Error("No result came, so the write may or may not be committed. Try again: if it is, that shows as a conflict.");
+  }
 }
 
 /** For a route that sends lines of progress before its answer. It may take long, but not be silent for long. */

@@ -1,5 +1,10 @@
 // A line diff: the longest common subsequence, after the equal lines at both ends are set aside.
 
+import { h, note } from "./dom.js";
+import { count } from "./format.js";
+
+const SHOWN_LINES = 500;
+const LINE_CLASSES = { "+": "added", "-": "removed" };
 const MOST_CELLS = 1e6; // beyond it, the changed part is shown as removed and added whole
 const CONTEXT = 2;
 
@@ -34,4 +39,10 @@ export function diff(before, after) {
   const lines = [...same(old.slice(0, head)), ...changed, ...same(old.slice(old.length - tail))];
   const isNear = lines.map((_, index) => lines.slice(Math.max(index - CONTEXT, 0), index + CONTEXT + 1).some(([mark]) => mark !== " "));
   return lines.flatMap((line, index) => (isNear[index] ? [line] : !index || isNear[index - 1] ? [[" ", "…"]] : []));
+}
+
+export function diffView(lines) {
+  const shown = lines.slice(0, SHOWN_LINES).map(([mark, line]) => h("div", { class: LINE_CLASSES[mark] }, `${mark} ${line}`));
+  return [shown.length > 0 && h("pre.diff", { tabindex: 0 }, shown),
+    lines.length > shown.length && note(`${count(lines.length - shown.length)} more lines are not shown.`)];
 }

@@ -4,6 +4,7 @@ export const count = (number) => number.toLocaleString("en-US");
 export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 export const rounded = (number) => count(Number(number.toPrecision(3)));
 export const latency = (seconds) => (seconds >= 1 ? `${rounded(seconds)} s` : `${rounded(seconds * 1000)} ms`);
+export const permissions = (bits) => ["read", "write", "create", "delete", "admin"].filter((_, bit) => bits & (1 << bit));
 
 /** Local time in ISO order, with its offset from UTC. */
 export function time(ms) {

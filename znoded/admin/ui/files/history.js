@@ -2,13 +2,11 @@
 
 import { author, authorsNote, heldWhileSelected, kindBadge, revertCommand } from "./authors.js";
 import { getConfirmedOrLocal } from "./data.js";
-import { diff } from "./diff.js";
+import { diff, diffView } from "./diff.js";
 import { card, empty, facts, h, href, note, refusal } from "./dom.js";
-import { count, plural, readable, time } from "./format.js";
+import { plural, readable, time } from "./format.js";
 
 const PAGE_CHANGES = 20;
-const SHOWN_LINES = 500;
-const LINE_CLASSES = { "+": "added", "-": "removed" };
 
 function difference({ previous, current }) {
   const [before, after] = [previous, current].map((version) => version?.value_base64 ?? "");
@@ -21,13 +19,10 @@ function entry(change, lines, path) {
   const { version } = (change.current ?? change.previous).stat;
   const heading = [kindBadge(change), `Revision ${change.revision}`,
     h("span.muted", `version ${version} · ${time(change.time_ms)}`)];
-  const shown = lines.slice(0, SHOWN_LINES).map(([mark, line]) => h("div", { class: LINE_CLASSES[mark] }, `${mark} ${line}`));
   // Its children went before a znode did, so only the subtree's changes tell when it was whole.
   const hadChildren = change.kind === "deleted" && change.previous.stat.cversion !== 0;
   const command = hadChildren ? h("a", { href: `${href("tree", path)}?view=changes` }, "See the subtree's changes") : revertCommand(change, path);
-  return card(heading, facts([["By", author(change)], command && ["To put the subtree back as it was before", command]]),
-    shown.length > 0 && h("pre.diff", { tabindex: 0 }, shown),
-    lines.length > shown.length && note(`${count(lines.length - shown.length)} more lines are not shown.`));
+  return card(heading, facts([["By", author(change)], command && ["To put the subtree back as it was before", command]]), diffView(lines));
 }
 
 export function history(page, path) {

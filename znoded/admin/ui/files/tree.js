@@ -4,13 +4,14 @@ import { changes } from "./changes.js";
 import { childList, parentOf } from "./children.js";
 import { get } from "./data.js";
 import { badge, card, facts, h, href, note, refusal, table } from "./dom.js";
-import { bytesOf, count, hexDump, readable, size, textOf, time } from "./format.js";
+import { openEditor } from "./editor.js";
+import { bytesOf, count, hexDump, permissions, readable, size, textOf, time } from "./format.js";
 import { history } from "./history.js";
 import { sizes } from "./sizes.js";
 
 export const title = "Tree";
 
-const PERMISSIONS = ["read", "write", "create", "delete", "admin"];
+const ROLES = { 1: "reader", 15: "writer", 31: "admin" }; // by their permissions
 const SHOWN_CHARACTERS = 200000;
 const OTHER_VIEWS = { history, changes, sizes };
 
@@ -32,12 +33,21 @@ function formatted(value, view) {
   return text === null ? readable(value) : { kind: "Text", text };
 }
 
-function details(znode, { kind, text }, path) {
+function rolesCard({ path, own, holders }) {
+  const rows = holders?.map(({ scheme, id, perms }) => [h("span.mono", `${scheme}:${id}`), ROLES[perms]]);
+  return card(["Roles", h("span.muted", "needed in addition to the ACL")], facts([["Set at", h("span.mono", path)], ["Your role", own]]),
+    rows ? table(["Identity", "Role"], rows) : note("Only the tenant's admins see who else has a role."));
+}
+
+function details(znode, { kind, text }, path, edit) {
+  const button = (label, action, obstacle) => h("button", { type: "button", disabled: Boolean(obstacle), title: obstacle, onclick: () => edit(action) }, label);
+  const buttons = h("span.actions.edit", button("Edit", "Edit"), button("New child", "Create", znode.session && "An ephemeral cannot have children"),
+    button("Delete", "Delete", znode.children > 0 && "Delete its children first, or use znoded rm -r"));
   const acl = znode.acl.map(({ scheme, id, perms }) =>
-    [h("span.mono", `${scheme}:${id}`), PERMISSIONS.filter((_, bit) => perms & (1 << bit)).join(", ") || "none"]);
+    [h("span.mono", `${scheme}:${id}`), permissions(perms).join(", ") || "none"]);
   return [
-    card(["Value ", text && badge(kind), h("span.muted", size(znode.bytes))],
-      text ? h("pre.value", { tabindex: 0 }, text.slice(0, SHOWN_CHARACTERS)) : note("The value is empty."),
+    card(["Value ", text && badge(kind), h("span.muted", size(znode.bytes)), buttons],
+      text ? h("pre.value", { tabindex: 0 }, text.slice(0, SHOWN_CHARACTERS)) : note(`The value is empty${znode.is_null ? " (null)" : ""}.`),
       text.length > SHOWN_CHARACTERS && note(`Only the first ${count(SHOWN_CHARACTERS)} characters are shown.`)),
     card("Stat", facts([
       ["Created", time(znode.ctime)], ["Modified", time(znode.mtime)], ["Children", count(znode.children)],
@@ -47,6 +57,7 @@ function details(znode, { kind, text }, path) {
       znode.session && /\d{10}$/.test(path) && ["Queue", h("a", { href: href("locks", parentOf(path)) }, "Show as a lock")],
     ])),
     card("ACL", table(["Identity", "Permissions"], acl)),
+    znode.roles && rolesCard(znode.roles),
   ];
 }
 
@@ -71,10 +82,12 @@ export function open(page) {
   }
 
   let value = { mzxid: "" };
+  let shown; // with its whole value. A refresh keeps the buttons and their listeners, so they look here.
   const show = (znode) => {
+    shown = { ...znode, value: znode.value ?? shown.value };
     list(znode.children > 0);
     if (znode.value !== null) value = { mzxid: znode.mzxid, ...formatted(znode.value, view) };
-    return details(znode, value, path);
+    return details(znode, value, path, (action) => openEditor(action, path, shown));
   };
   const refused = (error) => {
     list(false);

@@ -1,0 +1,62 @@
+"""The web page's writes: transactions of the HTTP API that arrive at the admin listener."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
+
+from znoded.access.auth import AuthFailed
+from znoded.api.backend import Backend
+from znoded.api.calls import call_bytes
+from znoded.api.connections import ApiChannel, ApiRequest
+from znoded.api.errors import ApiError
+from znoded.api.items import Fields
+from znoded.api.request import asked_of
+from znoded.api.schema import DOCUMENT
+from znoded.api.site import ApiSite
+from znoded.http.errors import RouteError
+from znoded.http.route import Call, Reply
+
+
+class Edits:
+    """Has an API site without a port. The first write starts it, so until then the cluster has no session for it."""
+
+    def __init__(self, backend: Backend, require_cell: Callable[[ApiRequest, Fields], Awaitable[None]] | None) -> None:
+        self.backend = backend
+        self._require_cell = require_cell
+        self._site: ApiSite | None = None
+
+    async def txn(self, call: Call) -> Reply:
+        """Answer as POST /v1/txn does, for the viewer."""
+        if not self.backend.state.config.admin.edit:
+            raise RouteError(HTTPStatus.FORBIDDEN, "read_only", "the page is read-only; set admin.edit to edit znodes")
+        await self.backend.reads.barrier(is_serializable=True)  # refuses while the process starts or stops
+        if self._site is None:
+            self._site = ApiSite(self.backend)
+            self.backend.start()
+        request = _Forwarded(call, self._site)
+        try:
+            identities = call.gate.viewers.writer(call.request)
+            asked = asked_of(request, DOCUMENT["paths"]["/v1/txn"]["post"])
+            if self._require_cell:
+                await self._require_cell(request, asked)
+        except AuthFailed as error:
+            raise RouteError(HTTPStatus.FORBIDDEN, "auth_failed", str(error)) from None
+        except ApiError as error:
+            raise RouteError(error.status, error.code, str(error), error=error.body) from None
+        await self._site.api.answer(request, "txn", asked, identities)
+        return request.answer
+
+
+class _Forwarded(ApiRequest):
+    """A call of the admin listener as one of the API. It keeps its answer for the router to send."""
+
+    def __init__(self, call: Call, site: ApiSite) -> None:
+        channel, request = ApiChannel(), call.request  # type: ignore[no-untyped-call]
+        channel.site, channel.transport = site, request.transport
+        super().__init__(channel)  # type: ignore[no-untyped-call]
+        self.requestHeaders, self.responseHeaders = request.requestHeaders, request.responseHeaders
+        self.path, self._body, self.size_bytes = request.path, request._body, call_bytes(call.body)
+
+    def reply(self, status: int, body: bytes, form: object = None) -> None:
+        self.answer = Reply(body, "application/json", status)

@@ -1,0 +1,107 @@
+// The dialog that creates, changes or deletes a znode. It is outside the tabs, so no refresh touches its text.
+
+import { childOf, parentOf } from "./children.js";
+import { Refused, get, identity, write } from "./data.js";
+import { diff, diffView } from "./diff.js";
+import { h, href, note, update } from "./dom.js";
+import { ENCODINGS, base64Of, comparable, fits } from "./encodings.js";
+import { bytesOf, permissions, plural } from "./format.js";
+
+const button = (label, onclick) => h("button", { type: "button", onclick }, label);
+const select = (choices, chosen) => h("select", Object.keys(choices).map((name) => h("option", { selected: name === chosen }, name)));
+const changes = (title, before, after) => [note(`${title}: ${plural(before.length, "byte")} → ${plural(after.length, "byte")}`), diffView(diff(...comparable(before, after)))];
+const aclEntry = ({ scheme, id = "", perms = 31 }) => ({ scheme, id, perms: permissions(perms) });
+const ACLS = { "Only my identities": [{ scheme: "auth" }], "Open to anyone": [{ scheme: "world", id: "anyone" }] };
+
+/** Open it on the znode as the page shows it. `action` is Edit, Delete, or Create for a child. */
+export function openEditor(action, path, znode) {
+  const [isNew, isDelete] = [action === "Create", action === "Delete"];
+  let base = isNew ? null : znode; // what the write replaces
+  const stored = () => bytesOf(base?.value ?? "");
+  let encoding = Object.keys(ENCODINGS).find((each) => fits(each, stored()));
+  const typed = () => ENCODINGS[encoding].parse(text.value);
+  const isDirty = () => text.value !== text.defaultValue;
+  const key = () => (isNew ? childOf(path, name.value) : path);
+  const hidesHashes = znode.acl.some(({ scheme, id }) => scheme === "digest" && id.endsWith(":x"));
+  const acls = hidesHashes ? ACLS : { [isNew ? "Same as the parent" : "Same as before"]: znode.acl.filter((each) => each.perms), ...ACLS };
+
+  const [name, format, acl] = [h("input.mono", { required: true }), select(ENCODINGS, encoding), select(acls)];
+  const text = h("textarea.mono", { rows: 14, spellcheck: "false", autofocus: !isNew, "aria-label": "Value" }, !isDelete && ENCODINGS[encoding].show(stored()));
+  const fields = h("div", h("div.bar", isNew && h("label", "Name", name), h("label", "ACL", acl), h("label", "Format", format)), text);
+  const [preview, problem, submit] = [h("div"), h("p.bad-text", { role: "alert" }), h("button.primary")];
+  const back = button("Back", () => show(false));
+  const controls = h("fieldset", fields, preview, problem, h("div.actions", button("Cancel", () => dialog.close("done")), back, submit));
+  const dialog = h("dialog.editor", { "aria-label": action }, h("h2", `${isNew ? "Create a child of" : action} ${path}`), h("form", controls));
+
+  /** Show the fields, or the diff that the next click saves. */
+  function show(isReview) {
+    update(preview, isReview && changes(base ? `Version ${base.version}` : `New znode ${key()}`, stored(), typed()));
+    update(submit, isDelete ? "Delete" : isReview ? "Save" : "Review");
+    update(problem, base?.session && `This ephemeral belongs to session ${base.session}, which may hold a lock with it.`);
+    [fields.hidden, back.hidden, acl.parentNode.hidden] = [isReview, isDelete || !isReview, Boolean(base)];
+  }
+
+  function review() {
+    if (!text.value.isWellFormed()) throw new Error("The text has half of a surrogate pair, which UTF-8 cannot hold. Remove it.");
+    if (base?.value === base64Of(typed())) throw new Error("Nothing to save: the znode has this value.");
+    if (typed().length > identity.maxBytes) throw new Error(`The value is above the limit of ${plural(identity.maxBytes, "byte")}. Shorten it, or raise limits.frame_bytes.`);
+    show(true);
+  }
+
+  async function save() {
+    const value = base64Of(typed());
+    const op = isDelete ? { op: "delete" } : base ? { op: "set", value } : { op: "create", value, acl: acls[acl.value].map(aclEntry) };
+    if (!(await write({ ...op, key: key() }, base?.mzxid ?? 0))) return conflict();
+    dialog.close("done");
+    if (isNew || isDelete) location.hash = href("tree", isDelete ? parentOf(path) : key());
+    else dispatchEvent(new Event("hashchange"));
+  }
+
+  /** Show what happened meanwhile, and make that the base of the next review. */
+  async function conflict() {
+    if (isNew) throw new Error(`${key()} exists already. Go back and choose another name.`);
+    const [old, before] = [base, stored()];
+    const now = await get("ui/api/znode", { path }).catch((error) => (error.code === "no_such_key" ? null : Promise.reject(error)));
+    if (!now && (isDelete || old?.session)) throw new Error("Conflict: the znode was deleted meanwhile. Nothing was written.");
+    base = now;
+    show(isDelete);
+    if (!isDelete) update(preview, changes("The other change", before, stored()));
+    const what = !now ? "deleted" : now.czxid === old?.czxid ? "changed" : "deleted and created again";
+    const advice = isDelete ? "Check its new value above." : `Your text is kept; saving it now ${now ? "replaces the other change" : "creates the znode again"}.`;
+    throw new Error(`Conflict: the znode was ${what} meanwhile. Nothing was written. ${advice}`);
+  }
+
+  function convert() {
+    const wanted = format.value;
+    format.value = encoding; // until it has worked
+    if (encoding === "Hex" && !fits(wanted, typed())) throw new Error(`The format ${wanted} would change these bytes. Edit them as hex.`);
+    if ([encoding, wanted].includes("Hex")) text.value = ENCODINGS[wanted].show(typed());
+    format.value = encoding = wanted;
+  }
+
+  /** Run a step with the controls locked, and show why it failed. */
+  async function attempt(step) {
+    const focused = document.activeElement;
+    controls.disabled = true;
+    update(problem);
+    try {
+      await step();
+    } catch (error) {
+      const signIn = ["no_auth", "auth_failed"].includes(error.code) && button("Sign in", () => document.getElementById("sign-in").showModal());
+      update(problem, error instanceof Refused ? `Refused: ${error.message}. ${error.action ?? ""} ` : error.message, signIn);
+    }
+    controls.disabled = false;
+    (focused.checkVisibility() ? focused : submit).focus();
+  }
+
+  window.onbeforeunload = (event) => (dialog.open && isDirty() ? event.preventDefault() : undefined);
+  format.addEventListener("change", () => attempt(convert));
+  submit.addEventListener("click", (event) => {
+    event.preventDefault();
+    if (event.detail < 2 && submit.form.reportValidity()) attempt(fields.hidden ? save : review); // a double click would skip the diff
+  });
+  // Escape discards no text.
+  dialog.addEventListener("close", () => (!dialog.returnValue && (isDirty() || controls.disabled) ? dialog.showModal() : dialog.remove()));
+  show(isDelete);
+  document.body.appendChild(dialog).showModal();
+}

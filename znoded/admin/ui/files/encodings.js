@@ -1,0 +1,29 @@
+// The forms in which a value is edited. A text box turns each line end into LF, so not every form fits every value.
+
+import { textOf } from "./format.js";
+
+function fromHex(text) {
+  if (text.replace(/[0-9a-f]{2}|\s/gi, "")) throw new Error("Hex needs two digits, 0-9 or a-f, for each byte.");
+  return Uint8Array.from(text.match(/\S\S/g) ?? [], (pair) => parseInt(pair, 16));
+}
+
+const utf8 = (text) => new TextEncoder().encode(text);
+const toLines = (bytes) => (textOf(bytes) ?? "").replace(/\r\n?/g, "\n");
+const toHex = (bytes) => Array.from(bytes, (byte, index) => byte.toString(16).padStart(2, "0") + (index % 16 === 15 ? "\n" : " ")).join("").trim();
+export const base64Of = (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+
+export const ENCODINGS = {
+  Text: { show: toLines, parse: utf8 },
+  "Text with CRLF": { show: toLines, parse: (text) => utf8(text.replaceAll("\n", "\r\n")) },
+  Hex: { show: toHex, parse: fromHex },
+};
+
+/** Whether the encoding of this name gives exactly these bytes back. */
+export const fits = (name, bytes) => name === "Hex" || base64Of(ENCODINGS[name].parse(toLines(bytes))) === base64Of(bytes);
+
+/** Values as texts for a diff that hides nothing: invisible characters are named, and one binary value makes all hex. */
+export function comparable(...values) {
+  const texts = values.map(textOf);
+  const named = (character) => `⟨${character === "\r" ? "CR" : `U+${character.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`}⟩`;
+  return texts.includes(null) ? values.map(toHex) : texts.map((text) => text.replace(/(?![\n\t ])[\p{C}\p{Z}]/gu, named));
+}
