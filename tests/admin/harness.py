@@ -31,7 +31,7 @@ class Admin:
         self.gate = Gate(lambda: config, OperatorAccess(data_dir and str(data_dir), config.auth))
         router = Router([route for route in ROUTES if route.handler in methods], handlers, process, self.gate)
         unread_bytes = buffer_bytes(config, UNREAD_BYTES)
-        self.site = OperatorSite(router, clock or Clock(), "admin", 10_000, self.gate.is_operator, unread_bytes)
+        self.site = OperatorSite(router, clock or Clock(), "admin", 10_000, self.gate, unread_bytes)
         self._settle = settle or (lambda: None)
 
     @classmethod

@@ -93,10 +93,8 @@ class OperatorListeners:
         config = self._server.config
         self._stalls.start()
         if config.admin.listen:
-            gate, unread_bytes = router.gate, buffer_bytes(config, UNREAD_BYTES)
-            site = OperatorSite(
-                router, self._reactor, "admin", ADMIN_CONNECTIONS, gate.is_operator, unread_bytes, gate.takes_edit
-            )
+            unread_bytes = buffer_bytes(config, UNREAD_BYTES)
+            site = OperatorSite(router, self._reactor, "admin", ADMIN_CONNECTIONS, router.gate, unread_bytes)
             try:
                 self._admin = await self._listen(config.admin.listen, config.admin.tls, site)
                 address = self._admin.getHost()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter as Tally
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from http import HTTPStatus
 from typing import Any
 
@@ -17,6 +17,7 @@ from twisted.web.resource import Resource
 
 from znoded.access.tls import secured
 from znoded.config.tls_tables import TlsTable
+from znoded.http.gate import Gate
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import DONE, REQUEST_TIMEOUT_S, LimitedChannel, LimitedRequest, LimitedSite, Refusal
@@ -109,16 +110,14 @@ class OperatorSite(LimitedSite):
         reactor: Reactor,
         name: str,
         max_connections: int,
-        is_operator: Callable[[LimitedRequest], bool] = lambda _request: False,
+        gate: Gate | None = None,
         unread_limit_bytes: int = UNREAD_BYTES,
-        takes_edit: Callable[[bytes, int], bool] = lambda _target, _size_bytes: False,
     ) -> None:
         super().__init__(root, LimitedRequest, reactor, BODY_BYTES)
         self.unread_limit_bytes = unread_limit_bytes
         self.unread = Unread(reactor, unread_limit_bytes, lambda _count: None)
         self.name = name
-        self._is_operator = is_operator
-        self._takes_edit = takes_edit
+        self._gate = gate
         self._max_connections = max_connections
         self._channels: dict[OperatorChannel, None] = {}
         self._closed = dict.fromkeys(CLOSE_REASONS, 0)
@@ -137,8 +136,10 @@ class OperatorSite(LimitedSite):
 
     def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
         """An operator's request may carry a piece of a tenant, and one of the web page a value."""
-        is_for_anybody = size_bytes <= BODY_BYTES or self._takes_edit(request.channel._path, size_bytes)
-        return is_for_anybody or (size_bytes <= OPERATOR_BODY_BYTES and self._is_operator(request))
+        if size_bytes <= BODY_BYTES or self._gate is None:
+            return size_bytes <= BODY_BYTES
+        is_edit = self._gate.takes_edit(request.channel._path, size_bytes)
+        return is_edit or (size_bytes <= OPERATOR_BODY_BYTES and self._gate.is_operator(request))
 
     def enter(self, channel: OperatorChannel) -> bool:
         """Count a connection in. If there is no room, the address with the most loses its longest waiting one."""
