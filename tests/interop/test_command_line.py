@@ -8,7 +8,9 @@ import pytest
 
 from tests.cli.lock.lock_command import LockCommand
 from tests.cli.running import Znoded
+from tests.cli.znodes.subtree_commands import SubtreeCommands
 from tests.cli.znodes.tree_commands import TreeCommands
+from tests.cli.znodes.user_programs import UserPrograms
 from tests.interop.java_programs import class_path
 from tests.support.server_process import free_port
 
@@ -34,6 +36,18 @@ def zookeeper(parts, tmp_path_factory):
 
 
 class TestOnZooKeeper(TreeCommands):
+    @pytest.fixture
+    def hosts(self, zookeeper):
+        return zookeeper
+
+
+class TestUserProgramsOnZooKeeper(UserPrograms):
+    @pytest.fixture
+    def hosts(self, zookeeper):
+        return zookeeper
+
+
+class TestSubtreesOnZooKeeper(SubtreeCommands):
     @pytest.fixture
     def hosts(self, zookeeper):
         return zookeeper

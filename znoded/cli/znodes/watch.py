@@ -1,10 +1,15 @@
-"""`znoded watch`: prints the changes of a znode or a subtree as they happen."""
+"""`znoded watch`: prints the changes of a znode or a subtree as they happen, or runs a command after them."""
 
 from __future__ import annotations
 
+import os
+import signal
+import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack, suppress
 from itertools import islice
 from queue import Empty, Queue
 from typing import Any, NamedTuple
@@ -28,6 +33,7 @@ from znoded.watches.catch_up import NO_ZXID
 _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}
 #: In the queue of paths to read again: all of them.
 EVERYTHING = ""
+POLL_S, STOP_TIMEOUT_S = 0.02, 5.0
 
 
 class Event(NamedTuple):
@@ -45,9 +51,12 @@ class Event(NamedTuple):
 @path_argument()
 @click.option("-r", "--recursive", is_flag=True, help="Print every change in the subtree, with values.")
 @click.option("-n", "--count", type=click.IntRange(1), help="Exit after so many changes.")
+@click.option("--exec", "command", metavar="COMMAND", help="Run it now and after changes, with the value as its input.")
 @json_option
 @session_options
-def watch(connection: Connection, path: str, recursive: bool, count: int | None, as_json: bool) -> None:
+def watch(
+    connection: Connection, path: str, recursive: bool, count: int | None, command: str | None, as_json: bool
+) -> int:
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
     if connection.named_by is NamedBy.DEFAULTS:  # another program may have the default admin port, and get the login
         connection = connection.afresh(named_by=NamedBy.HOSTS)
@@ -56,18 +65,63 @@ def watch(connection: Connection, path: str, recursive: bool, count: int | None,
         state = watcher.begin()
         if state.kind == "absent" and (hint := path_hint(LiveTree(connection, client), path)):
             warn(f"{path}: no such znode yet{hint}")
+        if command is not None:
+            for newest in watcher.newest_states(count):
+                status = _execute(command, newest, as_json)
+            return int(status != 0)
         _print(state, as_json)
         for event in islice(watcher.changes(), count):
             _print(event, as_json)
+    return 0
 
 
-def _print(event: Event, as_json: bool) -> None:
+def _execute(command: str, state: Event, as_json: bool) -> int:
+    """Run a shell command with the value as its input, and return its status. An interrupt stops its children too."""
+    revision = "" if state.revision is None else str(state.revision)
+    env = os.environ | {"ZNODED_EVENT": state.kind, "ZNODED_PATH": state.path, "ZNODED_REVISION": revision}
+    interrupts: list[int] = []
+    with tempfile.TemporaryFile() as stdin, ExitStack() as handlers:
+        stdin.write(state.value or b"")  # unlike a pipe, a file never blocks, and is whole even if this process dies
+        stdin.seek(0)
+        for each in (signal.SIGINT, signal.SIGTERM):  # an exception within Popen would leave the command running
+            if signal.getsignal(each) != signal.SIG_IGN:
+                handlers.callback(signal.signal, each, signal.signal(each, lambda number, _: interrupts.append(number)))
+        stdout = sys.__stderr__ if as_json else None
+        process = subprocess.Popen(command, shell=True, stdin=stdin, stdout=stdout, env=env, start_new_session=True)
+        while process.poll() is None and not interrupts:
+            time.sleep(POLL_S)
+    if interrupts:
+        _stop(process)
+        raise KeyboardInterrupt
+    if status := process.returncode:
+        warn(f"the command failed with status {status}")
+    if as_json:
+        _print(state, as_json, exit_status=status)
+    return status
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    if sys.platform == "win32":
+        process.terminate()
+    else:
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(process.pid, signal.SIGTERM)
+            deadline_s = time.monotonic() + STOP_TIMEOUT_S
+            with suppress(KeyboardInterrupt):
+                while time.monotonic() < deadline_s:
+                    time.sleep(POLL_S)
+                    process.poll()
+                    os.killpg(process.pid, 0)  # raises once the group is empty
+            os.killpg(process.pid, signal.SIGKILL)
+
+
+def _print(event: Event, as_json: bool, **more: int) -> None:
     now = time_text(int(time.time() * 1000))
     if as_json:
         has_value = event.revision is not None or event.is_value_unknown
         read = {"revision": event.revision, **value_fields(event.value)} if has_value else {}
         read |= {"value_unknown": True} if event.is_value_unknown else {}
-        print_json({"time": now, "event": event.kind, "path": event.path, **read}, one_line=True)
+        print_json({"time": now, "event": event.kind, "path": event.path, **read, **more}, one_line=True)
     else:
         value = "" if event.revision is None else f" = {preview(event.value)}"
         value = " (value unknown)" if event.is_value_unknown else value
@@ -114,23 +168,52 @@ class Watcher:
     def changes(self) -> Iterator[Event]:
         """Never ends."""
         while True:
-            raise_if_terminated()
-            if self._client.client_state == KeeperState.CLOSED:  # as after a failed login: Kazoo has given up
-                raise ConnectionClosedError
-            try:
-                stale = {self._stale.get(timeout=SIGNAL_CHECK_S): None}
-            except Empty:
-                continue
-            while not self._stale.empty():
-                stale[self._stale.get()] = None
-            while not self._states.empty():
-                warn("reconnected" if self._states.get() == KazooState.CONNECTED else "connection lost; reconnecting")
-            if not self._client.connected:
-                continue
-            try:
-                yield from self._catch_up(stale)
-            except (*CONNECTION_LOST, KazooTimeoutError):
-                self._stale.put(EVERYTHING)
+            yield from self._next_changes()
+
+    def newest_states(self, count: int | None) -> Iterator[Event]:
+        """The root's present state: at once, and then after each batch of changes, until there were `count` changes."""
+        last, changed, total = None, {EVERYTHING}, 0
+        while True:
+            if changed and self._client.connected and (state := self._read_root(last)):
+                if not last or state.revision != last.revision or changed != {self._root}:
+                    yield (last := state)
+                if count and total >= count:
+                    return
+                changed.clear()
+            for event in self._next_changes():
+                changed.add(event.path)
+                total += 1
+
+    def _read_root(self, last: Event | None) -> Event | None:
+        """The root's state, named by how it differs from the `last`; None without a connection."""
+        existed = last and last.revision is not None
+        try:
+            self._connection.result(self._client.sync_async("/"))  # a new session may be at a server that lags
+            value, stat = self._connection.result(self._client.get_async(self._root))
+        except NoNodeError:
+            return Event("deleted" if existed else "absent", self._root)
+        except (*CONNECTION_LOST, KazooTimeoutError):
+            return None
+        return Event("changed" if existed else "created" if last else "exists", self._root, stat.mzxid, value)
+
+    def _next_changes(self) -> Iterator[Event]:
+        raise_if_terminated()
+        if self._client.client_state == KeeperState.CLOSED:  # as after a failed login: Kazoo has given up
+            raise ConnectionClosedError
+        try:
+            stale = {self._stale.get(timeout=SIGNAL_CHECK_S): None}
+        except Empty:
+            return
+        while not self._stale.empty():
+            stale[self._stale.get()] = None
+        while not self._states.empty():
+            warn("reconnected" if self._states.get() == KazooState.CONNECTED else "connection lost; reconnecting")
+        if not self._client.connected:
+            return
+        try:
+            yield from self._catch_up(stale)
+        except (*CONNECTION_LOST, KazooTimeoutError):
+            self._stale.put(EVERYTHING)
 
     def _catch_up(self, stale: dict[str | None, None]) -> Iterator[Event]:
         if watch := self._watch:

@@ -1,0 +1,82 @@
+"""`znoded edit`: changes a value in the user's editor."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import click
+
+from znoded.cli.connection.options import path_argument, session_options
+from znoded.cli.connection.repeats import repeated_result
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.history.conditional_writes import Action, Write, Writer
+from znoded.cli.output import as_text, is_terminal, json_option, print_json, printable, warn
+from znoded.cli.znodes.tree_reader import LiveTree, Znode, about_typed, stat_fields
+from znoded.cli.znodes.writing import VALUE_BYTES_MOST
+from znoded.jute.stat import Stat
+from znoded.platforms import IS_POSIX
+
+
+@click.command()
+@path_argument()
+@click.option("--keep-newline", is_flag=True, help="Store a final newline also if the value had none.")
+@json_option
+@session_options
+def edit(connection: Connection, path: str, keep_newline: bool, as_json: bool) -> None:
+    """Change a value in $VISUAL or $EDITOR. If the znode has changed meanwhile, your text is kept in a file instead."""
+    file = None
+    try:
+        with connection.open(writes=True) as client, about_typed(tree := LiveTree(connection, client), path):
+            value, stat = repeated_result(connection, client, lambda: client.get_async(path))
+            old, stats = value or b"", {path: Stat(*stat)}
+            # The directory stays private when an editor replaces the file. The name's end selects the syntax.
+            file = Path(tempfile.mkdtemp(prefix="znoded-edit-"), re.sub(r"[^A-Za-z0-9.]", "_", path)[-100:])
+            file.touch(0o600)
+            file.write_bytes(old)
+            _run_editor(file)
+            new = file.read_bytes() if keep_newline else _without_added_newline(old, file.read_bytes())
+            if new != old:
+                Writer(tree, stats).run([Write(Action.SET_VALUE, Znode(path, None, new))])
+    except (click.ClickException, KeyboardInterrupt) as error:
+        if file and file.exists():
+            if isinstance(error, click.ClickException):
+                raise click.ClickException(printable(f"{error.message}; your text is kept in {file}")) from error
+            warn(f"your text is kept in {file}")
+        raise
+    shutil.rmtree(file.parent, ignore_errors=True)
+    if as_json:
+        print_json({"path": path, "changed": new != old, "stat": stat_fields(stats[path])})
+    elif new == old:
+        warn(f"{path}: unchanged, so nothing was written")
+
+
+def _run_editor(file: Path) -> None:
+    """Let the user edit the file. Meanwhile Ctrl-C is the editor's. Raises ClickException."""
+    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or ("vi" if IS_POSIX else "notepad")
+    command = f"trap : INT; {editor} {shlex.quote(str(file))}" if IS_POSIX else f'{editor} "{file}"'
+    handler = signal.signal(signal.SIGINT, lambda *_: None)
+    try:
+        status = subprocess.call(command, shell=True, stdout=None if is_terminal() else sys.__stderr__)
+    finally:
+        signal.signal(signal.SIGINT, handler)
+    if status:
+        raise click.ClickException(f"nothing was written: '{editor}' ($VISUAL or $EDITOR) ended with status {status}")
+    if file.stat().st_size > VALUE_BYTES_MOST:
+        raise click.ClickException(f"nothing was written: the value is larger than {VALUE_BYTES_MOST} bytes")
+
+
+def _without_added_newline(old: bytes, new: bytes) -> bytes:
+    """Remove the newline with which most editors end a file. In changed binary data it may be the user's byte."""
+    if old.endswith(b"\n"):
+        return new
+    if new == old + b"\n":
+        return old
+    return new if as_text(new) is None else re.sub(rb"\r?\n\Z", b"", new)
