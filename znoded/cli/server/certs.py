@@ -38,6 +38,11 @@ certificate_options = stacked(
 @click.option("--revoke", metavar="NAME,...", multiple=True, help="Revoke the keys of these clients or servers.")
 @click.option("--new-ca", type=click.Choice(["trust", "sign", "finish"]), help="Replace the CA in these three steps.")
 @click.option("--pkcs12", is_flag=True, help="Also write the clients' NAME.p12 and ca.p12, for Java and browsers.")
+@click.option(
+    "--legacy-pkcs12/--no-legacy-pkcs12",
+    default=None,
+    help="Write all .p12 files, now and later, in the older encoding that Java 8u282 needs.",
+)
 def certs(
     directory: Path,
     hosts: list[list[str]],
@@ -48,6 +53,7 @@ def certs(
     revoke: tuple[str, ...],
     new_ca: str | None,
     pkcs12: bool,
+    legacy_pkcs12: bool | None,
 ) -> None:
     """Make, renew or revoke the certificates of members, proxies and clients.
 
@@ -59,9 +65,9 @@ def certs(
     --revoke writes ca.crl, also into every bundle. A revoked client or server gets a new key when you name it again.
     """
     pki = Pki(directory)
-    if revoke and (hosts or proxies or clients or renew or pkcs12):
+    if revoke and (hosts or proxies or clients or renew or pkcs12 or legacy_pkcs12 is not None):
         raise click.UsageError("--revoke takes no other option; it prints the command that makes a new key")
-    if new_ca and (hosts or proxies or clients or renew or revoke):
+    if new_ca and (hosts or proxies or clients or renew or revoke or legacy_pkcs12 is not None):
         raise click.UsageError("--new-ca applies to all certificates, and takes only --days")
     if (renew or not hosts) and not pki.has(CA):
         raise click.UsageError(f"{directory} has no {CA}.crt: give the directory of the CA, or --hosts to make one")
@@ -82,6 +88,10 @@ def certs(
         pki.add_ca(CA)
         click.echo(f"{pki.path(CA)}: the CA; keep {CA}.key away from the members")
     pki.copy_list()
+    if legacy_pkcs12 is not None:
+        pki.set_pkcs12_encoding(legacy_pkcs12)
+        click.echo(f"{directory}: .p12 files now use {'3DES and SHA-1' if legacy_pkcs12 else 'AES and SHA-256'}")
+        pkcs12 = pkcs12 or has_names or not pki.path(CA, "p12").exists()
     for name, names in wanted.items():
         if pki.needs_key(name):
             if not has_names:

@@ -14,7 +14,14 @@ import click
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, load_pem_private_key, pkcs12
+from cryptography.hazmat.primitives.hashes import SHA1
+from cryptography.hazmat.primitives.serialization import (
+    BestAvailableEncryption,
+    KeySerializationEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+    pkcs12,
+)
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from znoded.addresses import is_ip_address
@@ -33,6 +40,8 @@ CA_DAYS = 3650
 ANY_PROXY = "proxy.znoded.invalid"
 #: Java's usual one: a trust store holds no secret.
 TRUST_STORE_PASSWORD = b"changeit"
+#: While this file is in the directory, its stores are written with 3DES and SHA-1, which an old Java 8 needs.
+LEGACY_MARK = "pkcs12.legacy"
 PUBLIC, PRIVATE = 0o644, 0o600
 CLIENT_USES = (ExtendedKeyUsageOID.CLIENT_AUTH,)
 #: A server dials the members with the certificate that it listens with.
@@ -279,21 +288,38 @@ class Pki:
         if not self.path(CA, "p12").exists():
             self._write_trust_store()
 
+    def set_pkcs12_encoding(self, is_legacy: bool) -> None:
+        """Rewrite all stores, and remember the encoding for later ones. Keys and passwords stay."""
+        if is_legacy:
+            write_file(self._directory / LEGACY_MARK, b"To undo this: znoded certs . --no-legacy-pkcs12\n")
+        else:
+            (self._directory / LEGACY_MARK).unlink(missing_ok=True)
+        if self.path(CA, "p12").exists():
+            self._write_trust_store()
+        for name in self.holders():
+            self._update_pkcs12(name, "encoding")
+
+    def _encryption(self, password: bytes) -> KeySerializationEncryption:
+        if not (self._directory / LEGACY_MARK).exists():
+            return BestAvailableEncryption(password)
+        builder = PrivateFormat.PKCS12.encryption_builder().hmac_hash(SHA1())
+        return builder.key_cert_algorithm(pkcs12.PBES.PBESv1SHA1And3KeyTripleDESCBC).build(password)
+
     def _write_trust_store(self) -> None:
         trusted = [
             pkcs12.PKCS12Certificate(each, f"znoded{n or ''}".encode()) for n, each in enumerate(self._trusted(CA))
         ]
-        store = pkcs12.serialize_java_truststore(trusted, BestAvailableEncryption(TRUST_STORE_PASSWORD))
+        store = pkcs12.serialize_java_truststore(trusted, self._encryption(TRUST_STORE_PASSWORD))
         write_file(self.path(CA, "p12"), store)
 
-    def _update_pkcs12(self, name: str) -> None:
+    def _update_pkcs12(self, name: str, changed: str = "certificate") -> None:
         if not self.path(name, "p12").exists():
             return
         if self.path(name, "key").exists() and self.path(name, "password").exists():
             self._write_pkcs12(name)
         else:
             why = f"{name}.key or {name}.password is not here"
-            click.echo(f"warning: {self.path(name, 'p12')} keeps the old certificate: {why}", err=True)
+            click.echo(f"warning: {self.path(name, 'p12')} keeps the old {changed}: {why}", err=True)
 
     def _write_pkcs12(self, name: str) -> None:
         """Its password is in NAME.password, which is made if it is missing."""
@@ -303,7 +329,7 @@ class Pki:
         password = read_text(str(password_file)).strip()
         if not (password and password.isascii() and password.isprintable()):
             raise click.ClickException(f"{password_file} must be one line of ASCII; delete it to get a new password")
-        chain, encryption = [self._certificate(self._issuer_of(name))], BestAvailableEncryption(password.encode())
+        chain, encryption = [self._certificate(self._issuer_of(name))], self._encryption(password.encode())
         store = pkcs12.serialize_key_and_certificates(name.encode(), key, certificate, chain, encryption)
         write_file(self.path(name, "p12"), store, PRIVATE)
 
