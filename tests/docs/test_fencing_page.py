@@ -53,4 +53,4 @@ def test_every_block_of_code_is_of_a_kind_that_a_test_runs() -> None:
     fence = re.compile(r"^```(\w+)$", re.MULTILINE)
     assert set(fence.findall(PAGE.read_text())) == {"python"}
     reference = "".join((ROOT / "docs/reference" / page).read_text() for page in ("locks.md", "guards.md"))
-    assert fence.findall(reference) == ["java"], "tests/interop/curator runs that one"
+    assert fence.findall(reference) == []

@@ -11,6 +11,7 @@ from tests.interop.programs import build
 JARS_VARIABLE = "ZNODED_ZOOKEEPER_JARS"
 DEBIAN_JARS = Path("/usr/share/java")
 SHARED_SOURCES = Path(__file__).parent / "java"
+EXAMPLES = Path(__file__).parents[2] / "examples/java"
 #: The programs are too short to gain from the optimizing compiler or a concurrent collector.
 QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 
@@ -47,10 +48,12 @@ def class_path(parts: Parts, variant: str, *, curator: bool = False) -> str:
 
 def compile_java(parts: Parts, libraries: str, sources: Path, directory: Path) -> list[str]:
     """Compile a folder of sources and the shared ones into `directory`; return the command that runs a class of it."""
-    compiler = parts.program("javac", "default-jdk-headless")
-    files = [str(file) for folder in (SHARED_SOURCES, sources) for file in sorted(folder.glob("*.java"))]
-    build(
-        [compiler, *(f"-J{flag}" for flag in QUICK_JVM), "-nowarn", "-d", str(directory), "-cp", libraries, *files],
-        directory,
-    )
+    files = [file for folder in (SHARED_SOURCES, sources) for file in sorted(folder.glob("*.java"))]
+    return compile_files(parts, libraries, files, directory)
+
+
+def compile_files(parts: Parts, libraries: str, files: list[Path], directory: Path, *options: str) -> list[str]:
+    """Compile only these files, with further options for the compiler; otherwise as `compile_java`."""
+    compiler = [parts.program("javac", "default-jdk-headless"), *(f"-J{flag}" for flag in QUICK_JVM), *options]
+    build([*compiler, "-nowarn", "-d", str(directory), "-cp", libraries, *map(str, files)], directory)
     return [parts.program("java", "default-jre-headless"), "-Xmx256m", *QUICK_JVM, "-cp", f"{directory}:{libraries}"]

@@ -95,6 +95,10 @@ class Conversation:
         """End the tool without a chance to say goodbye to anybody."""
         self._process.kill()
 
+    def send_signal(self, number: int) -> None:
+        """Send the tool a signal, as to pause or resume it."""
+        self._process.send_signal(number)
+
     def say(self, line: str, answer: str) -> None:
         """Send a line and wait for one that the regular expression `answer` is found in."""
         assert self._process.stdin is not None

@@ -14,6 +14,7 @@ from tests.tiers.table import CI, TEST, Tiers, scopes
 TIERS = Tiers.read()
 #: The task pages that `make test` cannot follow, and what they need beside Python.
 NEED_MORE = {
+    "develop/java.md": "Java",
     "migrate/live.md": "ZooKeeper",
     "migrate/one-command.md": "ZooKeeper",
     "operate/kerberos.md": "a KDC",

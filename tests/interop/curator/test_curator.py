@@ -18,7 +18,7 @@ from tests.interop.java_programs import VARIANTS, class_path, compile_java
 from tests.interop.member import CONFIGURATION, SUPER_PASSWORD, cell, member, proxies
 from tests.interop.programs import Conversation, Report, check_names, run_checks
 from tests.support.cluster_processes import CellProcesses
-from tests.support.server_process import ROOT, free_port
+from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.recipes import FencedLock
 
@@ -237,12 +237,6 @@ def test_a_mutex_stays_taken_for_the_lock_delay_after_its_holders_session_expire
             assert int(heir.heard[-1].split()[1]) > int(holder.heard[-1].split()[1])
             heir.say("release", "^released$")
             heir.say("acquire", r"^token \d+$")  # a release delays nothing
-
-
-def test_the_helper_for_curator_is_the_one_in_the_documentation() -> None:
-    page = (ROOT / "docs" / "reference/locks.md").read_text()
-    helper = (HERE / "FencedMutex.java").read_text().partition("class ")
-    assert helper[1] + helper[2] in page
 
 
 @contextmanager

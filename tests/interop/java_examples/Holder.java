@@ -1,0 +1,134 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.net.URLDecoder;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Scanner;
+import java.util.concurrent.Callable;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.retry.RetryForever;
+
+/** Runs a command of URL-encoded words from each line, and prints `= RESULT` or `= EXCEPTION SQLSTATE MESSAGE`. */
+final class Holder {
+    private final FencingGuard guard = new FencingGuard();
+    private CuratorFramework client;
+    private FencedMutex mutex;
+    private InterProcessMutex stock;
+    private FencedLeader candidate;
+    private Lease lease;
+    private Connection database;
+
+    public static void main(String[] arguments) throws Exception {
+        Holder holder = new Holder();
+        for (Scanner lines = new Scanner(System.in); lines.hasNextLine(); ) {
+            String[] words = lines.nextLine().split(" ", -1);
+            for (int i = 0; i < words.length; i++) {
+                words[i] = URLDecoder.decode(words[i], UTF_8.name());
+            }
+            System.out.println("running " + words[0]);
+            System.out.println("= " + outcome(() -> holder.run(words)));
+        }
+        System.exit(0);
+    }
+
+    private static Object outcome(Callable<Object> command) {
+        try {
+            return command.call();
+        } catch (Exception error) {
+            String state = error instanceof SQLException ? ((SQLException) error).getSQLState() : "-";
+            return error.getClass().getSimpleName() + " " + state + " " + error.getMessage();
+        }
+    }
+
+    private static Object inAnotherThread(Callable<Object> command) throws Exception {
+        FutureTask<Object> task = new FutureTask<>(() -> outcome(command));
+        new Thread(task).start();
+        return task.get();
+    }
+
+    private static void lead(Lease lease) throws Exception {
+        System.out.println("leads " + lease.token());
+        while (true) {
+            lease.token();
+            Thread.sleep(100);
+        }
+    }
+
+    private Object run(String[] words) throws Exception {
+        switch (words[0]) {
+            case "connect":
+                client = CuratorFrameworkFactory.builder()
+                        .connectString(words[1])
+                        .sessionTimeoutMs(Integer.parseInt(words[2]))
+                        .namespace(words.length > 3 ? words[3] : null)
+                        .retryPolicy(new RetryForever(100))
+                        .build();
+                client.getConnectionStateListenable().addListener((same, state) -> System.out.println(state));
+                client.start();
+                mutex = new FencedMutex(client, "/lock");
+                stock = new InterProcessMutex(client, "/lock");
+                break;
+            case "namespace":
+                mutex = new FencedMutex(client.usingNamespace(words[1]), "/lock");
+                break;
+            case "acquire":
+                mutex.acquire();
+                lease = mutex.lease();
+                return mutex.token();
+            case "try":
+                return mutex.acquire(0, TimeUnit.SECONDS);
+            case "try-stock":
+                return stock.acquire(0, TimeUnit.SECONDS);
+            case "token":
+                return mutex.token();
+            case "token-elsewhere":
+                return inAnotherThread(mutex::token);
+            case "lease-elsewhere":
+                return inAnotherThread(lease::token);
+            case "release":
+                mutex.release();
+                break;
+            case "campaign":
+                candidate = new FencedLeader(client, "/lock", "java", Holder::lead);
+                candidate.start();
+                break;
+            case "resign":
+                candidate.close();
+                break;
+            case "open":
+                database = DriverManager.getConnection(words[1]);
+                break;
+            case "begin":
+                database.setTransactionIsolation(Connection.class.getField("TRANSACTION_" + words[1]).getInt(null));
+                database.setAutoCommit(false);
+                break;
+            case "create-table":
+                guard.createTable(database);
+                break;
+            case "check":
+                guard.check(database, words[1], Long.parseLong(words[2]));
+                break;
+            case "sql":
+                try (Statement statement = database.createStatement()) {
+                    statement.execute(words[1]);
+                }
+                break;
+            case "close":
+                for (AutoCloseable each : new AutoCloseable[] {candidate, client, database}) {
+                    if (each != null) {
+                        each.close();
+                    }
+                }
+                break;
+            default:
+                throw new IllegalArgumentException(words[0]);
+        }
+        return "ok";
+    }
+}
