@@ -234,3 +234,19 @@ def test_an_interrupted_signing_is_completed(tmp_path_factory, monkeypatch):
         store = pkcs12.load_pkcs12((copy / "admin.p12").read_bytes(), (copy / "admin.password").read_bytes())
         (ca,) = certificates(copy / "ca.crt")
         store.cert.certificate.verify_directly_issued_by(ca)
+
+
+def test_the_web_page_of_a_new_cluster_edits_and_takes_further_keys():
+    add("settings", 'admin.optional = true\nlogging.level = "debug"')
+    assert (run("init . --clients late"), update()) == (0, 0)
+    for name in "member-1", "proxy-1":
+        assert tables(f"{name}/znoded.toml")["admin"].items() >= {"edit": True, "optional": True}.items()
+
+
+def test_the_web_page_of_an_older_cluster_stays_read_only():
+    edit("cluster.toml", "admin.edit", "# admin.edit")
+    assert update() == 0
+    forget_the_description()
+    for command in "init . --hosts d", "init . --update", "init . --hosts e":
+        assert run(command) == 0
+        assert not [path for path in HERE.glob("*/znoded.toml") if "edit" in tables(path)["admin"]], command

@@ -37,6 +37,8 @@ clients = []
 [settings]
 # Keys of znoded.toml for all servers. For some, add [settings.members], [settings.proxies] or [settings.member-2].
 """
+#: Follows the template for a new cluster. The key is dotted: a header would take in the lines that are added below it.
+NEW_SETTINGS = "admin.edit = true  # the web page may change znodes, with its viewer's rights\n"
 
 Table = dict[str, Any]
 

@@ -17,6 +17,7 @@ from znoded.cli.server.bundles import ADMIN, CONFIG_FILE, METRICS_PORT, PROMETHE
 from znoded.cli.server.certs import certificate_options
 from znoded.cli.server.cluster_file import (
     CLUSTER_FILE,
+    NEW_SETTINGS,
     TEMPLATE,
     Cluster,
     Server,
@@ -93,7 +94,8 @@ def _add(
     is_first_run = not any(pki.has(each.stem) for each in directory.glob("*.toml"))
     clients = [FIRST_CLIENT] if clients is None and is_first_run else clients or []
     unlisted = [each for each in named if each.bundle not in old]
-    described = with_added(text or with_added(TEMPLATE, operators=[ADMIN]), unlisted, clients=clients)
+    template = TEMPLATE + NEW_SETTINGS if is_first_run and not old else TEMPLATE
+    described = with_added(text or with_added(template, operators=[ADMIN]), unlisted, clients=clients)
     cluster = parse_cluster(tomllib.loads(with_added(described, by_hand)))
     certificates = cluster_directory.wanted_certificates(pki, named, [*cluster.operators, *clients])
     pki.check(certificates)
