@@ -53,6 +53,11 @@ def is_wildcard(address: str) -> bool:
     return address.rpartition(":")[0] in EVERY_INTERFACE
 
 
+def dialled(address: str, peer: str) -> str:
+    """Where clients connect for an address of the member at `peer`, whose host replaces a wildcard."""
+    return with_port(peer, Address.parse(address).port) if is_wildcard(address) else address
+
+
 def listens_at(own: str, address: str) -> bool:
     """Whether a member whose line says `own` is the one at `address`. With a wildcard host, the port decides."""
     if is_wildcard(own):

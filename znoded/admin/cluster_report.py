@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from znoded import __version__
-from znoded.addresses import Address, is_wildcard, with_port
+from znoded.addresses import dialled
 from znoded.http.route import Answer, Call
 from znoded.metrics.metric import Metric, monitor_values
 from znoded.net.reactor.interface import wall_ms
@@ -50,10 +50,13 @@ class ClusterReport:
         server = self._server
         reported = list(filter(self._is_reported, server.metrics())) if server.serving else []
         metrics = monitor_values(reported) | {"zxid": server.zxid} if server.serving else {}
+        client = server.config.client
+        has_ssl_endpoint = any(each.startswith("ssl:") for each in client.listen)
         return {
             "release": __version__,
             "admin_url": server.admin_url,
             "client_addresses": server.client_addresses,
+            "client_addresses_take_tls": has_ssl_endpoint or bool(client.tls and client.tls.port_unification),
             "secure_client_addresses": server.secure_client_addresses,
             "metrics": metrics,
             "expiring": {each.labels["what"]: each.value for each in reported if each.labels.get("due") == "1"},
@@ -88,10 +91,7 @@ def _add_addresses(member: dict[str, Any], server: dict[str, Any]) -> None:
     """Add where a member listens. A port on all interfaces is reached at the host of its peer address."""
     member["admin_url"] = server.get("admin_url", "")
     for key in ("client_addresses", "secure_client_addresses"):
-        addresses = map(str, server.get(key, ()))
-        member[key] = [
-            with_port(member["peer"], Address.parse(each).port) if is_wildcard(each) else each for each in addresses
-        ]
+        member[key] = [dialled(str(each), member["peer"]) for each in server.get(key, ())]
 
 
 def _add_progress(membership: dict[str, Any], leaders_answer: object) -> None:

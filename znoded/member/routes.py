@@ -165,7 +165,7 @@ AskMembers = Callable[[], Mapping[str, object]]
 
 #: Key of a request -> the type of its list's items.
 _KEYS = {"add": str, "remove": int, "replace": int}
-_FORM = 'expected a JSON object such as {"add": ["server.4=HOST:2888;2181"], "remove": [2], "replace": [3]}'
+_FORM = 'expected a JSON object such as {"add": ["server.4=HOST:2888"], "remove": [2], "replace": [3]}'
 _ERRORS: dict[Cause, Callable[[str], RouteError]] = {
     Cause.INVALID: bad_request,
     Cause.CONFLICT: conflict,

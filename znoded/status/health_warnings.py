@@ -26,7 +26,7 @@ _REVOKED = "_certificate_revocations"
 
 
 class HealthWarning(NamedTuple):
-    """`kind` is `backup`, `certificate`, `revocation`, `disk`, `memory`, `keyspace`, `backpressure` or `unchecked`."""
+    """`kind` is one of those in `health_warnings`, or `addresses`."""
 
     kind: str
     message: str

@@ -12,7 +12,8 @@ from typing import Any
 
 import click
 
-from znoded.addresses import Address, host_of, is_wildcard
+from znoded.addresses import Address, dialled, host_of
+from znoded.cli.cluster.address_checks import Published
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import NOT_SERVING, diagnosis
 from znoded.cli.connection.kazoo_handler import CLOSED, cause_in
@@ -121,6 +122,7 @@ class ClusterView:
     servers: list[ServerMetrics] = field(default_factory=list)
     #: A host of the profile is no member and does not answer: a stale line, or a proxy that is down.
     has_silent_outsider: bool = False
+    published: Published | None = None
 
     @property
     def leader(self) -> MemberView | None:
@@ -212,6 +214,7 @@ def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
         view.members[0].is_surveyed = view.term is None  # a standalone server or a proxy
         _take_reason(view.members[0], "" if view.has_only_proxies else own_row(report).get("not_serving", ""))
     view.servers = list(map(ServerMetrics.from_report, report["servers"]))
+    view.published = Published.from_report(report)
     return view
 
 
@@ -361,7 +364,7 @@ def _listed(answer: dict[str, Any]) -> ClusterView:
     members = [
         MemberView(
             each["number"],
-            _client_address(each["client"], each["peer"]),
+            Address.parse(dialled(each["client"], each["peer"])) if each["client"] else None,
             "leader"
             if each["leads"]
             else ("follower" if each["role"] == "voter" else "observer")
@@ -399,13 +402,6 @@ def _single(admin: AdminClient) -> MemberView:
     release = admin.json("GET", "/commands/envi").get("znoded.version")
     mode = figures.get("server_state", "")
     return MemberView(None, address, mode, problem=problem, release=release, figures=figures)
-
-
-def _client_address(client: str, peer: str) -> tuple[str, int] | None:
-    if not client:
-        return None
-    host, port = Address.parse(client)
-    return Address(host_of(peer) if is_wildcard(client) else host, port)
 
 
 def _ask(connection: Connection, member: MemberView) -> None:

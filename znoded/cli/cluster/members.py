@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 import click
 
 from znoded.addresses import Address
+from znoded.cli.cluster.address_checks import Published, fitted_lines
 from znoded.cli.cluster.cluster_view import is_starting, own_reason, own_row, warn_of_outsiders
 from znoded.cli.cluster.zones import placement_columns
 from znoded.cli.connection.admin_client import AdminClient
@@ -15,12 +17,14 @@ from znoded.cli.connection.options import admin_options, by_admin, connection_fl
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.output import json_option, print_json, printable, warn
+from znoded.zab_raft.membership.server_lines import BadServers
 
 TIMEOUT_S = 5.0
 #: Longer than a member waits for its leader.
 CHANGE_TIMEOUT_S = 20.0
 NO_PAGE = "this is a standalone server, or not an admin listener"
 HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client")
+_force_option = click.option("--force", is_flag=True, help="Publish client addresses as written, unchecked.")
 
 
 @click.group(invoke_without_command=True)
@@ -76,11 +80,12 @@ def _explain_absences(report: dict[str, Any], hosts: Mapping[Address, Server]) -
 
 @members.command()
 @click.argument("lines", metavar="SERVER_LINE...", nargs=-1, required=True)
+@_force_option
 @json_option
 @admin_options
-def add(admin: AdminClient, lines: Sequence[str], as_json: bool) -> None:
-    """Add members, or change their addresses or roles. A line is 'server.4=HOST:2888[:observer][;2181]'."""
-    _change(admin, {"add": lines}, "Start new members with empty data directories.", as_json)
+def add(admin: AdminClient, lines: Sequence[str], force: bool, as_json: bool) -> None:
+    """Add members, or change their addresses or roles. A line is 'server.4=HOST:2888[:observer][;CLIENT_PORT]'."""
+    _change(admin, {"add": lines}, "Start new members with empty data directories.", as_json, force)
 
 
 @members.command()
@@ -95,16 +100,20 @@ def remove(admin: AdminClient, numbers: Sequence[int], as_json: bool) -> None:
 @members.command()
 @click.argument("number", type=int)
 @click.argument("line", metavar="[SERVER_LINE]", required=False)
+@_force_option
 @json_option
 @admin_options
-def replace(admin: AdminClient, number: int, line: str | None, as_json: bool) -> None:
+def replace(admin: AdminClient, number: int, line: str | None, force: bool, as_json: bool) -> None:
     """Replace a dead member by an empty one: at the same address, or as SERVER_LINE says."""
     is_same = line is None or line.partition("=")[0].strip() == f"server.{number}"
     change = {"replace" if is_same else "remove": [number], "add": [] if line is None else [line]}
-    _change(admin, change, "Start the new member, unless it runs and waits to join already.", as_json)
+    _change(admin, change, "Start the new member, unless it runs and waits to join already.", as_json, force)
 
 
-def _change(admin: AdminClient, change: Mapping[str, object], next_step: str, as_json: bool) -> None:
+def _change(admin: AdminClient, change: dict[str, Any], next_step: str, as_json: bool, force: bool = False) -> None:
+    if change.get("add") and not force and (report := admin.json_if_found("GET", "/cluster")) and report.get("members"):
+        with suppress(BadServers):  # the server says what is wrong with a line
+            change["add"] = fitted_lines(Published.from_report(report), change["add"], change.get("remove", []))
     answer = _ask(admin, "POST", change, CHANGE_TIMEOUT_S)
     try:
         servers = "\n".join(answer["servers"])

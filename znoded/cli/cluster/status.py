@@ -13,6 +13,7 @@ import click
 from rich.filesize import decimal
 
 from znoded.addresses import Address
+from znoded.cli.cluster.address_checks import probed, published_at_hosts
 from znoded.cli.cluster.cluster_view import (
     CellView,
     ClusterView,
@@ -93,14 +94,15 @@ _TOTALS = {"znodes": "znode_count", "sessions": "global_sessions", "ephemerals":
 def status(connection: Connection, strict: bool, as_json: bool) -> int:
     """Show the leader, the redundancy, members and proxies. Exits with 1 if a member is unhealthy or none leads.
 
-    So it does while there is an alarm (see znoded alarms). Warnings about backups, certificates, disks and memory do
-    not change the exit status.
+    So it does while there is an alarm (see znoded alarms). Warnings about backups, certificates, disks, memory and
+    client addresses do not change the exit status.
 
     Without an admin listener it asks only the servers at --hosts, which may be ZooKeeper. If those are proxies, it
     exits with 1 unless all of them serve, and with --admin at a proxy, unless it serves all its cells.
     """
     view, admin = _look(connection)
     warnings = health_warnings(view.servers, time.time())
+    warnings += probed(view.published or published_at_hosts(connection)).warnings()
     leader = view.leader
     proxies = proxies_of(admin) if admin else []
     failed = [each for each in view.members if each.problem]
@@ -157,7 +159,8 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     if upgrade.warning:
         print_wrapped(f"upgrade: {upgrade.warning}", "yellow")
     for kind, message in warnings:
-        print_wrapped(f"{kind}: {message}", "yellow")
+        show = print if kind == "addresses" else lambda text: print_wrapped(text, "yellow")  # a command must stay whole
+        show(f"{kind}: {message}")
     if alarms:
         print_wrapped(f"{counted(alarms, 'alarm')}: a state has diverged; znoded alarms list says whose", "red")
     return exit_status

@@ -1,0 +1,97 @@
+"""Which published client addresses get a warning, and what `members add` makes of a line."""
+
+import shlex
+import socket
+
+import click
+import pytest
+
+from znoded.cli.cluster.address_checks import Published, fitted_lines, probed
+from znoded.zab_raft.membership.server_lines import parse_operator_line
+
+PORTS = {
+    "plain": (["0.0.0.0:2181"], [], False),
+    "tls": ([], ["[::]:2281"], False),
+    "both": (["0.0.0.0:2181"], ["0.0.0.0:2281"], False),
+    "unified": (["0.0.0.0:2181"], ["0.0.0.0:2281"], True),
+    "tls,local": (["127.0.0.1:2181"], ["0.0.0.0:2281"], False),
+    "none": ([], [], False),
+}
+
+
+def cluster(ports, *ends):
+    """Each member has a word in `ports`, and the end of its server line."""
+    found = Published({n: parse_operator_line(f"server.{n}=m{n}:2888{end}") for n, end in enumerate(ends, 1)}, {})
+    for number, kind in enumerate(ports.split(), 1):
+        if kind != "down":
+            found.add_listeners(number, *PORTS[kind])
+    return found
+
+
+@pytest.mark.parametrize(
+    "published",
+    [
+        cluster("both both", "", ""),
+        cluster("plain down", ";2181", ";m2:2181"),
+        cluster("plain plain", ";nat:1", ";nat:2"),
+        cluster("plain plain", ";2181", ":observer"),
+        cluster("plain none", ";2181", ""),
+        cluster("unified unified", ";2181", ";2181"),
+        cluster("tls,local tls,local", ";2281", ";2281"),
+    ],
+)
+def test_an_ordinary_cluster_has_no_warning(published):
+    assert published.warnings() == []
+
+
+@pytest.mark.parametrize(
+    ("published", "fault", "mended"),
+    [
+        (cluster("tls tls", "", ";2281"), "member 1 has no client address", {1: "m1:2281", 2: "m2:2281"}),
+        (cluster("down tls", "", ":observer;2281"), "member 1 has no", {1: "m1:2281", 2: "m2:2281"}),
+        (cluster("both both", ";2181", ";2181"), "m1:2181 of member 1 takes no TLS clients", {}),
+        (cluster("plain tls", ";2181", ";2281"), "m2:2281 of member 2 takes no plain clients", {}),
+        (cluster("unified unified", ";2181", ";2281"), "takes no plain", {1: "m1:2181", 2: "m2:2181"}),
+    ],
+)
+def test_a_warning_has_the_lines_that_mend_it(published, fault, mended):
+    ((_, message),) = published.warnings()
+    assert fault in message
+    lines = fitted_lines(published, shlex.split(message.partition("members add")[2]), [])
+    published.members.update({each.number: each for each in map(parse_operator_line, lines)})
+    assert (published.addresses, published.warnings()) == (mended, [])
+
+
+def test_a_forwarded_port_is_not_closed():
+    with socket.socket() as forwarder:
+        forwarder.bind(("127.0.0.1", 0))
+        end = f";127.0.0.1:{forwarder.getsockname()[1]}"
+        assert probed(cluster("plain down", end, end)).closed == [1]
+        with pytest.raises(click.ClickException, match=r"is closed.*--force"):
+            fitted_lines(cluster("plain", ";2181"), [f"server.1=m1:2888{end}"], [])
+        forwarder.listen()
+        assert probed(cluster("plain", end)).closed == []
+
+
+@pytest.mark.parametrize(
+    ("end", "line", "clients"),
+    [
+        ("", "server.3=m3:2888", {3: ""}),
+        ("", "server.3=m3:2888;2181", {3: ""}),
+        ("", "server.2=m2:2888;m2:2281", {1: "m1:2281", 2: "m2:2281"}),
+        (";2281", "server.3=m3:2888", {3: "m3:2281"}),
+        (";2281", "server.3=m3:2888;nat:7", {3: "nat:7"}),
+        (";2281", "server.3=m3:2888:observer", {3: ""}),
+        (";2281", "server.3=m2:2889", {3: ""}),
+        (";2281", "server.2=m2:2888:observer", {2: "0.0.0.0:2281"}),
+        (";2281", "server.2=moved:2888", {2: "moved:2281"}),
+    ],
+)
+def test_a_line_is_fitted_to_the_other_members(end, line, clients):
+    lines = fitted_lines(cluster("tls tls", end, end), [line], [])
+    assert {each.number: each.client for each in map(parse_operator_line, lines)} == clients
+
+
+def test_a_first_address_of_the_wrong_kind_is_refused():
+    with pytest.raises(click.ClickException, match="takes no TLS clients"):
+        fitted_lines(cluster("both", ""), ["server.1=m1:2888;2181"], [])
