@@ -43,6 +43,13 @@ def test_the_chart_passes_lint_and_each_pod_has_a_usable_file(values, tmp_path):
     assert not list(tmp_path.glob("*proxy*/**/cluster.secret"))
 
 
+def test_a_kept_plain_port_also_takes_the_tls_clients_that_are_sent_there(tmp_path):
+    objects = render(EVERYTHING | {"tls": EVERYTHING["tls"] | {"keepPlainPort": True}})
+    file = config_file(lay_out_pods(objects, tmp_path)[0])
+    assert main(["check-config", file]) == 0
+    assert load_toml(file).client.tls.port_unification
+
+
 def test_the_users_keys_win_and_keep_their_types(tmp_path):
     users = {"a.b": 'quote " and\nline <&>'}
     keys = {"history": {"bytes": 2**31}, "auth": {"sasl_users": users}, "cluster": {"tls": {"verify_hosts": False}}}

@@ -43,6 +43,10 @@ client:
   {{- if $tls.enabled }}
   tls:
     listen: ["tcp:2281"]
+    {{- /* A cluster that began without TLS still publishes port 2181, and so sends Curator there with TLS too. */}}
+    {{- if and $isMember $tls.keepPlainPort }}
+    port_unification: true
+    {{- end }}
     {{- include "znoded.clientTls" $ | nindent 4 }}
   {{- end }}
 {{- if $.Values.api.enabled }}
