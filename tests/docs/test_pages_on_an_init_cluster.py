@@ -48,10 +48,11 @@ def test_from_daily_work_to_a_disaster(machine):
 
     machine.run("stop member-{1,2}; soon eval 'sudo znoded status | grep no.quorum' && stop member-3")
     follow(machine, "disaster-recovery", "--give-up")
-    machine.run("rm -r member-{1,2}/data; start member-3; soon znoded status")
+    machine.run("rm -r member-{1,2}/data; start member-3; soon eval 'znoded status | grep ^healthy'")
     for number in 1, 2:
         follow(machine, "disaster-recovery", "members add", {"1=zk1.example": f"{number}=127.0.0.{number}"})
-        machine.run(f"start member-{number}; soon znoded status")
+        machine.run(f"start member-{number}; soon eval 'znoded status | grep ^healthy'")
+    machine.run("soon znoded status")  # it exits with 1 until every host of the profile is back
     machine.run("stop member-3; rm -r member-3/data; soon eval 'znoded status | grep degraded'")
     follow(machine, "resizing", "members add")
     machine.run("start member-3; soon znoded status")
