@@ -62,13 +62,15 @@ def test_a_warning_has_the_lines_that_mend_it(published, fault, mended):
     assert (published.addresses, published.warnings()) == (mended, [])
 
 
-def test_a_forwarded_port_is_not_closed():
+def test_a_forwarded_port_is_not_closed(capsys):
     with socket.socket() as forwarder:
         forwarder.bind(("127.0.0.1", 0))
         end = f";127.0.0.1:{forwarder.getsockname()[1]}"
         assert probed(cluster("plain down", end, end)).closed == [1]
         with pytest.raises(click.ClickException, match=r"is closed.*--force"):
-            fitted_lines(cluster("plain", ";2181"), [f"server.1=m1:2888{end}"], [])
+            fitted_lines(cluster("plain", ""), [f"server.1=m1:2888{end}"], [])
+        assert fitted_lines(cluster("plain", ";2181"), [f"server.1=m1:2888{end}"], []) == [f"server.1=m1:2888{end}"]
+        assert "is closed" in capsys.readouterr().err
         forwarder.listen()
         assert probed(cluster("plain", end)).closed == []
 

@@ -54,6 +54,12 @@ def test_only_what_an_edit_concerns_changes(capsys):
     assert changed_since(before) == {"cluster.toml", "generated.json", "member-2/znoded.toml", "member-2/history"}
 
 
+def test_client_addresses_of_only_some_members_get_a_warning(capsys):
+    for host in "abc":
+        edit("cluster.toml", f'host = "{host}"', f'host = "{host}", client = "{host}:2281"')
+        assert (update(), "Curator would not use" in capsys.readouterr().err) == (0, host != "c")
+
+
 def test_the_example_of_the_reference_works():
     page = (ROOT / "docs/reference/cluster-file.md").read_text()
     Path("cluster.toml").write_text(re.search(r"```toml\n(.*?)```", page, re.DOTALL)[1])

@@ -148,9 +148,7 @@ def fitted_lines(before: Published, lines: Sequence[str], leaving: Collection[in
         clients = dict.fromkeys(after.addresses, "")
     fitted = {n: replace(members[n], client=client) for n, client in clients.items() if client != members[n].client}
     after = probed(after._replace(members=members | fitted))
-    faults = dict(after.faults())
-    new_faults = faults.keys() - dict(probed(before).faults()).keys()
-    if faults and (not before.addresses or after.addresses.keys() <= new_faults):
+    if (faults := dict(after.faults())) and not before.addresses:  # a later change may come just before a restart
         way_out = "give all members a right client address or none, in one command; --force takes the lines as written"
         raise click.ClickException(f"Curator could not reconnect, since {', '.join(faults.values())}: {way_out}")
     for each in fitted.values():

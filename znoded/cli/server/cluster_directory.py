@@ -87,6 +87,9 @@ def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) 
 
 def generate(directory: Path, cluster: Cluster) -> dict[str, str]:
     """The generated files. A deleted server counts as removed until the playbook has taken its installer away."""
+    silent = [n for n, each in cluster.entries.items() if not each.get("client") and each.get("role") != "learner"]
+    if silent and any(each.get("client") for each in cluster.entries.values()):
+        warn(f"warning: Curator would not use member {silent[0]}: give every member a `client` address, or none")
     pki = Pki(directory)
     installable = [each.name for each in pki.bundles if (each / HISTORY).exists() and (each / INSTALLER).exists()]
     removed = {name: pki.hosts_of(name)[0] for name in installable if name not in cluster.servers and pki.has(name)}
