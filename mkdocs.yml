@@ -52,6 +52,7 @@ nav:
       - start/platforms.md
   - Develop:
       - develop/fencing.md
+      - develop/java.md
       - develop/sessions.md
       - develop/service-discovery.md
       - develop/history.md

@@ -29,13 +29,17 @@ ROWS = {
     "acl": ("{root}", "world:anyone", 0),
     "alarms clear": ("", "cleared", 0),
     "alarms list": ("", "alarms", 0),
+    "apply": ("{root} - --dry-run", "{root}/child", 0),
     "backup": ("{tmp}/backup", "{id}", 0),
+    "cp": ("{root}/child {root}/copy", '"created": 1', 0),
     "create": ("{root}/new", "{root}/new", 0),
     "drill": ("--probe --count 1 --listen 127.0.0.1:0 --path {root}", '"ok": true', 0),
     "du": ("{root}", "{root}/child", 0),
     "dump": ("{root} --at now", "production", 0),
+    "edit": ("{root}/child", '"data_length": 10', 0),
     "expire-session": ("{session}", "{session}", 0),
     "export": ("--live --abort", NO_MIGRATION, 1),
+    "find": ("{root} --value production", "{root}/child", 0),
     "get": ("{root}/child", "production", 0),
     "history": ("{root}/child", "production", 0),
     "load": ("{root}/loaded", '"created": 1', 0),
@@ -52,6 +56,7 @@ ROWS = {
     "migrate retreat": ("", NO_MIGRATION, 1),
     "migrate status": ("", '"phase": "none"', 0),
     "migrate verify": ("", NO_MIGRATION, 1),
+    "mv": ("{root}/child {root}/moved", '"deleted": 1', 0),
     "rebalance": ("--dry-run", "member 1 is not connected", 0),
     "revert": ("{root} --to {revision} --yes", "{root}/child", 0),
     "rm": ("--recursive {root}", "znoded revert {root} --to", 0),
@@ -138,6 +143,7 @@ def test_a_command_talks_to_the_named_cluster_alone(cluster, second, way, name, 
         pytest.skip("znoded lock needs Linux")
     connection, tenant = connection_of({"profile": cluster.profile}), f"{way}-{name.replace(' ', '-')}"
     with connection.open() as client, Tap(second.port) as port, Tap(second.admin_port) as listener:
+        monkeypatch.setenv("VISUAL", "true")
         monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", port.address)
         monkeypatch.setattr(zk_client, "DEFAULT_URL", listener.address)
         client.create(f"/zookeeper/tenants/{tenant}", b'{"max_znodes": 77}')
