@@ -6,7 +6,13 @@ import socket
 import click
 import pytest
 
-from znoded.cli.cluster.address_checks import Published, fitted_lines, probed
+from tests.cli.running import Znoded
+from tests.support.server_process import ServerProcess, free_port
+from tests.support.waiting import wait_until
+from znoded.cli.cluster import address_checks
+from znoded.cli.cluster.address_checks import Published, fitted_lines, probed, published_at_hosts
+from znoded.cli.connection.zk_client import Connection
+from znoded.word_client import ask_word
 from znoded.zab_raft.membership.server_lines import parse_operator_line
 
 PORTS = {
@@ -17,6 +23,18 @@ PORTS = {
     "tls,local": (["127.0.0.1:2181"], ["0.0.0.0:2281"], False),
     "none": ([], [], False),
 }
+
+
+@pytest.fixture(autouse=True)
+def only_loopback(monkeypatch):
+    """The other hosts are made up."""
+
+    def ask(address, *rest):
+        if address.host != "127.0.0.1":
+            raise socket.gaierror
+        return ask_word(address, *rest)
+
+    monkeypatch.setattr(address_checks, "ask_word", ask)
 
 
 def cluster(ports, *ends):
@@ -94,6 +112,29 @@ def test_a_line_is_fitted_to_the_other_members(end, line, clients):
     assert {each.number: each.client for each in map(parse_operator_line, lines)} == clients
 
 
+def test_a_new_voter_follows_members_that_publish_only_their_plain_ports():
+    (line,) = fitted_lines(cluster("both both", ";2181", ";2181"), ["server.3=m3:2888"], [])
+    assert parse_operator_line(line).client == "m3:2181"
+
+
 def test_a_first_address_of_the_wrong_kind_is_refused():
     with pytest.raises(click.ClickException, match="takes no TLS clients"):
         fitted_lines(cluster("both", ""), ["server.1=m1:2888;2181"], [])
+
+
+@pytest.mark.parametrize("is_unified", [True, False])
+def test_the_kinds_of_a_real_members_ports(tmp_path, is_unified):
+    Znoded().ok("certs", tmp_path / "pki", "--hosts", "localhost")
+    peer, files = f"127.0.0.1:{free_port()}", tmp_path / "pki/member-1"
+    toml = f"""member = 1\ncluster.members.1.peer = '{peer}'\nclient.drain_ms = 0\n[client.tls]
+        listen = ['127.0.0.1:{free_port()}']\nport_unification = {str(is_unified).lower()}
+        certificate = '{files}.crt'\nprivate_key = '{files}.key'"""
+    with ServerProcess(tmp_path, toml) as server:
+        znoded, add = Znoded(server.address), ("members", "add", "--force", "--data-dir", server.data_dir)
+        wait_until(lambda: znoded(*add, f"server.1={peer};{server.address}").status == 0)
+        without_admin = Connection(server.address)
+        without_admin.ask_cluster_id()
+        assert bool(probed(published_at_hosts(without_admin)).warnings()) != is_unified
+        assert ("takes no TLS clients" in znoded.ok("status")) != is_unified
+        znoded.ok(*add, f"server.1={peer};{server.admin_port}")
+        assert f"{server.admin_port} of member 1 takes no" in znoded.ok("status")

@@ -7,10 +7,12 @@ peer's host. It keeps its own choice of TLS, and keeps its last hosts when no li
 from __future__ import annotations
 
 import re
+import ssl
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
+from urllib.parse import urlsplit
 
 import click
 
@@ -42,6 +44,8 @@ class Published(NamedTuple):
             if row["member"] in found.members and row.get("metrics"):
                 plain, secure = row["client_addresses"], row["secure_client_addresses"]
                 found.add_listeners(row["member"], plain, secure, row.get("client_addresses_take_tls", not secure))
+                if (own := found.listeners[row["member"]]) and (admin := urlsplit(row.get("admin_url", "")).netloc):
+                    own[dialled(admin, members[row["member"]].peer)] = set()
         return found
 
     def add_listeners(self, number: int, plain: list[str], secure: list[str], is_unified: bool) -> None:
@@ -72,8 +76,7 @@ class Published(NamedTuple):
             elif number in self.closed:
                 yield number, f"{address} of member {number} is closed"
             else:
-                by_port = {with_port(address, Address.parse(at).port): kinds for at, kinds in own.items()} | own
-                for kind in self._kinds_in_use() - by_port.get(address, {PLAIN, TLS}):
+                for kind in self._kinds_in_use() - _listener_at(own, address):
                     yield number, f"{address} of member {number} takes no {kind} clients"
 
     def address_for(self, member: Member) -> str:
@@ -81,7 +84,7 @@ class Published(NamedTuple):
         if (own := self.listeners.get(member.number)) is not None:
             return next((at for at, kinds in own.items() if kinds >= self._kinds_in_use()), "")
         others = {self.members[number].peer: self.address_for(self.members[number]) for number in self.listeners}
-        others |= {self.members[n].peer: self.addresses[n] for n in self.addresses.keys() - dict(self.faults()).keys()}
+        others |= {self.members[n].peer: self.addresses[n] for n in self.addresses.keys() - self.closed}
         if not all(host_of(at) == host_of(peer) != host_of(member.peer) for peer, at in others.items()):
             return ""
         alike = {with_port(member.peer, Address.parse(at).port) for at in others.values()}
@@ -99,6 +102,21 @@ class Published(NamedTuple):
         lines = " ".join(f"'{each.line}'" for each in mended)
         found = f"Curator takes its hosts from /zookeeper/config, where {', '.join(faults.values())}"
         return [HealthWarning("addresses", printable(f"{found}. {advice}: znoded members add {lines}"))]
+
+
+def _listener_at(own: dict[str, set[str]], address: str) -> set[str]:
+    """The kinds of client that a member takes at the port of an address; both if it is none of its ports."""
+    by_port = {with_port(address, Address.parse(at).port): kinds for at, kinds in own.items()} | own
+    return by_port.get(address, {PLAIN, TLS})
+
+
+def _takes_tls(address: str) -> bool:
+    """Whether a handshake gets as far as the server's certificate."""
+    try:
+        ask_word(Address.parse(address), b"", PROBE_TIMEOUT_S, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    except OSError as error:
+        return isinstance(error, ssl.SSLCertVerificationError)
+    return True
 
 
 def published_at_hosts(connection: Connection) -> Published:
@@ -121,7 +139,10 @@ def probed(published: Published) -> Published:
     """Find the closed addresses of serving members. One at which a member does not listen itself may be forwarded."""
     closed = []
     for number, address in published.addresses.items():
-        if (own := published.listeners.get(number)) is not None and address not in own:
+        own = published.listeners.get(number)
+        if own and {TLS} in own.values() and (plain := _listener_at(own, address)) == {PLAIN}:
+            plain |= {TLS} if _takes_tls(address) else set()  # not every source tells of port unification
+        if own is not None and address not in own:
             try:
                 ask_word(Address.parse(address), b"", PROBE_TIMEOUT_S)
             except OSError as error:  # clients may reach another host that this machine does not
