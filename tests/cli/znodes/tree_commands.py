@@ -51,6 +51,18 @@ class Chrooted:
 class TreeCommands(Chrooted):
     replays_watches = False
 
+    def test_watch_exec_outlives_a_change_that_an_acl_has_hidden(self, chrooted, client, monkeypatch):
+        connection, acl = Connection(chrooted, timeout_s=40), client.get_acls("/")[0]
+        with connection.open() as watching:
+            watcher = Watcher(connection, watching, "/", False)
+            watcher.begin()
+            next(states := watcher.newest_states(None))
+            client.set_acls("/", ONLY_ANN)
+            client.set("/", b"hidden")
+            client.set_acls("/", acl)
+            monkeypatch.setattr("znoded.cli.znodes.watch.REREAD_S", 0)
+            assert next(states).value == b"hidden"
+
     def test_values_are_exact_in_a_pipe_and_harmless_on_a_terminal(self, znoded, client):
         binary = bytes(range(256))
         assert znoded.ok("create", "-p", "/a/b", "-", stdin=binary) == "/a/b\n"

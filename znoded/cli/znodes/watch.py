@@ -34,6 +34,8 @@ _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}
 #: In the queue of paths to read again: all of them.
 EVERYTHING = ""
 POLL_S, STOP_TIMEOUT_S = 0.02, 5.0
+#: A change that an ACL hides uses a watch up without an event, so --exec also reads again at this interval.
+REREAD_S = 10.0
 
 
 class Event(NamedTuple):
@@ -172,8 +174,11 @@ class Watcher:
 
     def newest_states(self, count: int | None) -> Iterator[Event]:
         """The root's present state: at once, and then after each batch of changes, until there were `count` changes."""
-        last, changed, total = None, {EVERYTHING}, 0
+        last, changed, total, read_s = None, {EVERYTHING}, 0, time.monotonic()
         while True:
+            if not self._watch and time.monotonic() > read_s + REREAD_S:
+                read_s = time.monotonic()
+                self._stale.put(self._root)
             if changed and self._client.connected and (state := self._read_root(last)):
                 if not last or state.revision != last.revision or changed != {self._root}:
                     yield (last := state)
