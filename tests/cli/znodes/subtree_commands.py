@@ -195,6 +195,26 @@ class SubtreeCommands(Chrooted):
         assert client.exists("/x") is None
         assert "cut short" in znoded.fails("apply", "/a", "-", "--prune", stdin=dump[:-5])
 
+    def test_an_undo_from_a_file_exposes_nothing_and_spares_the_writes_of_others(self, znoded, client, tmp_path):
+        client.create("/a/state/offset", b"1", makepath=True)
+        client.create("/a/secret", b"s", [*ONLY_ANN, make_digest_acl("bob", "pw", read=True)])
+        bob = "--auth", "digest:bob:pw"
+        done = znoded.json("apply", "/a", write_files(tmp_path, {"new/f": b""}), "--delete", "/a/secret", *bob)
+        assert sorted(client.get_children("/a")) == ["new", "state"]
+        client.set("/a/state/offset", b"2")
+        client.create("/a/job")
+        undo(znoded, done["undo"], *bob)
+        assert sorted(client.get_children("/a")) == ["job", "secret", "state"]
+        assert (client.get("/a/state/offset")[0], znoded.ok("get", "/a/secret", *bob)) == (b"2", "s")
+        assert "permission denied" in znoded.fails("get", "/a/secret")
+
+    def test_a_dry_run_finds_what_the_server_would_refuse(self, znoded, client, tmp_path):
+        client.create("/me", ephemeral=True)
+        write_files(tmp_path, {"account-0000060000": b""})
+        assert "cannot have children" in znoded.fails("apply", "/me/a", tmp_path, "-n")
+        assert "no valid id" in znoded.fails("apply", "/a", tmp_path, "-n", "--acl", "ip:nonsense:r")
+        assert znoded.json("apply", "/a", tmp_path, "-n", "--acl", "ip:10.0.0.0/8:r")["counter"] == []
+
     def test_an_empty_source_prunes_only_when_asked(self, znoded, client, tmp_path):
         client.create("/a/b", makepath=True)
         write_files(tmp_path, {".git/HEAD": b"x", "directory/.gitkeep": b""})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 import click
 
@@ -19,6 +19,7 @@ from znoded.tree.acl import ADMIN, CREATE, DELETE, WRITE
 from znoded.tree.create import CONTAINER
 from znoded.tree.znode import created_count
 
+T = TypeVar("T")
 #: By path, parents first. The children of a znode that cannot be read are missing.
 State = Mapping[str, Znode]
 WAY_IN = "give --auth with an identity that may, or --data-dir to be the superuser"
@@ -48,11 +49,15 @@ class Difference:
         for path, reason in () if skip_denied else self.left.items():
             raise Refusal(f"{path}: {reason}", f"{WAY_IN}; --skip-denied leaves it as it is")
         holding = [path for path, znode in now.items() if path in self.left or stat_of(znode).ephemeral_owner]
-        self.now = now = _without(now, self.left)
-        then = {path: znode for path, znode in _without(then, self.left).items() if not stat_of(znode).ephemeral_owner}
+        self.now = now = without_subtrees(now, self.left)
+        then = {
+            path: znode
+            for path, znode in without_subtrees(then, self.left).items()
+            if not stat_of(znode).ephemeral_owner
+        }
         taken = [path for path in holding if path in then]
         self.left |= dict.fromkeys(taken, "it is ephemeral now, so neither it nor its children are restored")
-        self.then = _without(then, set(taken))
+        self.then = without_subtrees(then, set(taken))
         staying = {"/", *holding}
         for path in holding:
             while (path := parent_path(path)) in now and path not in staying:
@@ -142,7 +147,7 @@ def _hidden(then: State, now: State) -> Iterator[tuple[str, str]]:
             yield path, "only the admin permission shows the password hashes of its ACL"
 
 
-def _without(state: State, tops: Container[str]) -> dict[str, Znode]:
+def without_subtrees(state: Mapping[str, T], tops: Container[str]) -> dict[str, T]:
     """A state without these subtrees."""
     gone: set[str] = set()
     for path in state:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import posixpath
 import sys
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import filterfalse
 from typing import Any
 
 import click
 from kazoo.exceptions import BadArgumentsError, NoAuthError
+from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.admin_client import AdminError
@@ -17,7 +20,7 @@ from znoded.cli.history.access_rights import Rights
 from znoded.cli.history.change_size import revert_bytes
 from znoded.cli.history.conditional_writes import BATCH_BYTES, Action, Writer
 from znoded.cli.history.history_limit import HistoryLimit
-from znoded.cli.history.revert_plan import Difference, Plan, Refusal, State, stat_of
+from znoded.cli.history.revert_plan import Difference, Plan, Refusal, hides_hashes, stat_of
 from znoded.cli.history.revert_text import warn_of_stop
 from znoded.cli.history.undo_command import command_line, present_revision, print_command, revert_command
 from znoded.cli.output import warn
@@ -30,7 +33,6 @@ from znoded.cli.znodes.tree_reader import (
     TreeReader,
     Walk,
     Znode,
-    is_within,
     parent_path,
     server_path,
 )
@@ -88,6 +90,8 @@ class Present:
         missing: dict[str, Znode] = {}
         while path := parent_path(path):
             for znode in self.live.read([path], full=True):
+                if znode.stat and znode.stat.ephemeral_owner:
+                    raise Refusal(f"{path} is ephemeral, and cannot have children")
                 return missing, znode if znode.stat else None
             missing = {path: Znode(path, BLANK_STAT, b"", OPEN_ACL_UNSAFE), **missing}
         if not list(self.live.read(["/"])):
@@ -137,24 +141,34 @@ class Change:
             present_revision(connection, client)  # waits for the next connection
         return False
 
-    def print_undo(self, before: State) -> str | None:
-        """Print and return the command that undoes it. Without room in a history, it saves what was there `before`."""
+    def print_undo(self, has_denied: bool) -> str | None:
+        """Print and return the command that undoes it. If no history can serve that, it saves the old znodes."""
         connection, history, difference = self._live.connection, self._present.history, self._difference
-        if not (changed := [*difference.created, *difference.deleted, *difference.values, *difference.acls]):
+        created, old = set(difference.created), {*difference.deleted, *difference.values, *difference.acls}
+        if not (created or old):
             return None
-        top, flags = posixpath.commonpath(changed), ["--skip-denied"] * any(not each.stat for each in before.values())
+        top = posixpath.commonpath([*created, *old])
+        if hidden := [path for path in difference.deleted if hides_hashes(difference.now[path])]:
+            warn(f"an undo puts your identity in place of password hashes that you may not read, as for {hidden[0]}")
         size_bytes = revert_bytes(self._live, self.plan, difference.then, difference.now)
-        if history and HistoryLimit(history, connection.timeout_s).has_room(size_bytes):
-            command = revert_command(connection, history.url, top, ["--to", str(self._present.revision), *flags])
-        elif top not in before:
-            command = command_line(connection, ["rm", "--recursive", top], connection.admin_urls or "")
+        if history and not hidden and HistoryLimit(history, connection.timeout_s).has_room(size_bytes):
+            warn(f"an undo also takes back what others write in {top} from now on")
+            flags = ["--to", str(self._present.revision), *["--skip-denied"] * has_denied]
+            command = revert_command(connection, history.url, top, flags)
         else:
-            old = (each for path, each in before.items() if each.stat and is_within(path, top))
-            name = temporary_dump("undo", top, ((each, not any(map(lacks_hash, each.acl))) for each in old))
-            flags = ["--prune", "--allow-empty", *flags] if difference.created else []
-            command = command_line(connection, ["apply", top, name, *flags], connection.admin_urls or "")
+            words = ["apply", top, temporary_dump("undo", top, self._restorable(old))]
+            words += [f"--delete={path}" for path in difference.created if parent_path(path) not in created]
+            command = command_line(connection, words, connection.admin_urls or "")
         print_command(connection, "to undo this", command)
         return command
+
+    def _restorable(self, paths: Iterable[str]) -> Iterator[tuple[Znode, bool]]:
+        """Each old znode, and whether an undo has to write its ACL."""
+        with_acl = {*self._difference.deleted, *self._difference.acls}
+        for path in sorted(paths):
+            znode = self._difference.now[path]
+            own = self._present.rights.own_entries() if any(map(lacks_hash, znode.acl)) else []
+            yield znode._replace(acl=[*filterfalse(lacks_hash, znode.acl), *own]), path in with_acl
 
     def write(self, doing: str, way_on: str) -> None:
         """Make the writes. If they stop halfway, say so with `way_on`."""
@@ -163,7 +177,9 @@ class Change:
         try:
             with count_progress(doing, len(self.plan)) as advance:
                 self._writer.run(self.plan, advance, batch_bytes)
-        except (click.ClickException, KeyboardInterrupt):
+        except (click.ClickException, KeyboardInterrupt) as error:
+            if isinstance(error.__cause__, KazooTimeoutError):
+                warn("a tenant's rate can delay a large transaction; repeat the command with a longer --timeout")
             if self._writer.done:
                 warn_of_stop(self.plan, self._writer.done)
                 warn(way_on)

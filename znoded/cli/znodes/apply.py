@@ -11,9 +11,9 @@ import click
 from kazoo.exceptions import NoAuthError
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection, about, failure
+from znoded.cli.connection.zk_client import Connection, about, checked_path, failure
 from znoded.cli.history.access_rights import Rights
-from znoded.cli.history.revert_plan import Difference, Refusal, State, hides_hashes, stat_of
+from znoded.cli.history.revert_plan import Difference, Refusal, State, hides_hashes, stat_of, without_subtrees
 from znoded.cli.history.revert_text import difference_fields, print_changed_lines, print_difference, summary
 from znoded.cli.history.subtree_change import BLANK_STAT, Change, Present, keep_near_counters
 from znoded.cli.output import json_option, print_json, print_line, warn
@@ -21,7 +21,8 @@ from znoded.cli.znodes.acl_text import parse_arguments
 from znoded.cli.znodes.dump_format import BadDump, Entry, read_dump
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.cli.znodes.source_directory import GIT, read_directory
-from znoded.cli.znodes.tree_reader import Znode, parent_path, require_outside_system
+from znoded.cli.znodes.tree_reader import Znode, is_within, parent_path, require_outside_system
+from znoded.login_schemes import scheme_of
 from znoded.units import counted
 
 #: By path, parents first. None is a znode that must exist, with any value.
@@ -32,6 +33,9 @@ Source = Mapping[str, Entry | None]
 @path_argument()
 @click.argument("source", type=click.Path(allow_dash=True, readable=False))
 @click.option("--prune", is_flag=True, help="Also delete the znodes that SOURCE lacks.")
+@click.option(
+    "--delete", "unwanted", metavar="PATH", multiple=True, help="Delete this part of the subtree; repeatable."
+)
 @click.option("--allow-empty", is_flag=True, help="Let --prune delete everything for an empty SOURCE.")
 @click.option(
     "--acl",
@@ -50,6 +54,7 @@ def apply(
     path: str,
     source: str,
     prune: bool,
+    unwanted: Sequence[str],
     allow_empty: bool,
     entries: Sequence[str],
     skip_denied: bool,
@@ -59,6 +64,9 @@ def apply(
 ) -> None:
     """Make a subtree equal to a directory of files or to a dump. SOURCE - reads a dump from standard input."""
     given, new_acl, undo = _read_source(source, path), parse_arguments(entries), None
+    deleted = set(map(checked_path, unwanted))
+    if not all(is_within(each, path) for each in deleted):
+        raise click.UsageError(f"--delete takes paths in {path}")
     for each in given:
         require_outside_system(connection, each, "write to")
     with connection.open(writes=not dry_run) as client, about(path):
@@ -67,13 +75,15 @@ def apply(
         denied = [each for each, znode in before.items() if not znode.stat]
         for each in denied:
             warn(failure(each, NoAuthError()).message)
-        now = {each: znode for each, znode in before.items() if prune or each in given}
+        given, staying = without_subtrees(given, deleted), without_subtrees(before, deleted)
+        now = {each: znode for each, znode in before.items() if prune or each in given or each not in staying}
         wanted = _wanted(dict.fromkeys(parents) | given, now, above, new_acl, present.rights)
         difference = Difference(wanted, now, skip_denied=skip_denied)
-        if difference.deleted and not allow_empty and _is_empty(given, path):
+        if prune and difference.deleted and not allow_empty and _is_empty(given, path):
             count = counted(len(difference.deleted), "znode")
             raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
-        keep_near_counters(difference, max_sequence_steps)
+        if any(entry and entry.next_sequence for entry in given.values()):
+            keep_near_counters(difference, max_sequence_steps)
         change = Change(present, difference, path, above)
         extra = [
             each for each, znode in before.items() if each not in now and znode.stat and not znode.stat.ephemeral_owner
@@ -82,14 +92,15 @@ def apply(
             print_difference(difference)
             print_changed_lines(difference)
             how = "in one transaction" if change.is_atomic else "in several steps"
-            headline = f"{summary(difference)}, {how}" if change.plan else "nothing to do"
+            left = ", but for what is left" if difference.left else ""
+            headline = f"{summary(difference)}, {how}" if change.plan else f"nothing to do{left}"
             print_line(f"{'dry run: ' if dry_run else ''}{path}: {headline}")
             sys.stdout.flush()
             if extra:
                 warn(f"--prune would delete what the source lacks: {counted(len(extra), 'znode')}, such as {extra[0]}")
         if not dry_run:
-            undo = change.print_undo(before)
-            change.write("applying", "to do the rest, repeat the command")
+            undo = change.print_undo(bool(denied))
+            change.write("applying", "once the cause is mended, repeat the command to do the rest")
     if as_json:
         outcome = {"dry_run": dry_run, "changed": bool(change.plan), "atomic": change.is_atomic, "undo": undo}
         print_json({"path": path, **outcome, **difference_fields(difference), "extra": extra, "denied": denied})
@@ -135,6 +146,9 @@ def _wanted(given: Source, now: State, above: Znode | None, new_acl: Sequence[An
                     f"{path} would get its parent's ACL, which this identity may not read whole", "give --acl"
                 )
             acl = list(parent.acl)
+        for _, (scheme, name) in acl:
+            if (is_valid := scheme_of(scheme.encode()).is_valid) and not is_valid((name or "").encode()):
+                raise Refusal(f"{path}: '{name}' is no valid id of the ACL scheme {scheme}")
         counter = entry.next_sequence if entry else 0
         stat = stat_of(znode)._replace(cversion=counter, num_children=counter, ephemeral_owner=0)
         wanted[path] = znode._replace(stat=stat, value=(entry or znode).value, acl=acl)

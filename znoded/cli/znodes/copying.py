@@ -59,9 +59,9 @@ def cp(
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
         parents, above = present.parents(target)
         difference = Difference(parents | copies, replaced, skip_denied=skip_denied)
-        if recursive:
+        if recursive or not stat_of(originals[source]).num_children:
             keep_near_counters(difference, max_sequence_steps)
-        elif stat_of(originals[source]).num_children:
+        else:
             warn(f"the children of {source} are not copied; -r copies them")
         change = Change(present, difference, target, above)
         if skipped := len(originals) - len(copies):
@@ -69,8 +69,8 @@ def cp(
         for path, reason in difference.left.items():
             warn(f"{path} is left as it is: {reason}")
         if not dry_run:
-            undo = change.print_undo(existing) if replaced else None
-            change.write("copying", "to do the rest, repeat the command with --overwrite")
+            undo = change.print_undo(not all(each.stat for each in existing.values())) if replaced else None
+            change.write("copying", "once the cause is mended, repeat the command with --overwrite")
     denied += difference.left
     _report(difference, dry_run, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped, denied=denied, undo=undo)
 

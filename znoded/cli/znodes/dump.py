@@ -57,13 +57,13 @@ def _dumped(
 
 
 def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]]) -> None:
-    """Of at least one znode, all readable. Each comes with whether to write its ACL."""
-    start = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, "znodes": [\n'
+    """Write readable znodes, each with its ACL if it comes with True. Nothing is written before the first is there."""
+    head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, "znodes": ['
     for znode, with_acl in znodes:
         assert znode.stat is not None
-        file.write(f"{start}  {json.dumps(_fields(znode, znode.stat, with_acl))}")
-        start = ",\n"
-    file.write("\n]}\n")
+        file.write(f"{head or ','}\n  {json.dumps(_fields(znode, znode.stat, with_acl))}")
+        head = ""
+    file.write(head + "\n]}\n")
 
 
 def temporary_dump(purpose: str, root: str, znodes: Iterable[tuple[Znode, bool]]) -> str:

@@ -112,6 +112,8 @@ def _age_test(connection: Connection, age_ms: int) -> Test:
         with suppress(AdminError):
             then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")
             time_ms, revision = then["time_ms"], then["revision"] or then["oldest_revision"]
+    if revision == float("inf"):
+        warn("without znoded's history, --older-than sees only the age of values: a lock in use can pass it")
     return lambda data: data.stat.mtime < time_ms and (data.stat.num_children or data.stat.pzxid <= revision)
 
 
