@@ -109,9 +109,10 @@ class SubtreeCommands(Chrooted):
         assert state(client, "/x/b") == original | {"": (b"", READ_ONLY)}
         stat = client.exists("/x/b")
         assert stat.cversion + stat.numChildren == 2 * 4
-        assert znoded.json("cp", "-r", "/a", "/c", "--skip-denied")["denied"] == ["/a/secret"]
+        client.create("/hashed", acl=[*ONLY_ANN, *READ_ONLY])
+        assert "password hashes" in znoded.fails("cp", "/hashed", "/c")
         assert "-r copies them" in znoded("cp", "/a", "/d").err
-        assert (client.get_children("/c"), client.get_children("/d")) == (["binary"], [])
+        assert (client.exists("/c"), client.get_children("/d")) == (None, [])
 
     def test_cp_and_mv_overwrite_only_when_asked(self, znoded, client, original):
         client.create("/b/binary", b"old", makepath=True)

@@ -15,12 +15,12 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.admin_client import AdminError
-from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection
+from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, failure
 from znoded.cli.history.access_rights import Rights
 from znoded.cli.history.change_size import revert_bytes
 from znoded.cli.history.conditional_writes import BATCH_BYTES, Action, Writer
 from znoded.cli.history.history_limit import HistoryLimit
-from znoded.cli.history.revert_plan import Difference, Plan, Refusal, hides_hashes, stat_of
+from znoded.cli.history.revert_plan import Difference, Plan, Refusal, State, hides_hashes, stat_of
 from znoded.cli.history.revert_text import warn_of_stop
 from znoded.cli.history.undo_command import command_line, present_revision, print_command, revert_command
 from znoded.cli.output import warn
@@ -97,6 +97,13 @@ class Present:
         if not list(self.live.read(["/"])):
             raise Refusal(f"the chroot {self.live.connection.chroot} does not exist", "create it first")
         return missing, None
+
+
+def named_denied(state: State) -> list[str]:
+    """Return the paths that could not be read, and name them on standard error."""
+    for path in (denied := [path for path, znode in state.items() if not znode.stat]):
+        warn(failure(path, NoAuthError()).message)
+    return denied
 
 
 def keep_near_counters(difference: Difference, steps_most: int) -> None:

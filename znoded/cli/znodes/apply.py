@@ -8,14 +8,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any, BinaryIO, cast
 
 import click
-from kazoo.exceptions import NoAuthError
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.zk_client import Connection, about, checked_path, failure
+from znoded.cli.connection.zk_client import Connection, about, checked_path
 from znoded.cli.history.access_rights import Rights
 from znoded.cli.history.revert_plan import Difference, Refusal, State, hides_hashes, stat_of, without_subtrees
 from znoded.cli.history.revert_text import difference_fields, print_changed_lines, print_difference, summary
-from znoded.cli.history.subtree_change import BLANK_STAT, Change, Present, keep_near_counters
+from znoded.cli.history.subtree_change import BLANK_STAT, Change, Present, keep_near_counters, named_denied
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.znodes.acl_text import parse_arguments
 from znoded.cli.znodes.dump_format import BadDump, Entry, read_dump
@@ -72,9 +71,7 @@ def apply(
     with connection.open(writes=not dry_run) as client, about(path):
         present = Present(connection, client)
         before, (parents, above) = present.read(path), present.parents(path)
-        denied = [each for each, znode in before.items() if not znode.stat]
-        for each in denied:
-            warn(failure(each, NoAuthError()).message)
+        denied = named_denied(before)
         given, staying = without_subtrees(given, deleted), without_subtrees(before, deleted)
         now = {each: znode for each, znode in before.items() if prune or each in given or each not in staying}
         wanted = _wanted(dict.fromkeys(parents) | given, now, above, new_acl, present.rights)

@@ -8,9 +8,9 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST
-from znoded.cli.history.revert_plan import WAY_IN, Difference, Refusal, State, hides_hashes, stat_of
+from znoded.cli.history.revert_plan import WAY_IN, Difference, Refusal, State, stat_of
 from znoded.cli.history.revert_text import print_difference
-from znoded.cli.history.subtree_change import Change, Present, keep_near_counters
+from znoded.cli.history.subtree_change import Change, Present, keep_near_counters, named_denied
 from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.cli.znodes.tree_reader import Znode, about_typed, is_within, require_outside_system
@@ -30,7 +30,6 @@ _shared_options = stacked(
 
 @click.command()
 @click.option("-r", "--recursive", is_flag=True, help="Copy the whole subtree, but for its ephemerals.")
-@click.option("--skip-denied", is_flag=True, help="Leave out what cannot be read, instead of refusing.")
 @sequence_steps_option
 @_shared_options
 def cp(
@@ -38,7 +37,6 @@ def cp(
     source: str,
     target: str,
     recursive: bool,
-    skip_denied: bool,
     max_sequence_steps: int,
     overwrite: bool,
     dry_run: bool,
@@ -49,16 +47,13 @@ def cp(
         raise Refusal(f"{source} and {target} overlap", "use `znoded dump` and `znoded load`")
     with connection.open(writes=not dry_run) as client:
         present, depth, undo = Present(connection, client), None if recursive else 0, None
-        originals, denied = _read_source(present, source, depth)
-        if denied and (not skip_denied or source in denied):
-            way_out = WAY_IN if source in denied else f"{WAY_IN}; --skip-denied copies the others"
-            raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", way_out)
+        originals = _read_source(present, source, depth)
         if stat_of(originals[source]).ephemeral_owner:
             raise Refusal(f"{source} is ephemeral", "`znoded get` and `znoded create` copy its value")
         existing = present.read(target, depth)
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
         parents, above = present.parents(target)
-        difference = Difference(parents | copies, replaced, skip_denied=skip_denied)
+        difference = _whole_difference(parents | copies, replaced)
         if recursive or not stat_of(originals[source]).num_children:
             keep_near_counters(difference, max_sequence_steps)
         else:
@@ -66,13 +61,10 @@ def cp(
         change = Change(present, difference, target, above)
         if skipped := len(originals) - len(copies):
             warn(f"{counted(skipped, 'ephemeral znode')} left out")
-        for path, reason in difference.left.items():
-            warn(f"{path} is left as it is: {reason}")
         if not dry_run:
             undo = change.print_undo(not all(each.stat for each in existing.values())) if replaced else None
             change.write("copying", "once the cause is mended, repeat the command with --overwrite")
-    denied += difference.left
-    _report(difference, dry_run, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped, denied=denied, undo=undo)
+    _report(difference, dry_run, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped, undo=undo)
 
 
 @click.command()
@@ -93,18 +85,14 @@ def mv(
     require_outside_system(connection, source, "move")
     with connection.open(writes=not dry_run) as client:
         present = Present(connection, client)
-        originals, denied = _read_source(present, source, None)
-        if denied:
-            raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", WAY_IN)
+        originals = _read_source(present, source, None)
         for path, znode in originals.items():
             if stat_of(znode).ephemeral_owner:
                 raise Refusal(f"{path} is ephemeral, and belongs to its session", "stop its client first")
         copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
         # Without its kind, a container that vanishes meanwhile is a conflict, as any other znode is.
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
-        difference = Difference(present.parents(target)[0] | copies, now, skip_denied=True)
-        for path, reason in difference.left.items():
-            raise Refusal(f"{path}: {reason}", WAY_IN)
+        difference = _whole_difference(present.parents(target)[0] | copies, now)
         if not allow_sequence_reuse:
             difference.keep_counters({}, SEQUENCE_STEPS_MOST)
         steps = sum(wanted - reached for reached, wanted in difference.counters.values())
@@ -118,24 +106,21 @@ def mv(
     _report(difference, dry_run, as_json, deleted=len(difference.deleted), atomic=True)
 
 
-def _read_source(present: Present, root: str, depth: int | None) -> tuple[dict[str, Znode], list[str]]:
-    """Return the znodes that can be copied whole, and the tops of the other subtrees, which it names."""
+def _read_source(present: Present, root: str, depth: int | None) -> State:
+    """Read what is to be copied. Names each unreadable znode, and then raises Refusal."""
     with about_typed(present.live, root):
         if not (found := present.read(root, depth)):
             raise NoNodeError
-    whole, denied = dict[str, Znode](), list[str]()
-    for path, znode in found.items():
-        if denied and is_within(path, denied[-1]):
-            continue
-        if znode.stat is None:
-            warn(failure(path, NoAuthError()).message)
-            denied.append(path)
-        elif hides_hashes(znode) and not znode.stat.ephemeral_owner:
-            warn(f"{path}: only the admin permission shows the password hashes of its ACL")
-            denied.append(path)
-        else:
-            whole[path] = znode
-    return whole, denied
+    if denied := named_denied(found):
+        raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", f"{WAY_IN}, or use `dump --skip-denied`")
+    return found
+
+
+def _whole_difference(wanted: State, now: State) -> Difference:
+    difference = Difference(wanted, now, skip_denied=True)
+    for path, reason in difference.left.items():
+        raise Refusal(f"{path}: {reason}", WAY_IN)
+    return difference
 
 
 def _copies(
