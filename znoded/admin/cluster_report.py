@@ -40,6 +40,9 @@ class ClusterReport:
             if reply.name == f"member {membership.get('leader')}" and membership:
                 _add_progress(membership, reply.answer)
         warnings = health_warnings(list(map(ServerMetrics.from_report, servers)), wall_ms() / 1000)
+        is_own_text = membership and self._server.serving and self._server.config.migrate is None
+        if is_own_text and (ensemble := self._server.backend.ensemble()):
+            membership["published"] = ensemble.text  # a superuser can make it differ from the membership
         return {**membership, "servers": servers, "warnings": [each._asdict() for each in warnings]}
 
     def _membership(self) -> dict[str, Any]:

@@ -138,3 +138,9 @@ def test_the_kinds_of_a_real_members_ports(tmp_path, is_unified):
         assert ("takes no TLS clients" in znoded.ok("status")) != is_unified
         znoded.ok(*add, f"server.1={peer};{server.admin_port}")
         assert f"{server.admin_port} of member 1 takes no" in znoded.ok("status")
+        znoded.ok(*add, f"server.1={peer}")
+        znoded.ok("set", "/zookeeper/config", f"server.1={peer}:1;127.0.0.1:{free_port()}", *add[-2:])
+        found, _, mend = znoded.json("status")["warnings"][-1]["message"].partition(": znoded ")
+        assert "of member 1 is closed" in found
+        znoded.ok(*shlex.split(mend), *add[-2:])
+        assert "addresses:" not in znoded.ok("status")

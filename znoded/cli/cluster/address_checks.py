@@ -39,6 +39,9 @@ class Published(NamedTuple):
         """Read an answer of `GET /cluster`. A member of 0.6.0 without a TLS port may take TLS at its plain one."""
         rows = {row["number"]: row for row in report.get("members", ()) if row["phase"] != "leaving"}
         members = {n: Member(n, row["peer"], row["client"], Role[row["role"].upper()]) for n, row in rows.items()}
+        with suppress(BadServers):
+            if shown := {each.number: each.client for each in parse_members(report.get("published", ""))}:
+                members = {n: replace(each, client=shown.get(n, "")) for n, each in members.items()}
         found = cls(members, {})
         for row in report.get("servers", ()):
             if row["member"] in found.members and row.get("metrics"):
@@ -122,7 +125,7 @@ def _takes_tls(address: str) -> bool:
 def published_at_hosts(connection: Connection) -> Published:
     """What a member's client port tells, if no admin listener is in reach."""
     for address, server in connection.cluster.servers.items():
-        if server.member is not None and server.has_leader:
+        if server.member is not None and server.has_leader and not server.is_migrating:
             with suppress(OSError, BadServers):
                 lines = re.findall(r"(?m)^server\..*", connection.word(address, b"conf"))
                 found = Published({each.number: each for each in parse_members(",".join(lines))}, {})
