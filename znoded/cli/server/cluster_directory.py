@@ -44,7 +44,8 @@ def read_cluster(directory: Path, text: str = "") -> Cluster:
                 if problems := [str(each) for each in error.problems if os.strerror(errno.ENOENT) not in each.message]:
                     raise ValueError(f"the settings of {name}: {'; '.join(problems)}") from error
     except (ValueError, click.UsageError) as error:
-        raise click.ClickException(printable(f"{path}: {error}")) from error
+        advice = "; write its keys below [settings], as admin.KEY = VALUE" if "'admin') twice" in str(error) else ""
+        raise click.ClickException(printable(f"{path}: {error}{advice}")) from error
     return cluster
 
 

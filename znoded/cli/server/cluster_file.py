@@ -38,7 +38,7 @@ clients = []
 # Keys of znoded.toml for all servers. For some, add [settings.members], [settings.proxies] or [settings.member-2].
 """
 #: Follows the template for a new cluster. The key is dotted: a header would take in the lines that are added below it.
-NEW_SETTINGS = "admin.edit = true  # the web page may change znodes, with its viewer's rights\n"
+NEW_SETTINGS = "admin.edit = true  # the web page may change znodes. Write other admin keys like this too\n"
 
 Table = dict[str, Any]
 
