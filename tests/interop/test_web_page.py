@@ -581,6 +581,32 @@ def test_an_edit_changes_no_other_byte(page, expect, editable, other, name):
     assert other.get(f"/{name}")[0] == (value or b"") + b"!"
 
 
+def test_the_diff_of_a_long_text_has_just_the_changes(page, expect, editable, other):
+    lines = [f"line {number}" for number in range(1500)]
+    other.create("/long", "\n".join(lines).encode())
+    edit(page, url(editable, "tree/long"), "\n".join(["first", "second", *lines[1:700], *lines[701:-1], "last"]))
+    press(page, "Review")
+    expect(page.locator(".added")).to_have_text(["+ first", "+ second", "+ last"])
+    expect(page.locator(".removed")).to_have_text(["- line 0", "- line 700", "- line 1499"])
+
+
+def test_a_child_gets_no_acl_that_its_parent_has_lost(page, expect, editable, other):
+    other.create("/closing")
+    page.goto(url(editable, "tree/closing"))
+    press(page, "New child")
+    page.get_by_label("Name").fill("child")
+    other.set_acls("/closing", [make_acl("world", "anyone", read=True, create=True)])
+    press(page, "Review", "Save")
+    expect(page.locator(".editor")).to_contain_text("ACL was changed meanwhile")
+    press(page, "Back")
+    page.get_by_label("ACL").select_option("Only my identities")
+    press(page, "Review", "Save")
+    expect(page.locator(".editor")).to_contain_text("Sign in")
+    sign_in(page, "ann", "pw")
+    press(page, "Save")
+    expect(page).to_have_url(url(editable, "tree/closing/child"))
+
+
 class ForeignPage(BaseHTTPRequestHandler):
     def do_GET(self):
         self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n<body>another site")

@@ -5,14 +5,16 @@ import { count } from "./format.js";
 
 const SHOWN_LINES = 500;
 const LINE_CLASSES = { "+": "added", "-": "removed" };
-const MOST_CELLS = 1e6; // beyond it, the changed part is shown as removed and added whole
+const MOST_CELLS = 1e6; // beyond it, a line counts as kept if it comes soon on the other side
+const LOOKAHEAD = 200;
 const CONTEXT = 2;
 
 function middle(old, fresh) {
   const marked = (mark, lines) => lines.map((line) => [mark, line]);
-  if (old.length * fresh.length > MOST_CELLS) return [...marked("-", old), ...marked("+", fresh)];
-  const common = Array.from({ length: old.length + 1 }, () => new Uint16Array(fresh.length + 1));
-  for (let i = old.length - 1; i >= 0; i--) {
+  const isLarge = old.length * fresh.length > MOST_CELLS;
+  const common = isLarge ? [] : Array.from({ length: old.length + 1 }, () => new Uint16Array(fresh.length + 1));
+  const distance = (lines, at, line) => lines.slice(at, at + LOOKAHEAD).indexOf(line) + 1 || Infinity;
+  for (let i = common.length - 2; i >= 0; i--) {
     for (let j = fresh.length - 1; j >= 0; j--) {
       common[i][j] = old[i] === fresh[j] ? common[i + 1][j + 1] + 1 : Math.max(common[i + 1][j], common[i][j + 1]);
     }
@@ -21,7 +23,8 @@ function middle(old, fresh) {
   let [i, j] = [0, 0];
   while (i < old.length && j < fresh.length) {
     if (old[i] === fresh[j]) lines.push([" ", old[i++]]), j++;
-    else if (common[i + 1][j] >= common[i][j + 1]) lines.push(["-", old[i++]]);
+    else if (isLarge && distance(old, i, fresh[j]) === distance(fresh, j, old[i])) lines.push(["-", old[i++]], ["+", fresh[j++]]);
+    else if (isLarge ? distance(old, i, fresh[j]) < distance(fresh, j, old[i]) : common[i + 1][j] >= common[i][j + 1]) lines.push(["-", old[i++]]);
     else lines.push(["+", fresh[j++]]);
   }
   return [...lines, ...marked("-", old.slice(i)), ...marked("+", fresh.slice(j))];

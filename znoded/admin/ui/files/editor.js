@@ -25,7 +25,7 @@ export function openEditor(action, path, znode) {
   const hidesHashes = znode.acl.some(({ scheme, id }) => scheme === "digest" && id.endsWith(":x"));
   const acls = hidesHashes ? ACLS : { [isNew ? "Same as the parent" : "Same as before"]: znode.acl.filter((each) => each.perms), ...ACLS };
 
-  const [name, format, acl] = [h("input.mono", { required: true }), select(ENCODINGS, encoding), select(acls)];
+  const [name, format, acl] = [h("input.mono", { required: true, pattern: "[^\\/]+", title: "A name without a slash" }), select(ENCODINGS, encoding), select(acls)];
   const text = h("textarea.mono", { rows: 14, spellcheck: "false", autofocus: !isNew, "aria-label": "Value" }, !isDelete && ENCODINGS[encoding].show(stored()));
   const fields = h("div", h("div.bar", isNew && h("label", "Name", name), h("label", "ACL", acl), h("label", "Format", format)), text);
   const [preview, problem, submit] = [h("div"), h("p.bad-text", { role: "alert" }), h("button.primary")];
@@ -35,7 +35,8 @@ export function openEditor(action, path, znode) {
 
   /** Show the fields, or the diff that the next click saves. */
   function show(isReview) {
-    update(preview, isReview && changes(base ? `Version ${base.version}` : `New znode ${key()}`, stored(), typed()));
+    update(preview, isReview && changes(base ? `Version ${base.version}` : `New znode ${key()}`, stored(), typed()),
+      isReview && !base && note(`ACL: ${acls[acl.value].map(aclEntry).map(({ scheme, id, perms }) => `${scheme}:${id} (${perms.join(", ")})`).join("; ")}`));
     update(submit, isDelete ? "Delete" : isReview ? "Save" : "Review");
     update(problem, base?.session && `This ephemeral belongs to session ${base.session}, which may hold a lock with it.`);
     [fields.hidden, back.hidden, acl.parentNode.hidden] = [isReview, isDelete || !isReview, Boolean(base)];
@@ -51,10 +52,16 @@ export function openEditor(action, path, znode) {
   async function save() {
     const value = base64Of(typed());
     const op = isDelete ? { op: "delete" } : base ? { op: "set", value } : { op: "create", value, acl: acls[acl.value].map(aclEntry) };
+    if (isNew && acl.value === "Same as the parent") await requireSameAcl();
     if (!(await write({ ...op, key: key() }, base?.mzxid ?? 0))) return conflict();
     dialog.close("done");
     if (isNew || isDelete) location.hash = href("tree", isDelete ? parentOf(path) : key());
     else dispatchEvent(new Event("hashchange"));
+  }
+
+  async function requireSameAcl() {
+    const parent = await get("ui/api/znode", { path });
+    if (JSON.stringify(parent.acl) !== JSON.stringify(znode.acl)) throw new Error("The parent's ACL was changed meanwhile. Go back and choose another.");
   }
 
   /** Show what happened meanwhile, and make that the base of the next review. */
@@ -87,8 +94,8 @@ export function openEditor(action, path, znode) {
     try {
       await step();
     } catch (error) {
-      const signIn = ["no_auth", "auth_failed"].includes(error.code) && button("Sign in", () => document.getElementById("sign-in").showModal());
-      update(problem, error instanceof Refused ? `Refused: ${error.message}. ${error.action ?? ""} ` : error.message, signIn);
+      const signIn = (["no_auth", "auth_failed"].includes(error.code) || error.message.includes("scheme auth")) && button("Sign in", () => document.getElementById("sign-in").showModal());
+      update(problem, error instanceof Refused ? `Refused: ${error.message}. ${error.action?.includes("/v1/") ? "" : (error.action ?? "")} ` : error.message, signIn);
     }
     controls.disabled = false;
     (focused.checkVisibility() ? focused : submit).focus();

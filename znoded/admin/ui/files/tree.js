@@ -41,7 +41,8 @@ function rolesCard({ path, own, holders }) {
 
 function details(znode, { kind, text }, path, edit) {
   const button = (label, action, obstacle) => h("button", { type: "button", disabled: Boolean(obstacle), title: obstacle, onclick: () => edit(action) }, label);
-  const buttons = h("span.actions.edit", button("Edit", "Edit"), button("New child", "Create", znode.session && "An ephemeral cannot have children"),
+  const buttons = h("span.actions.edit", button("Edit", "Edit", path === "/zookeeper/config" && "Use znoded members"),
+    button("New child", "Create", znode.session && "An ephemeral cannot have children"),
     button("Delete", "Delete", znode.children > 0 && "Delete its children first, or use znoded rm -r"));
   const acl = znode.acl.map(({ scheme, id, perms }) =>
     [h("span.mono", `${scheme}:${id}`), permissions(perms).join(", ") || "none"]);
