@@ -40,6 +40,7 @@ class Proxy:
         self._goes = threading.Event()
         self._goes.set()
         self._is_cut = False
+        self._losing = threading.Lock()
         #: If set, answers trickle: a hundred bytes at a time, after this pause.
         self.pause_s = 0.0
         self._op_to_lose: int | None = None
@@ -113,15 +114,14 @@ class Proxy:
                 elif not is_request and target in self._deaf:
                     self.lost_answer.set()
                     continue
-                loses = is_request and self._op_to_lose in _ops(data)
-                if loses:
-                    with contextlib.suppress(OSError):
+                with self._losing:  # the answer waits here, and then finds the connection closed
+                    if is_request and self._op_to_lose in _ops(data):
+                        self._op_to_lose = None
+                        target.sendall(data)
+                        self.lost_answer.set()
                         source.shutdown(socket.SHUT_RDWR)
-                    self._op_to_lose = None
+                        return
                 target.sendall(data)
-                if loses:
-                    self.lost_answer.set()
-                    return  # the answer finds the connection closed
         self._goes.wait()
         for each in (source, target):
             _close(each)
