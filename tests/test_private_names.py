@@ -47,6 +47,7 @@ PRIVATE_NAMES = {
         "_dataBuffer",
         "_handlingRequest",
         "_log",
+        "_path",
         "_respondToBadRequestAndDisconnect",
         "_waitingForTransport",
     },

@@ -138,7 +138,7 @@ class OperatorSite(LimitedSite):
         """An operator's request may carry a piece of a tenant, and one of the web page a value."""
         if size_bytes <= BODY_BYTES or self._gate is None:
             return size_bytes <= BODY_BYTES
-        is_edit = self._gate.takes_edit(request.channel._path, size_bytes)
+        is_edit = self._gate.takes_edit(request.channel.raw_target, size_bytes)
         return is_edit or (size_bytes <= OPERATOR_BODY_BYTES and self._gate.is_operator(request))
 
     def enter(self, channel: OperatorChannel) -> bool:

@@ -184,6 +184,11 @@ class LimitedChannel(HTTPChannel):
         return self.site.reactor.callLater(period_s, act)
 
     @property
+    def raw_target(self) -> bytes:
+        """The target of the request being received. The request itself has it only after its body."""
+        return self._path
+
+    @property
     def host(self) -> str:
         """The address of the client, as ACLs name it."""
         transport: Any = self.transport
