@@ -119,7 +119,12 @@ def test_a_new_voter_follows_members_that_publish_only_their_plain_ports():
 
 def test_a_first_address_of_the_wrong_kind_is_refused():
     with pytest.raises(click.ClickException, match="takes no TLS clients"):
-        fitted_lines(cluster("both", ""), ["server.1=m1:2888;2181"], [])
+        fitted_lines(cluster("both both", "", ""), ["server.1=m1:2888;2181", "server.2=m2:2888;2281"], [])
+
+
+def test_a_first_list_that_suits_one_kind_of_client_gets_a_warning(capsys):
+    assert fitted_lines(cluster("both", ""), ["server.1=m1:2888;2181"], []) == ["server.1=m1:2888;2181"]
+    assert "takes no TLS clients" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("is_unified", [True, False])

@@ -69,7 +69,7 @@ class Published(NamedTuple):
         everywhere = {PLAIN, TLS}.intersection(*(set().union(*each) for each in offers))
         return everywhere | {kind for kind in (PLAIN, TLS) if any({kind} in each for each in offers)}
 
-    def faults(self) -> Iterator[tuple[int, str]]:
+    def faults(self, clients: set[str] | None = None) -> Iterator[tuple[int, str]]:
         """Each member whose address is wrong, and why. A learner, or a member without a client port, needs none."""
         for number, member in self.members.items() if self.addresses else ():
             address, own = self.addresses.get(number), self.listeners.get(number, {})
@@ -79,7 +79,7 @@ class Published(NamedTuple):
             elif number in self.closed:
                 yield number, f"{address} of member {number} is closed"
             else:
-                for kind in self._kinds_in_use() - _listener_at(own, address):
+                for kind in (clients or self._kinds_in_use()) - _listener_at(own, address):
                     yield number, f"{address} of member {number} takes no {kind} clients"
 
     def address_for(self, member: Member) -> str:
@@ -172,7 +172,8 @@ def fitted_lines(before: Published, lines: Sequence[str], leaving: Collection[in
         clients = dict.fromkeys(after.addresses, "")
     fitted = {n: replace(members[n], client=client) for n, client in clients.items() if client != members[n].client}
     after = probed(after._replace(members=members | fitted))
-    if (faults := dict(after.faults())) and not before.addresses:  # a later change may come just before a restart
+    faults, suits_nobody = dict(after.faults()), all(any(after.faults({kind})) for kind in (PLAIN, TLS))
+    if faults and suits_nobody and not before.addresses:  # a later change may come just before a restart
         way_out = "give all members a right client address or none, in one command; --force takes the lines as written"
         raise click.ClickException(f"Curator could not reconnect, since {', '.join(faults.values())}: {way_out}")
     for each in fitted.values():
