@@ -1,4 +1,4 @@
-"""The README's failover, with free ports in place of the default ones."""
+"""The README's commands in their order, with free ports in place of the default ones."""
 
 import os
 import re
@@ -10,6 +10,7 @@ from pathlib import Path
 from tests.support.server_process import ROOT
 
 README = (ROOT / "README.md").read_text()
+BLOCKS = re.findall(r"(?ms)^```(?:sh|text)\n(.*?)^```$", README)
 
 
 def without_numbers(text):
@@ -17,21 +18,39 @@ def without_numbers(text):
     return [re.sub(r"0x\w+|\d+", "N", line).split() for line in text.splitlines()]
 
 
-def test_the_failover_prints_what_the_readme_shows(tmp_path, monkeypatch):
+def run(script, **variables):
+    """Run shell commands, which must succeed."""
+    command = ["sh", "-ec", script]
+    done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, timeout=300)
+    assert done.returncode == 0, done.stderr + done.stdout
+    return done
+
+
+def last_word(lines, start):
+    """The last word of the next line that begins with `start`."""
+    return next(line for line in lines if line.startswith(start)).split()[-1]
+
+
+def test_the_commands_work_in_order_when_the_drill_kills_the_default_member(tmp_path, monkeypatch):
+    """The variables stand for the default addresses, which are member 1's."""
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    serve = shlex.split(re.search(r"^znoded serve .*", README, re.MULTILINE)[0], comments=True)
+    monkeypatch.chdir(tmp_path)
+    _make, start, drill, shown, lock, _migrate = BLOCKS  # CI runs the first; the last needs ZooKeeper and systemd
+    serve = shlex.split(start.splitlines()[-1], comments=True)
     serve += "--client", "127.0.0.1:0", "--admin", "127.0.0.1:0"
-    drill, shown = re.search(r"```sh\n(znoded drill .*?)```\s+```text\n(.*?)```", README, re.DOTALL).groups()
-    with subprocess.Popen(serve, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as cluster:
+    with subprocess.Popen(serve, stdout=subprocess.PIPE, text=True) as cluster:
         try:
-            page = next(line for line in cluster.stdout if line.startswith("The web page is at"))
-            monkeypatch.setenv("ZNODED_ADMIN", page.split()[-1])
-            done = subprocess.run(drill, shell=True, cwd=tmp_path, capture_output=True, text=True, timeout=300)
+            hosts = last_word(cluster.stdout, "Clients connect to").split(",")
+            page = last_word(cluster.stdout, "The web page is at")
+            run("znoded transfer-leader 1 --data-dir znoded-cluster/member-1/data", ZNODED_ADMIN=page)
+            drilled = run(drill, ZNODED_ADMIN=page)
+            lock = re.sub(r"127\.0\.0\.1:(\d+)", lambda address: hosts[int(address[1]) - 2181], lock)
+            locked = run(lock, ZNODED_HOSTS=hosts[0])
         finally:
             cluster.terminate()
             cluster.communicate()
-    assert done.returncode == 0, done.stderr + done.stdout
     without_header = re.sub(r"SESSION .*\n", "", shown)  # only a terminal gets it
-    named, progress = done.stderr.split("\n", 1)  # the README's reader has not set the variable
+    named, progress = drilled.stderr.split("\n", 1)  # the README's reader has not set the variable
     assert named.startswith("ZNODED_ADMIN selects cluster")
-    assert without_numbers(progress + done.stdout) == without_numbers(without_header)
+    assert without_numbers(progress + drilled.stdout) == without_numbers(without_header)
+    assert int(locked.stdout) > 0
