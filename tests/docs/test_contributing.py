@@ -3,6 +3,8 @@
 import json
 import re
 import shutil
+import subprocess
+import sys
 import textwrap
 from urllib.request import urlopen
 
@@ -28,6 +30,12 @@ def apply_diffs(text, root):
             source = path.read_text()
             assert source.count(old) == 1, f"update CONTRIBUTING.md: {head} does not have exactly one\n{old}"
             path.write_text(source.replace(old, new))
+
+
+def run_command(root, *arguments):
+    """Run the `znoded` command of the source in `root`."""
+    command = [sys.executable, "-m", "znoded", *arguments]
+    return subprocess.run(command, cwd=root, capture_output=True, text=True, timeout=120)
 
 
 def test_the_examples_work(tmp_path, monkeypatch):
@@ -57,6 +65,12 @@ def test_the_examples_work(tmp_path, monkeypatch):
             with urlopen(f"{server.admin_url}/znode/count?path=/") as response:
                 assert json.load(response)["count"] == 5
             assert "zk_acl_znodes\t2" in ann.command(b"mntr")
+
+            assert run_command(tmp_path, "count", "--hosts", server.hosts).stdout == "5\n"
+            refused = run_command(tmp_path, "count", "/ann", "--hosts", server.hosts)
+            assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)
+            assert "permission denied" in refused.stderr
+            assert re.search(r"count +Count the children of a znode", run_command(tmp_path, "--help").stdout)
         finally:
             for client in clients:
                 client.stop()
