@@ -25,10 +25,18 @@ def follow(machine, page, words, changes=()):
     return machine.run(f"(set -e -o pipefail\n{ShellBlocks(f'operate/{page}.md').script(words, places)})")
 
 
+def curl(machine, page, request):
+    """Send a request with the TLS options that a reference page gives for its plain examples."""
+    options = re.search(r"`(--cacert .*?)`", (ROOT / f"docs/reference/{page}.md").read_text())[1]
+    return machine.run(f"curl -fsS {options} {request}")
+
+
 def test_from_daily_work_to_a_disaster(machine):
     machine.run("znoded init . --hosts 127.0.0.1,127.0.0.2,127.0.0.3 && ln -s $PWD/member-3 etc/znoded")
     machine.run(THREE)
     assert follow(machine, "running", "curl") == "ready\n"
+    assert '"item"' in curl(machine, "http-api", "https://127.0.0.1:2380/v1/get?key=/")
+    assert '"path"' in curl(machine, "without-init", "-X POST https://127.0.0.1:8080/backup")
     assert "leads" in follow(machine, "upgrades", "znoded members")
     assert follow(machine, "upgrades", "grep") == "format 2\n"
     assert follow(machine, "failover-drill", "drill", {"drill": "drill --observe 2 --timeout 30"}).endswith("passed\n")
