@@ -29,6 +29,8 @@ CALLS_FILE_BYTES = 1 << 28
 UNCOUNTED = ("brk", "mmap", "munmap", "mremap", "mprotect", "madvise", "clock_gettime", "gettimeofday")
 #: After the election, for the members to exchange their first reports.
 SETTLING_TICKS = 20
+#: The clients send no pings, and must not become late.
+SESSION_TIMEOUT_MS = 40_000
 TOML = 'log.checkpoint_interval_ms = "1d"\n'
 
 
@@ -68,12 +70,12 @@ class CountedServer(ServerProcess):
 
 
 class Meter:
-    """Sends requests to servers that run in lockstep. `clients` are by the mode of their server."""
+    """Sends requests to servers that run in lockstep, the leader first. `clients` are by the mode of their server."""
 
-    def __init__(self, cluster: LocalCluster[CountedServer], lockstep: Lockstep, clients: dict[str, Wire]) -> None:
+    def __init__(self, servers: list[CountedServer], lockstep: Lockstep, clients: dict[str, Wire]) -> None:
         self.clients = clients
-        self._cluster = cluster
-        self._lockstep = lockstep
+        self.servers = servers
+        self.lockstep = lockstep
         self._xid = 1
 
     def measure(self, mode: str, workload: str) -> Counts:
@@ -82,18 +84,24 @@ class Meter:
         return {kind: sorted((each[kind] for each in rounds), key=Counter.total)[ROUNDS // 4] for kind in rounds[0]}
 
     def _round(self, client: Wire, requests: list[tuple[int, bytes]]) -> Counts:
+        system_calls = self.exchange(client, requests)
+        calls = Counter(name for server in self.servers for name in server.new_calls())
+        return {"calls": calls, "system_calls": system_calls}
+
+    def exchange(self, client: Wire, requests: list[tuple[int, bytes]]) -> Counter[str]:
+        """Run the servers until they have answered. Returns their system calls."""
         system_calls: Counter[str] = Counter()
         received = bytearray()
 
         def is_answered() -> bool:
-            system_calls.update(self._lockstep.run())
+            system_calls.update(self.lockstep.run())
             with suppress(BlockingIOError):
                 received.extend(client.socket.recv(1 << 20))
             return len(codec.split_frames(received)[0]) == len(requests)
 
         client.send(b"".join(request(xid, *each) for xid, each in enumerate(requests, self._xid + 1)))
         self._xid += len(requests)
-        wait_until(is_answered, lambda: "no reply:\n" + "\n".join(server.log() for server in self._cluster))
+        wait_until(is_answered, lambda: "no reply:\n" + "\n".join(server.log() for server in self.servers))
         for reply in map(codec.reply_of, codec.split_frames(received)[0]):
             assert not reply.error, reply
             assert not reply.body.startswith(i4(-1)), f"a multi failed: {reply}"
@@ -101,8 +109,7 @@ class Meter:
             del system_calls[name]
         if not hasattr(os, "RWF_DSYNC"):  # this build of Python needs two system calls for a durable write
             system_calls -= Counter(fdatasync=system_calls["pwritev"])
-        calls = Counter(name for server in self._cluster for name in server.new_calls())
-        return {"calls": calls, "system_calls": system_calls}
+        return system_calls
 
 
 def _start(cluster: LocalCluster[CountedServer]) -> None:
@@ -149,12 +156,12 @@ def metered(directory: Path, size: int, prelude: str = "") -> Iterator[Meter]:
         modes = ("leader", "follower") if size > 1 else ("standalone",)
         clients = {mode: stack.enter_context(Wire(server.port)) for mode, server in zip(modes, servers, strict=False)}
         for client in clients.values():
-            assert client.shake()
+            assert client.shake(timeout_ms=SESSION_TIMEOUT_MS)
         assert clients[modes[0]].ask(request(1, codec.CREATE, codec.create_body(KEY, VALUE))) == (1, 0)
         for client in clients.values():
             client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             client.socket.setblocking(False)
-        yield Meter(cluster, stack.enter_context(closing(Lockstep([server.pid for server in servers]))), clients)
+        yield Meter(servers, stack.enter_context(closing(Lockstep([server.pid for server in servers]))), clients)
 
 
 def measure_all(directory: Path, size: int) -> dict[str, dict[str, Counts]]:

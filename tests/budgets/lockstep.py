@@ -57,7 +57,9 @@ def _state(stat: bytes) -> bytes:
 class Thread:
     """A traced thread. It stops before and after each system call."""
 
-    def __init__(self, thread_id: int) -> None:
+    def __init__(self, pid: int, thread_id: int) -> None:
+        self.pid = pid
+        self.is_main = thread_id == pid
         self._id = thread_id
         self._is_stopped = self._has_ended = False
         self._signal = 0
@@ -123,6 +125,8 @@ class Lockstep:
     """From the first `run` until `close`, the processes advance only during `run`."""
 
     def __init__(self, pids: Sequence[int]) -> None:
+        #: By process: how often a thread other than the main one has run.
+        self.switches: Counter[int] = Counter()
         self._pids = pids
         self._threads: dict[int, Thread] = {}
 
@@ -131,7 +135,7 @@ class Lockstep:
         for pid in self._pids:
             for thread_id in map(int, os.listdir(f"/proc/{pid}/task")):
                 if thread_id not in self._threads:
-                    self._threads[thread_id] = Thread(thread_id)
+                    self._threads[thread_id] = Thread(pid, thread_id)
         made: Counter[str] = Counter()
         queue: list[Thread] = []
         deadline_s = time.monotonic() + TIMEOUT_S
@@ -139,7 +143,8 @@ class Lockstep:
             assert time.monotonic() < deadline_s, f"the servers never become idle: {made}"
             made.update(queue[0].resume())
             if not queue[0].is_ready():
-                del queue[0]
+                thread = queue.pop(0)
+                self.switches[thread.pid] += not thread.is_main
         return made
 
     def close(self) -> None:

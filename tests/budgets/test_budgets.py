@@ -7,6 +7,7 @@ import pytest
 from tests.budgets.budgets import violations
 from tests.budgets.counting import measure_all, metered
 from tests.budgets.lockstep import obstacle
+from tests.budgets.quiet import measure_quiet
 
 #: Adds calls to each write of the log, in whichever thread makes it.
 PLANT = """
@@ -28,9 +29,17 @@ def _can_count():
 
 @pytest.mark.parametrize("size", [1, 3], ids=["standalone", "cluster"])
 def test_requests_keep_to_their_budgets(tmp_path, size):
+    check(measure_all(tmp_path, size))
+
+
+def test_a_quiet_cluster_keeps_to_its_budgets(tmp_path):
+    check(measure_quiet(tmp_path))
+
+
+def check(measured):
     reports = [
         report
-        for mode, workloads in measure_all(tmp_path, size).items()
+        for mode, workloads in measured.items()
         for workload, counts in workloads.items()
         for report in violations(mode, workload, counts).values()
     ]
