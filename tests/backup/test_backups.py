@@ -21,9 +21,11 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 
 
 @pytest.fixture
-def cell(quick_path: Path) -> Iterator[Cell]:
+def cell(quick_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cell]:
     cell = Cell(quick_path).start()
     cell.write(1, 2)
+    monkeypatch.setattr(module, "deferToThreadPool", lambda _reactor, _pool, *call: execute(*call))
+    monkeypatch.setattr(cell.reactor, "getThreadPool", object, raising=False)
     yield cell
     for member in cell.running:
         member.cut_power()
@@ -89,8 +91,6 @@ def test_copies_for_clients_leave_half_of_the_disk_free(cell, monkeypatch, disk_
         return disk_bytes - sum(module._copies_bytes(f"{cell[1].directory}.backup-"))
 
     monkeypatch.setattr(module, "MAX_COPIES", max_copies)
-    monkeypatch.setattr(module, "deferToThreadPool", lambda _reactor, _pool, *call: execute(*call))
-    monkeypatch.setattr(cell.reactor, "getThreadPool", object, raising=False)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=free_bytes()))
     tree, made = Tree(), []
     backups = Backups(cell.reactor, cell[1].replica, tree)

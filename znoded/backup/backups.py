@@ -7,9 +7,10 @@ import glob
 import os
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
+from typing import TypeVar
 
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.threads import deferToThreadPool
@@ -36,6 +37,7 @@ MAX_COPIES = 10_000
 COPY_OVERHEAD_BYTES = 64 * 1024
 _NOT_WRITABLE = (errno.EROFS, errno.EACCES, errno.EPERM)
 
+T = TypeVar("T")
 log = Logger()
 
 
@@ -76,8 +78,7 @@ class Backups:
 
     async def next_piece(self, archive: ArchiveWriter) -> bytes:
         """`archive.next()`, in a thread."""
-        reading = deferToThreadPool(self._reactor, self._reactor.getThreadPool(), archive.next)
-        piece: bytes = await reading.addErrback(self._failed)
+        piece: bytes = await self._in_thread(archive.next).addErrback(self._failed)
         if not piece:
             self.done(f"sent as an archive of {archive.size_bytes} bytes")
         return piece
@@ -117,7 +118,7 @@ class Backups:
         beside = f"{directory.path}.backup-"
         try:
             if is_limited and os.access(os.path.dirname(os.path.abspath(beside)), os.W_OK):
-                await self._require_room(beside, is_limited)
+                await self._in_thread(self._require_room, beside, is_limited)
             path = await self._copy(beside)
         except OSError as error:
             if error.errno not in _NOT_WRITABLE:
@@ -125,7 +126,7 @@ class Backups:
             inside = os.path.join(directory.path, INNER_FOLDER, "backup-")
             directory.files.make_directory(os.path.dirname(inside))
             directory.files.sync_directory(directory.path)
-            await self._require_room(inside, is_limited)
+            await self._in_thread(self._require_room, inside, is_limited)
             path = await self._copy(inside)
         self.done(f"written to {path}")
         return path
@@ -135,10 +136,12 @@ class Backups:
         await self._replica.backup(path)
         return path
 
-    async def _require_room(self, prefix: str, counts_copies: bool) -> None:
-        folder, sizes = os.path.dirname(os.path.abspath(prefix)), []
-        if counts_copies:
-            sizes = await deferToThreadPool(self._reactor, self._reactor.getThreadPool(), _copies_bytes, prefix)
+    def _in_thread(self, work: Callable[..., T], *arguments: object) -> Deferred[T]:
+        return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), work, *arguments)
+
+    def _require_room(self, prefix: str, counts_copies: bool) -> None:
+        folder = os.path.dirname(os.path.abspath(prefix))
+        sizes = _copies_bytes(prefix) if counts_copies else []
         needed_bytes = 2 * os.path.getsize(os.path.join(self._replica.directory.state_path, DATA_FILE)) + sum(sizes)
         advice = "move earlier backups away, or use `znoded backup FILE`, which needs no room there"
         if len(sizes) >= MAX_COPIES:
@@ -150,9 +153,7 @@ class Backups:
         is_current = await self._catch_up()
         source = await self._replica.backup_source()
         try:
-            return await deferToThreadPool(
-                self._reactor, self._reactor.getThreadPool(), _archive, source, is_current, self._replica.cluster_id
-            )
+            return await self._in_thread(_archive, source, is_current, self._replica.cluster_id)
         except BaseException:
             source.close()
             raise

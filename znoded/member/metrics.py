@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from znoded.config.schema import BackupConfig
 from znoded.feature_level import CURRENT
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info
+from znoded.process.threads import ask_disk
 from znoded.server.metrics import batch_delay, digest_metrics
 from znoded.zab_raft.replica.fitness.ranking import CAUSES
 from znoded.zab_raft.replica.replica import Replica
@@ -48,8 +49,9 @@ def disk_metrics(replica: Replica) -> Iterator[Metric]:
     """Of the fuller one of the checkpoint's disk and the log's. A disk that hangs is not asked."""
     if replica.disk_fault:
         return
+    directory = replica.directory
     try:
-        disks = [shutil.disk_usage(path) for path in (replica.directory.state_path, replica.directory.log_path)]
+        disks = [ask_disk(shutil.disk_usage, path) for path in (directory.state_path, directory.log_path)]
     except OSError:
         return
     _, used, free = min(disks, key=lambda disk: disk.free / (disk.used + disk.free or 1))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 
 from twisted.internet.address import IPv4Address, IPv6Address
 
@@ -13,6 +14,7 @@ from znoded.member.membership import members_report
 from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import Metric
+from znoded.process.threads import ask_disk
 from znoded.proxy.feed.cluster_proxies import ClusterProxies, listed_proxies
 from znoded.proxy.feed.feed import Feed, sync_metrics
 from znoded.server.hooks import TreeObserver
@@ -49,6 +51,7 @@ class ReplicaStatus(TreeObserver):
         self._listeners = listeners
         self._feed = feed
         self._cluster_proxies = cluster_proxies
+        self._directory_bytes = 0, 0
         self._leads_since_ms = 0
         self._proposal_sizes = NO_PROPOSAL
 
@@ -162,9 +165,13 @@ class ReplicaStatus(TreeObserver):
         return directory.state_path, directory.log_path
 
     def directory_bytes(self) -> tuple[int, int]:
-        """Sizes on disk of the checkpoint and of the log."""
-        state_path, log_path = self.directories
-        return _bytes_in(state_path), _bytes_in(log_path)
+        """Sizes on disk of the checkpoint and of the log; the last known ones while the disk hangs."""
+        with suppress(TimeoutError):
+            ask_disk(self._measure_directories, *self.directories)
+        return self._directory_bytes
+
+    def _measure_directories(self, state_path: str, log_path: str) -> None:
+        self._directory_bytes = _bytes_in(state_path), _bytes_in(log_path)
 
 
 def _bytes_in(path: str) -> int:
@@ -172,8 +179,6 @@ def _bytes_in(path: str) -> int:
     total_bytes = 0
     with os.scandir(path) as entries:
         for entry in entries:
-            try:
+            with suppress(FileNotFoundError):
                 total_bytes += entry.stat().st_blocks * BLOCK_BYTES
-            except FileNotFoundError:
-                continue
     return total_bytes

@@ -4,38 +4,21 @@ from __future__ import annotations
 
 import socket
 import ssl
-import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, as_completed, wait
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from znoded.addresses import Address
 from znoded.cli.connection.old_releases import check_by_probe
 from znoded.cli.connection.servers import Dial, OtherCluster, Server, ask_server
 from znoded.cli.connection.trust import Origin, Proof, Trust, trust
 from znoded.cli.output import warn
+from znoded.process.threads import in_background
 from znoded.word_client import ASK_IDENTITY, ASK_MEMBERS, connect
-
-T = TypeVar("T")
 
 #: How long the other hosts are waited for after the first has answered.
 STRAGGLER_WAIT_S = 0.5
-
-
-def in_background(work: Callable[[], T]) -> Future[T]:
-    """Run `work` in a thread. Unlike an executor's, it does not delay the exit while it waits for a dead host."""
-    future: Future[T] = Future()
-
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except Exception as error:
-            future.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
-    return future
 
 
 class Discovery:

@@ -28,7 +28,7 @@ from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy
 from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listener
 from znoded.cli.connection.credentials import authorization_of, operator_token, token_owner
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NOT_SERVING, connect_causes, failure_causes
-from znoded.cli.connection.discovery import Discovery, in_background
+from znoded.cli.connection.discovery import Discovery
 from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, Handler, Problems
 from znoded.cli.connection.old_releases import session_route
 from znoded.cli.connection.servers import OtherCluster
@@ -37,6 +37,7 @@ from znoded.cli.connection.trust import PlainHttp
 from znoded.cli.output import printable, warn
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.login_schemes import DIGEST, OPERATOR, SASL
+from znoded.process.threads import in_background
 from znoded.tree.moves.state import NOTICES, Phase
 from znoded.tree.paths import check_path
 from znoded.word_client import ask_word
