@@ -314,7 +314,7 @@ def differences(config: Config, service: Translation, tree: Tree) -> Iterator[Pr
 
 
 def _is_of_interest(note: str) -> bool:
-    """Those on what was left out or changed; most others are on tuning."""
+    """Whether a note says that a setting was left out or changed. Most other notes are about tuning."""
     return any(words in note for words in ("has no effect, as in ZooKeeper:", "is lowered", "not offer", "not found"))
 
 

@@ -299,7 +299,7 @@ class HistoryLog:
         self.oldest, self.dropped_time_ms = oldest, 0
 
     def _oldest_end(self) -> Segment | TailBlock | None:
-        """What has the last change of the segment that is to be dropped next, or would be one."""
+        """Return the segment that is dropped next or, if none is sealed yet, the last unsealed block."""
         if self._stored:
             return self._stored[0]
         if self._sealed:
