@@ -18,7 +18,7 @@ from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind, Welcome
 from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.dialler import Connect, connector
-from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose
+from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, WrongProof
 from znoded.zab_raft.peers.identity import NOBODY
 from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.peers.pinning import Pinning
@@ -100,8 +100,8 @@ class Link(PeerConnection):
             return
         try:
             self._handshake.replied(payload)
-        except Mistrusted as error:
-            raise Mistrusted(WRONG_SECRET if "secret" in str(error) else str(error)) from error
+        except WrongProof as error:
+            raise Mistrusted(WRONG_SECRET) from error
         if why := self._route.pinning.why_not_upstream(host_of(self.address), self.transport):
             raise Mistrusted(why)
         self._has_proof = True

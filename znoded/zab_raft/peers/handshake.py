@@ -66,6 +66,10 @@ class Mistrusted(Exception):
     """This side does not go on with the other one; the text is the reason, in words that either side can log."""
 
 
+class WrongProof(Mistrusted):
+    """The other side has not proven that it has the same secret."""
+
+
 class Hello(NamedTuple):
     """`to_number` is whom the dialler takes the acceptor for, `address` where the dialler itself is reached."""
 
@@ -206,5 +210,5 @@ def _check_proof(secret: bytes, prover: bytes, transcript: bytes, proof: bytes) 
     if hmac.compare_digest(_proof(secret, prover, transcript), proof):
         return
     if not secret or not proof:
-        raise Mistrusted("only one of the two members has a cluster.secret_file")
-    raise Mistrusted("the members have different secrets in their cluster.secret_file, or the proof was replayed")
+        raise WrongProof("only one of the two members has a cluster.secret_file")
+    raise WrongProof("the members have different secrets in their cluster.secret_file, or the proof was replayed")
