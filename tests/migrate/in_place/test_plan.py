@@ -60,6 +60,7 @@ def begin(home, ports):
 def test_the_plan_names_the_reads_and_the_round_trip_to_each_other_machine(run):
     output = run("--dry-run")[1]
     assert all(text in output for text in ("Reads become linearizable", "--reads serializable")), output
+    assert re.search(r'about a tenth\s+of ZooKeeper.s rate.*reads = "serializable"', output, re.DOTALL), output
     assert re.search(r"Round trip from here: server.2 [0-9.]+ ms, server.3 [0-9.]+ ms", output), output
     output = run("--dry-run", "--reads", "serializable")[1]
     assert ("Reads stay serializable" in output, "linearizable" in output) == (True, False), output

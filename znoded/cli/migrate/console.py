@@ -114,7 +114,9 @@ def _client_lines(plan: Plan) -> Iterator[str]:
         yield "  Reads become linearizable, which costs no round trip with one server."
     else:
         yield "  Reads become linearizable: never stale, but each waits for a round trip between machines, and for the"
-        yield "  end of a failover. --reads serializable, on every machine, keeps ZooKeeper's local reads."
+        yield "  end of a failover. With machines 1 ms apart, a client that makes one read at a time gets about a tenth"
+        yield "  of ZooKeeper's rate. --reads serializable, on every machine, keeps ZooKeeper's local reads; later,"
+        yield '  reads = "serializable" under [client] does the same.'
         trips = (f"server.{server} {_round_trip_text(each)}" for server, each in round_trips_s(plan).items())
         yield f"  Round trip from here: {', '.join(trips)}."
     yield "  A persistent watch gets the events that it missed during a reconnect, and may get its last ones again."
