@@ -20,7 +20,7 @@ class SlowReplica(FollowingReplica):
         super().__init__(*arguments)
         self.asked: list[Callable[[bool], None]] = []
 
-    def confirm_reads(self, then: Callable[[bool], None]) -> None:
+    def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
         if self.answers is None:
             self.asked.append(then)
         else:

@@ -7,12 +7,14 @@ from collections import Counter
 from pathlib import Path
 
 from tests.budgets.counted_server import TICK, TICK_S
-from tests.budgets.counting import ROUNDS, WRITE, CountedServer, Counts, Meter, metered
+from tests.budgets.counting import WRITE, CountedServer, Counts, Meter, metered
 
 VOTERS = 5
-#: The digest check and the frequent reports of a new cluster are over by then.
-SETTLING_S = 8
-IDLE_S = 10
+#: The frequent reports of a new cluster are over by then.
+SETTLING_S = 2
+#: It has one digest check.
+IDLE_S = 5
+WRITES = 5
 ITERATION = "znoded.net.reactor.lean:LeanReactor.runUntilCurrent"
 #: The function whose calls are counted as each kind.
 FUNCTIONS = {
@@ -42,22 +44,22 @@ def _idle(meter: Meter, seconds: float) -> list[Counts]:
 
 
 def _write(meter: Meter) -> list[Counts]:
-    _idle(meter, 3 * TICK_S)
+    _idle(meter, 2 * TICK_S)
     meter.exchange(meter.clients["follower"], [WRITE])
     return [_take_counts(meter, server) for server in meter.servers]
 
 
 def measure_quiet(directory: Path) -> dict[str, dict[str, Counts]]:
-    """The counts by role: of ten idle seconds, and the median of a write at a follower after a quiet moment."""
+    """The counts by role: of some idle seconds, and the median of a write at a follower after a quiet moment."""
     with metered(directory, VOTERS) as meter:
         _idle(meter, SETTLING_S)
         idle = _idle(meter, IDLE_S)
-        writes = [_write(meter) for _ in range(ROUNDS)]
+        writes = [_write(meter) for _ in range(WRITES)]
     return {
         role: {
             f"idle_{IDLE_S}_s": idle[place],
             "write": {
-                kind: sorted((each[place][kind] for each in writes), key=Counter.total)[ROUNDS // 2]
+                kind: sorted((each[place][kind] for each in writes), key=Counter.total)[WRITES // 2]
                 for kind in idle[place]
             },
         }

@@ -45,8 +45,9 @@ class FollowingReplica(HandReplica):
     def membership(self) -> Any:
         return self.application.planner.membership
 
-    def confirm_reads(self, then: Callable[[bool], None]) -> None:
+    def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
         self.asked.append(then)
+        self.could_wait = can_wait
         if self.confirms is not None:
             then(self.confirms)
 

@@ -231,8 +231,8 @@ MUTANTS = [
     Mutant(
         "read-before-the-first-commit-of-the-term",
         "leadership.py",
-        "if self._committed_in_term and self._reads.begin_round(index):",
-        "if self._reads.begin_round(index):",
+        ":= self._committed_in_term and self._reads.begin_round(index):",
+        ":= self._reads.begin_round(index):",
     ),
     Mutant("any-asker-confirms-its-read", "leadership.py", "if request.sender in self._seconders and ", "if "),
     Mutant(

@@ -14,6 +14,8 @@ MUTANTS = [
     Mutant("waiting-for-a-commit-is-a-stall", METER, "applied < committed", "applied < node.last_index"),
     Mutant("slow-disks-hang", METER, " + raft.pace.slack_ticks", ""),
     Mutant("slow-leader-hands-over-to-its-like", RANKING, "max(other.fsync_ms, other.commit_ms)", "other.fsync_ms"),
+    Mutant("own-fault-is-reported-late", FITNESS, "is_urgent(measured, self.reports[node.id])", "False"),
+    Mutant("others-fault-is-judged-late", FITNESS, " or is_urgent(report, self.reports[raft_id])", ""),
     Mutant("majority-is-unfit", RANKING, "fit_voters.pop(raft_id, None)", "pass"),
     Mutant("pace-never-fades", "zab_raft/core/pace.py", "self._idle_ticks > self._max_ticks", "False"),
     Mutant("apply-runs-ahead-without-a-bound", NODE, " and not self._ahead.full", ""),

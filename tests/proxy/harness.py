@@ -35,7 +35,7 @@ class Log(HandReplica):
     cluster_id = "11" * 16
     has_leader = True
 
-    def confirm_reads(self, then):
+    def confirm_reads(self, then, can_wait=False):
         self._reactor.callLater(0, then, self.has_leader)
 
     def tell_leader(self, payload):

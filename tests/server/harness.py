@@ -64,7 +64,7 @@ class HandReplica:
         self.propose(self.application.leader.lead(self.term))
         return self.drained()
 
-    def confirm_reads(self, then: Callable[[bool], None]) -> None:
+    def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
         raise AssertionError("a standalone member does not wait for a read index")
 
     def keep_alive(self) -> None:

@@ -351,6 +351,9 @@ class WorldPeers:
     def allowed_level_of(self, raft_id: int) -> int:
         return self.links[raft_id].other.levels.allowed if self.connected(raft_id) else 0
 
+    def has_any_loss(self) -> bool:
+        return False
+
     def lossy(self) -> set[int]:
         """Connections are simulated, not packets."""
         return set()

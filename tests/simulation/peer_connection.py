@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, cast
 
 from znoded.feature_level import Level
@@ -47,6 +46,18 @@ class FarEnd:
             self._on_close()
 
 
+class _WayBack:
+    """The acceptor's end of a connection, as its `Receipts` see it."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self.send = connection._send_receipt
+
+    @property
+    def closing(self) -> bool:
+        return self._connection.closing
+
+
 class Connection:
     """Frames arrive in order. From the first one that cannot pass, all are `held`."""
 
@@ -63,25 +74,31 @@ class Connection:
         self._network = link.owner.network
         self._last_arrival_s = 0.0
         self._on_receipt: Callable[[bytes], None]
-        back = cast(Any, SimpleNamespace(send=self._send_receipt))
-        self._receipts = Receipts(other.admission._reactor, back) if has_lanes and not is_control else None
+        admission, back = other.admission, cast(Any, _WayBack(self))
+        has_receipts = has_lanes and not is_control
+        self._receipts = Receipts(admission._reactor, back, admission._election_s) if has_receipts else None
         self._unacknowledged_s = (UNACKNOWLEDGED_MS if is_control else BULK_UNACKNOWLEDGED_MS) / 1000
         self.versions = other.levels
         self.heard_s = link.owner.process.monotonic_s()
         self.far = FarEnd(other.process.monotonic_s, self._closed_there)
         if has_lanes and other.levels.supported >= Level.HEALING:
-            admission = other.admission
             SilenceWatch(admission._reactor, cast(Any, self), admission._election_s, lambda _why: link.close_there())
 
     def open(self, _queue_bytes: int, _frame_bytes: int, on_frame: Callable[[bytes], None]) -> None:
         self._on_receipt = on_frame
 
-    def send(self, frame: bytes) -> bool:
+    def send(self, frames: bytes) -> bool:
+        while frames:
+            size_bytes = LENGTH_BYTES + int.from_bytes(frames[:LENGTH_BYTES])
+            self._send(frames[:size_bytes])
+            frames = frames[size_bytes:]
+        return True
+
+    def _send(self, frame: bytes) -> None:
         world = self._network.world
         distance_s = max(self._network.distances_s.get(each, 0.0) for each in self._link.way)
         self._last_arrival_s = max(world.now_s + self._network.delay_s() + distance_s, self._last_arrival_s)
         world.at_time(self._last_arrival_s, self._link.name, partial(self._arrive, frame))
-        return True
 
     def close(self) -> None:
         if not self.closing and self._link.is_open:

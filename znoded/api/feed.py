@@ -30,7 +30,8 @@ from znoded.api.lines import EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
 from znoded.net.http.backpressure import Unread
-from znoded.net.reactor.interface import looping_call, wall_ms
+from znoded.net.reactor.interface import wall_ms
+from znoded.net.reactor.periodic import Periodic
 from znoded.net.reactor.scheduler import scheduler_of
 from znoded.path_index import PathIndex
 from znoded.tree.history.history import Compacted, LargeRevision
@@ -78,7 +79,7 @@ class Feed:
         self._ticks = 0
         self._access_changes = backend.state.access_changes
         self._divergences = backend.state.divergences
-        self._timer = looping_call(backend.reactor, self._tick)
+        self._timer = Periodic(backend.reactor, self._tick)
 
     def start(self) -> None:
         """Begin with what is applied from now on."""
@@ -88,8 +89,7 @@ class Feed:
 
     def stop(self) -> None:
         """End all streams."""
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
         self._end_all(errors.stopping())
 
     def __len__(self) -> int:

@@ -23,7 +23,8 @@ from znoded.backup.extras import extra_needed, open_store
 from znoded.backup.store import CELL_DIGITS, BackupError, Store, Stored, backups_among
 from znoded.config.schema import BackupConfig
 from znoded.metrics.metric import PARENT, Metric, gauge
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter
 from znoded.zab_raft.replica.replica import Replica
@@ -43,7 +44,7 @@ class Schedule:
         self._config, self._backups, self._replica, self._reactor = config, backups, replica, reactor
         self._store: Store = open_store(config.destination, config.s3_endpoint, config.s3_region)
         self._encode = _encoder(config)
-        self._checks = looping_call(reactor, self._check)
+        self._checks = Periodic(reactor, self._check)
         self._due_s = 0.0
         self._backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S)
         self._term = 0
@@ -58,8 +59,7 @@ class Schedule:
 
     async def stop(self) -> None:
         """Give up a backup that is under way. Waits until it has let go of the checkpoint, but never for the store."""
-        if self._checks.running:
-            self._checks.stop()
+        self._checks.stop()
         if self._store_call is not None and not self._store_call.called:
             self._store_call.errback(BackupError(_STOPPING))
         if self._running is not None:

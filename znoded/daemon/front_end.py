@@ -18,7 +18,8 @@ from znoded.config import Config, Limits
 from znoded.net.open_files import grow_table, room_for_connections
 from znoded.net.polling import SocketPoller
 from znoded.net.reactor.batch_policy import BatchPolicy
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.process.exit import exit_in_failure
 from znoded.server import metrics
 from znoded.server.availability import Availability
@@ -153,7 +154,7 @@ class FrontEnd(Generic[BackendT]):
         self.leader_monitor = LeaderMonitor(state, availability, backend, leases, uplink.disk_slack_ms)
         self._housekeeping = Housekeeping(state, availability, limiter, backend, reactor)
         self._session_clock = SessionClock(state, availability, backend, leases, reactor, uplink.has_unapplied)
-        self._ticking = looping_call(reactor, self._tick)
+        self._ticking = Periodic(reactor, self._tick)
         self._register_metrics()
 
     def _register_metrics(self) -> None:
@@ -326,15 +327,14 @@ class FrontEnd(Generic[BackendT]):
 
     def report_in_time(self) -> None:
         """The settings have changed. Reports never become rarer, because sessions keep their timeouts."""
-        if self._report_s < (self._ticking.interval or 0):
-            self._ticking.stop()
+        if self._report_s < self._ticking.interval_s and self._ticking.running:
             self._ticking.start(self._report_s, now=False)
 
     def _tick(self) -> None:
         """Report the sessions heard since the last tick, and check for a lost leader and for the end of a burst."""
         self.role.tick()
         now_ms = self.state.monotonic_ms()
-        self.leases.renew()
+        self.leases.renew(is_regular=True)
         self.leader_monitor.look(now_ms)
         self._tick_features()
         self.expiry_log.report_new(self.admission.connections)

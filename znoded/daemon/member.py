@@ -67,6 +67,9 @@ from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 
+#: A lease of so many election timeouts outlasts the failover from a silent leader, with time to spare.
+LONG_LEASE_ELECTIONS = 3
+
 log = Logger()
 
 
@@ -94,9 +97,14 @@ def assemble_member(
     replica = make_replica(config, reactor)
     state = ServerState(config, replica.read_stored, leads=lambda: replica.leads, pulse=replica.keep_alive)
     availability = Availability(state.tree, replica, is_to_migrate=config.migrate is not None)
+    tick_ms = report_interval_ms(config.tick_ms)
+    # Otherwise a new leader would take a late confirmation for a sign that the last one fell silent.
+    can_wait = tick_ms + config.cell.heartbeat_ms <= config.cell.election_ms / 2
     uplink = Uplink(
         open_session=partial(propose_session, state, replica),
         confirm_reports=replica.confirm_reads,
+        confirm_at_heartbeat=partial(replica.confirm_reads, can_wait=can_wait),
+        long_lease_ms=LONG_LEASE_ELECTIONS * config.cell.election_ms,
         name=lambda: f"member {config.member}",
         neighbours=partial(other_members, replica),
         has_unapplied=lambda: replica.has_unapplied,
@@ -105,7 +113,6 @@ def assemble_member(
     )
     feed = Feed(state, availability, replica, reactor, uplink, hosting.publish_index)
     heard = HeardSessions(state, replica)
-    tick_ms = report_interval_ms(config.tick_ms)
     proxies = ClusterProxies(feed.proxies, partial(replica.bus.send, FrameKind.PROXIES), tick_ms)
     replica.bus.on(FrameKind.TELL, heard.reported)
     replica.bus.on(FrameKind.USAGE, feed.usage_from_above)

@@ -83,10 +83,8 @@ class Server(Generic[BackendT]):
         role: Role,
         hosting: Hosting,
     ) -> None:
-        confirm_reports, router = role.uplink.confirm_reports, hosting.router
-        leases = Leases(
-            reactor, lambda: state.monotonic_ms(), backend, confirm_reports, state.sessions, state.admission
-        )
+        router = hosting.router
+        leases = Leases(reactor, lambda: state.monotonic_ms(), backend, role.uplink, state.sessions, state.admission)
         self.feed, self.survey = feed, feed.survey
         self.survey.on(recording.TOPIC, state.load.answer)
         self.shedding = Shedding(state, availability, backend, reactor, self.survey)

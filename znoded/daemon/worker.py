@@ -31,7 +31,8 @@ from znoded.daemon.server import Hosting
 from znoded.net.log_level import threshold
 from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.choice import set_up_reactor
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.process.exit import EXIT_STATUS, exit_in_failure, exit_on_fatal_errors
 from znoded.process.garbage_collection import GarbageCollection
 from znoded.process.log_output import file_output
@@ -155,7 +156,7 @@ class _Process:
             starting = worker.start().addCallback(self._started, worker.front_end)
             self._starting.append(starting.addErrback(self._failed))
         self._mailbox.start_reading(self._reactor, self._ports.take)
-        beating = looping_call(self._reactor, self._beat)
+        beating = Periodic(self._reactor, self._beat)
         beating.start(HEARTBEAT_S)
 
     def _make_worker(self, config: Config, hosting: Hosting) -> Proxy:

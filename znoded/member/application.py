@@ -9,6 +9,7 @@ from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.member.membership import show_membership_command
 from znoded.net.reactor.interface import wall_ms
+from znoded.net.reactor.periodic import SHORTEST_PAUSE
 from znoded.server.sessions.leases import Leases
 from znoded.server.state import ServerState, tree_options
 from znoded.tree.commands import (
@@ -88,8 +89,9 @@ class Leadership:
         self._on_lead()
         sessions, cell, now_ms = self._state.sessions, self._state.config.cell, self._state.monotonic_ms()
         sessions.restart_clock(now_ms)
-        if now_ms - self._leases.confirmed_ms > cell.election_ms - cell.heartbeat_ms:
-            sessions.expect_reports(sessions, self._leases.confirmed_ms)  # the last leader fell silent, and may run on
+        if now_ms - self._leases.confirmed_ms > SHORTEST_PAUSE * (cell.election_ms - cell.heartbeat_ms):
+            # The last leader fell silent, and may run on. Its own lease need not have waited for a heartbeat.
+            sessions.expect_reports(sessions, self._leases.confirmed_ms + cell.heartbeat_ms)
         birth = []
         if self._state.config.migrate is not None and is_unborn(self._tree):  # so it is never writable by itself first
             self._replica.require_level(Level.ONE_ENGINE)

@@ -17,7 +17,8 @@ from znoded.config.dynamic_file import DynamicFile
 from znoded.feature_level import Level
 from znoded.member.membership import configured_membership
 from znoded.member.operator_changes import ChangeFailed, OperatorChanges
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.server.state import ServerState
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership import server_lines
@@ -72,7 +73,7 @@ class FileMembership:
         self._retry_s = 0.0
         self._started_s = 0.0
         self._last_warning = ""
-        self._timer = looping_call(reactor, self._tick)
+        self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
         """Begin to compare and to report."""
@@ -86,8 +87,7 @@ class FileMembership:
 
     def stop(self) -> None:
         """Report and change nothing more."""
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
 
     def _tick(self) -> None:
         if not self._replica.reaches_leader:

@@ -9,7 +9,8 @@ from typing import Any
 
 from twisted.internet.threads import deferToThreadPool
 
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.volume import CATCHING_UP_FILE
 from znoded.zab_raft.errors import FilesChanged
 from znoded.zab_raft.replica.replica import Replica
@@ -31,14 +32,13 @@ class VolumeWatch:
     def __init__(self, replica: Replica, reactor: Reactor) -> None:
         self._replica = replica
         self._reactor = reactor
-        self._timer = looping_call(reactor, self._check)
+        self._timer = Periodic(reactor, self._check)
 
     def start(self) -> None:
         self._timer.start(VOLUME_CHECK_S, now=False)
 
     def stop(self) -> None:
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
 
     def _check(self) -> Any:
         if not (self._replica.has_entered or self._replica.waits_for_peers):
@@ -69,15 +69,14 @@ class StartMarker:
         self._search_end_s = 0.0
         self._is_marked: bool | None = None
         self._is_confirming = False
-        self._timer = looping_call(reactor, self._check)
+        self._timer = Periodic(reactor, self._check)
 
     def start(self) -> None:
         self._mark(True)
         self._timer.start(MARKER_CHECK_S, now=False)
 
     def stop(self) -> None:
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
         if self._is_marked:
             self._mark(False)
 

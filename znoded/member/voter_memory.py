@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 
 from znoded.feature_level import Level
-from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.periodic import Periodic
 from znoded.tree import memory
 from znoded.tree.tree import Tree
 from znoded.zab_raft.peers.wire import FrameKind
@@ -44,15 +45,14 @@ class VoterMemory:
         self._reports: dict[int, int] = {}
         self._term = 0
         self._proposed: dict[int, int] | None = None
-        self._timer = looping_call(reactor, self._report)
+        self._timer = Periodic(reactor, self._report)
         replica.bus.on(FrameKind.MEMORY, self._reported)
 
     def start(self) -> None:
         self._timer.start(REPORT_INTERVAL_S)
 
     def stop(self) -> None:
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
 
     def _report(self) -> None:
         if self._replica.has_leader:

@@ -30,14 +30,14 @@ _WRAP = 1 << 32
 
 
 class LossMeter:
-    """`percent` is the share of packets that had to be sent again; 0 while that is normal.
+    """`percent` is the share of packets that had to be sent again; 0 while that is normal. `packets` counts them.
 
     Under heavy loss it turns Nagle's algorithm on. With several small packets in flight, TCP counts the time of its
     retransmissions as round trip, waits longer for each one, and falls behind for good.
     """
 
     def __init__(self) -> None:
-        self.percent = 0
+        self.percent = self.packets = 0
         self.is_severe = False
         self._samples: deque[tuple[int, int]] = deque(maxlen=WINDOW_SAMPLES)
 
@@ -46,6 +46,7 @@ class LossMeter:
         counts = [_counts(transport) for transport in transports]
         self._samples.append((sum(lost for lost, _ in counts), sum(sent for _, sent in counts)))
         lost, sent = self._in_last(WINDOW_SAMPLES)
+        self.packets = lost
         self.is_severe = _is_severe(lost, sent) or _is_severe(*self._in_last(RECENT_SAMPLES))
         percent = 100 * lost // sent if LEAST_PACKETS <= lost <= sent else 0
         if (percent >= HEAVY_PERCENT) != (self.percent >= HEAVY_PERCENT):

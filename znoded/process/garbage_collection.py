@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
 
-from znoded.net.reactor.interface import looping_call
+from znoded.net.reactor.periodic import Periodic
 
 CHECK_INTERVAL_S = 1.0
 GENERATION_INTERVALS_S = (1.0, 10.0, 60.0)
@@ -46,7 +46,7 @@ class GarbageCollection:
         self._clock = clock
         self._now_s = now_s
         self._due_s = [0.0, 0.0, 0.0]
-        self._loop = looping_call(clock, self._check)
+        self._loop = Periodic(clock, self._check)
 
     def start(self) -> None:
         """Switch the automatic collector off: from here on nothing is collected until `freeze`."""
@@ -61,8 +61,7 @@ class GarbageCollection:
 
     def stop(self) -> None:
         """Give the collector back to Python."""
-        if self._loop.running:
-            self._loop.stop()
+        self._loop.stop()
         gc.unfreeze()
         gc.enable()
 

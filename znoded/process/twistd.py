@@ -16,7 +16,8 @@ from twisted.logger import ILogObserver, Logger
 from znoded.config import Config, ConfigError
 from znoded.config.schema import LoggingConfig
 from znoded.net.log_level import threshold
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.process.journal import exit_message_as_error
 from znoded.process.log_file import LogFile
 from znoded.process.log_output import LogOutput, file_output, syslog_output
@@ -63,7 +64,7 @@ class ProcessService(MultiService):
         self._logging = logging
         self._reread = reread
         self._log_file: LogFile | None = None
-        self._reaping = looping_call(reactor, reap_orphans)
+        self._reaping = Periodic(reactor, reap_orphans)
 
     @exit_message_as_error()
     def setServiceParent(self, parent: Any) -> None:
@@ -93,8 +94,7 @@ class ProcessService(MultiService):
             self._reaping.start(REAP_INTERVAL_S)
 
     def stopService(self) -> Any:
-        if self._reaping.running:
-            self._reaping.stop()
+        self._reaping.stop()
         return super().stopService()  # type: ignore[no-untyped-call]
 
     def _signalled(self, number: int) -> None:

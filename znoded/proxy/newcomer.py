@@ -11,7 +11,8 @@ from dataclasses import replace
 
 from znoded.config import Config
 from znoded.config.proxy_file import HISTORY_BYTES
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.proxy.link import route_of
 from znoded.proxy.search import Search
 from znoded.proxy.upstream import Upstream
@@ -51,14 +52,13 @@ class Unlisted:
         self._then = then
         self._since_s = reactor.seconds()
         self._search: Search | None = None
-        self._timer = looping_call(reactor, self._check)
+        self._timer = Periodic(reactor, self._check)
 
     def start(self) -> None:
         self._timer.start(CHECK_S, now=False)
 
     def stop(self) -> None:
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
         self._end_search()
 
     def _end_search(self) -> None:
@@ -96,14 +96,13 @@ class Guest:
         self._upstream = upstream
         self._then = then
         self._reached_s = reactor.seconds()
-        self._timer = looping_call(reactor, self._check)
+        self._timer = Periodic(reactor, self._check)
 
     def start(self) -> None:
         self._timer.start(CHECK_S, now=False)
 
     def stop(self) -> None:
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
 
     def _check(self) -> None:
         now_s, membership = self._reactor.seconds(), self._tree.membership

@@ -89,7 +89,7 @@ class Upstream:
     ) -> None:
         self.addresses = Addresses(state.config.proxy.upstream)
         self.writable = False
-        self.grade = FIT
+        self.grade: int = FIT
         #: How often the upstream was replaced, and how many snapshots were loaded.
         self.changes = self.snapshots = 0
         #: How often it had no upstream that confirms reads, its start included, and how long those times lasted.

@@ -31,6 +31,10 @@ class Uplink:
     #: For surveys: this process' name, and the other members or the upstream.
     name: Callable[[], str]
     neighbours: Callable[[], list[Neighbour]]
+    #: At a member: as `confirm_reports`, but up to a heartbeat later, which costs the cluster fewer messages.
+    confirm_at_heartbeat: Callable[[Callable[[bool], None]], None] | None = None
+    #: The shortest lease that can afford that wait.
+    long_lease_ms: int = 0
     #: At a member: whether its log has entries that are not applied yet.
     has_unapplied: Callable[[], bool] = lambda: False
     #: At a member: what to add to a timeout that waits for a commit.

@@ -12,13 +12,12 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cache
 
-from twisted.internet.interfaces import IDelayedCall
-
 import znoded
 from znoded.feature_level import BUILD_ID
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge
 from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.process.garbage_collection import GarbageCollection
 
 #: The release of ZooKeeper whose protocol and texts these are: clients decide by it what they may ask.
@@ -121,21 +120,21 @@ class StallMonitor:
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._delays = Histogram()
-        self._timer: IDelayedCall | None = None
+        self._timer = Periodic(reactor, self._fired, rests=True)
+        self._due_s = 0.0
 
     def start(self) -> None:
         """Begin to measure."""
-        self._timer = self._reactor.callLater(INTERVAL_S, self._fired, self._reactor.seconds() + INTERVAL_S)
+        self._timer.start(INTERVAL_S, now=False)
+        self._due_s = self._timer.due_s
 
     def stop(self) -> None:
         """Stop, if it was started."""
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._timer.stop()
 
-    def _fired(self, due_s: float) -> None:
-        self._delays.observe(max(0.0, self._reactor.seconds() - due_s))
-        self.start()
+    def _fired(self) -> None:
+        self._delays.observe(max(0.0, self._reactor.seconds() - self._due_s))
+        self._due_s = self._timer.due_s
 
     def metrics(self) -> Iterator[Metric]:
         """The delays, and how many of them were stalls."""

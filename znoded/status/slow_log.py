@@ -9,7 +9,8 @@ from twisted.logger import Logger
 
 from znoded.config import Config
 from znoded.metrics.histogram import Histogram
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.status.stats import ServerStats
 from znoded.zab_raft.replica.timings import Timings
 
@@ -55,7 +56,7 @@ class SlowLog:
         self._measured = measured
         self._seconds: Callable[[], float] = reactor.seconds
         self._quiet_until_s: dict[str, float] = {}
-        self._timer = looping_call(reactor, self._look)
+        self._timer = Periodic(reactor, self._look)
 
     def start(self) -> None:
         """Begin to look."""
@@ -63,8 +64,7 @@ class SlowLog:
 
     def stop(self) -> None:
         """Stop, if it was started."""
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
 
     def _look(self) -> None:
         now_s = self._seconds()

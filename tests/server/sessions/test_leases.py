@@ -253,3 +253,20 @@ def test_a_report_is_repeated_only_for_its_sessions_timeout(house):
         house.take_reported()
         house.member.leases.report_again()
         assert sorted(house.take_reported()) == sorted(repeated)
+
+
+@pytest.mark.parametrize(("timeout_ms", "can_wait"), [(5_000, False), (6_000, True)])
+def test_only_long_leases_are_renewed_by_the_heartbeat(house, timeout_ms, can_wait):
+    house.wait(500, house.client(30_000), house.client(timeout_ms))
+    assert house.replica.could_wait == can_wait
+
+
+def test_no_renewal_waits_for_the_heartbeat_after_a_late_one_or_under_a_new_leader(house):
+    house.stop_confirming()
+    house.wait(500)
+    assert not house.replica.could_wait
+    house.confirm()
+    house.wait(250)
+    assert house.replica.could_wait
+    house.member.leader_reached()
+    assert not house.replica.could_wait

@@ -45,9 +45,7 @@ def recorded_log(monkeypatch: pytest.MonkeyPatch) -> None:
 def look(house: House) -> None:
     """Fire the timer of silent sessions, as if the time since the last look had passed without a pause."""
     clock = house.member._session_clock
-    clock.stop()
     clock.start()
-    clock.stop()
     clock._look()
 
 

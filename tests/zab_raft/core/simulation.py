@@ -386,7 +386,7 @@ class Simulation:
         self._commands += 1
         context = self._commands
         member.reads[context] = self.history.visible
-        if not self._asked(member, f"read {context}", lambda node: node.read_index(context)):
+        if not self._asked(member, f"read {context}", lambda node: node.read_index(context, can_wait=context % 3 == 0)):
             del member.reads[context]
 
     def _checkpoints(self) -> None:

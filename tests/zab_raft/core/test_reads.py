@@ -443,3 +443,54 @@ def test_a_shrinking_quorum_confirms_what_waits() -> None:
     for message in acknowledgement:
         cell.step(message)
     assert cell.members[1].reads == [7]
+
+
+def five_with_waiting_reads(*members: int) -> Cell:
+    cell = Cell([1, 2, 3, 4, 5])
+    cell.elect(1)
+    for member in members:
+        cell.do(member, lambda node: node.read_index(7, can_wait=True))
+    cell.settle()
+    return cell
+
+
+def test_reads_that_can_wait_share_the_next_heartbeat() -> None:
+    cell = five_with_waiting_reads(1, 2, 3)
+    cell.propose(1, b"a")
+    cell.settle()
+    assert [cell.members[each].reads for each in (1, 2, 3)] == [[], [], []]
+    cell.tick(1)
+    delivered: list[Message] = []
+    cell.settle(lambda message: delivered.append(message) is None)
+    assert [cell.members[each].reads for each in (1, 2, 3)] == [[7], [7], [7]]
+    assert len(set(heartbeats(delivered))) == 4
+
+
+@pytest.mark.parametrize("member", [1, 2])
+def test_a_read_that_can_wait_holds_up_no_other(member: int) -> None:
+    cell = five_with_waiting_reads(member)
+    read(cell, member, 8)
+    cell.settle()
+    assert cell.members[member].reads == [7, 8]
+
+
+def test_the_answer_to_a_read_that_could_wait_does_not_confirm_a_later_one() -> None:
+    cell = five_with_waiting_reads(2)
+    cell.tick(1)
+    delivered: list[Message] = []
+    cell.settle(lambda message: delivered.append(message) or not isinstance(message, ReadResponse))
+    answer = next(each for each in delivered if isinstance(each, ReadResponse))
+    read(cell, 2, 8)
+    cell.do(2, lambda node: node.step(answer))
+    assert cell.members[2].reads == []
+
+
+def test_a_lost_read_that_can_wait_is_asked_again() -> None:
+    cell = five_with_waiting_reads()
+    cell[2].read_index(7, can_wait=True)
+    cell[2].raft.messages.clear()
+    for _ in range(4):
+        cell.tick(1)
+        cell.tick(2)
+        cell.settle()
+    assert cell.members[2].reads == [7]

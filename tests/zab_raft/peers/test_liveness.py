@@ -65,7 +65,7 @@ def test_a_round_trip_of_four_seconds_is_enough(tmp_path):
 def test_a_busy_member_that_sends_heartbeats_keeps_its_link(tmp_path):
     relay = Relay(tmp_path)
     relay.run(2)
-    relay.peers[1]._links[2]._connection._timer.cancel()
+    relay.peers[1]._links[2]._connection._timer.stop()
     for _ in range(30):
         relay.peers[1].push()
         relay.run(1)

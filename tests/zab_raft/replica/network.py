@@ -165,6 +165,9 @@ class SimulatedPeers:
         other = self.network.end_of(raft_id)  # a real link is also made to a stranger that dials
         return other.identity.number if other else 0
 
+    def has_any_loss(self) -> bool:
+        return bool(self.lossy())
+
     def lossy(self) -> set[int]:
         return set()
 

@@ -10,7 +10,8 @@ def be_busy(cell, numbers, seconds, keeps_alive=True):
     """These members neither tick nor read, as in a long command."""
     replicas = [cell[number].replica for number in numbers]
     for replica in replicas:
-        replica._running._tick_timer.cancel()
+        replica._running._tick_timer.stop()
+        replica._running._tick_timer.running = True  # and soon overdue
         replica._peer_events.received = lambda *_frame: None
     for _ in range(round(seconds * 20)):
         cell.run(0.05)
@@ -18,7 +19,7 @@ def be_busy(cell, numbers, seconds, keeps_alive=True):
             replica.keep_alive()
     for replica in replicas:
         del replica._peer_events.received
-        replica._running._tick()
+        replica._running._tick_timer._run()
     cell.run(1)
 
 

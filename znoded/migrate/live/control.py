@@ -32,7 +32,8 @@ from znoded.migrate.live.old_servers import config_text, retreat_targets
 from znoded.migrate.live.resync import copy_of
 from znoded.migrate.live.rounds import Rounds
 from znoded.migrate.live.status import Status, problems_of, status_of, without_hidden_paths
-from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.periodic import Periodic
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
 from znoded.tree.acl import SUPER
@@ -91,7 +92,7 @@ class Control:
         self._survey = Survey(
             state, availability, replica, notes=notes, reactor=reactor, follower=follower, ports=self._ports
         )
-        self._watch = looping_call(reactor, lambda: Deferred.fromCoroutine(self._ports.watch()))
+        self._watch = Periodic(reactor, lambda: Deferred.fromCoroutine(self._ports.watch()))
         self._comparison = Comparison(
             state.tree,
             state.config.member,
@@ -105,7 +106,7 @@ class Control:
         #: By old client address. It is kept for the cutover, when those ports are closed.
         self._behaviours: dict[str, Behaviour] = {}
         self._verifications = Rounds(self._verify)
-        self._timer = looping_call(reactor, lambda: Deferred.fromCoroutine(self._check_digest()))
+        self._timer = Periodic(reactor, lambda: Deferred.fromCoroutine(self._check_digest()))
         self._next_check_s = 0.0
 
     def start(self) -> None:
@@ -117,10 +118,8 @@ class Control:
     def stop(self) -> None:
         if self._follower is not None:
             self._follower.stop()
-        if self._watch.running:
-            self._watch.stop()
-        if self._timer.running:
-            self._timer.stop()
+        self._watch.stop()
+        self._timer.stop()
 
     def metrics(self) -> Iterator[Metric]:
         """None unless the cluster migrates."""

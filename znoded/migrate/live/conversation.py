@@ -10,7 +10,8 @@ from twisted.internet.protocol import Protocol
 from twisted.python.failure import Failure
 
 from znoded.migrate.live.follower import Connect
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 
 TICK_MS, CONNECT_MS, SILENCE_MS = 500, 3_000, 10_000
 REFUSED = "the port is closed"
@@ -36,7 +37,7 @@ class Conversation(Protocol):
     def __init__(self, reactor: Reactor, connect: Connect, address: str, dialogue: Dialogue) -> None:
         self.ended: Deferred[str] = Deferred()
         self._dialogue, self._age_ms = dialogue, 0
-        self._timer = looping_call(reactor, self._tick)
+        self._timer = Periodic(reactor, self._tick)
         self._timer.start(TICK_MS / 1000, now=False)
         self._dialling = connect(address, self).addErrback(self._failed)
 

@@ -25,7 +25,8 @@ from znoded.migrate.live.link import Link, Stage
 from znoded.migrate.live.listener import MigrationListener
 from znoded.migrate.live.old_servers import decode_servers
 from znoded.migrate.live.resync import Resync
-from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.periodic import Periodic
 from znoded.net.tls.contexts import explained
 from znoded.server.availability import Availability
 from znoded.server.state import ServerState
@@ -115,7 +116,7 @@ class Follower:
         self._numbers = count(1)
         self._ended_link = 0
         self._wants_snapshot = False
-        self._timer = looping_call(reactor, self._tick)
+        self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
         self._listener.follower = self
@@ -124,8 +125,7 @@ class Follower:
     def stop(self) -> None:
         """The next leader's first command ends the link for the cluster."""
         self._listener.follower = None
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
         self._close_all("this member stops")
 
     @property

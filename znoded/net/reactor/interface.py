@@ -21,19 +21,11 @@ from twisted.internet.interfaces import (
     IReactorTime,
 )
 from twisted.internet.protocol import Factory
-from twisted.internet.task import LoopingCall
 
 
 def call_soon_of(reactor: Reactor) -> Callable[[Callable[[], None]], object]:
     """A function that has its argument called in the reactor's next turn: its `call_soon` if any, else a timer."""
     return getattr(reactor, "call_soon", partial(reactor.callLater, 0))
-
-
-def looping_call(clock: IReactorTime, call: Callable[[], object]) -> LoopingCall:
-    """A `LoopingCall` on this clock instead of the global reactor. It is not started."""
-    timer = LoopingCall(call)
-    timer.clock = clock
-    return timer
 
 
 def wall_ms() -> int:

@@ -16,7 +16,8 @@ from twisted.logger import Logger
 from znoded.config import Config
 from znoded.config.several_cells import default_cell
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.guard import Guard
 from znoded.proxy.cells.placement import CLAIMS, Placements, Unplaced
@@ -53,7 +54,7 @@ class Router:
         self._faults = dict.fromkeys(self.cells, "")
         self._placed: object = None
         self._look_count = 0
-        self._looking = looping_call(reactor, self._look)
+        self._looking = Periodic(reactor, self._look)
 
     def guard(self, state: ServerState, throttle: Admit) -> Admit:
         """What sees each request of a cell, in front of its throttle."""
@@ -66,8 +67,7 @@ class Router:
         self._looking.start(LOOK_S, now=False)
 
     def stop(self) -> None:
-        if self._looking.running:
-            self._looking.stop()
+        self._looking.stop()
 
     # ---- connections
 

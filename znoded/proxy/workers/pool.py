@@ -19,7 +19,8 @@ from znoded.config import Config
 from znoded.config.inherited import settings_of
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.log_level import threshold
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.proxy.feed.feed import Feed
 from znoded.proxy.feed.listener import proxy_acceptor
@@ -102,7 +103,7 @@ class Pool:
         self._newest_indexes: list[MutableSequence[int]] = []
         self._slots = [_Slot(number) for number in range(1, config.client.workers + 1)]
         self._waiters = Waiters(reactor)
-        self._looking = looping_call(reactor, self._look)
+        self._looking = Periodic(reactor, self._look)
         self._is_stopping = False
         self._spawn_count = 0
         self._memory = -1

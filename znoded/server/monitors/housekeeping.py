@@ -6,7 +6,8 @@ from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall
 
-from znoded.net.reactor.interface import Reactor, looping_call, wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.periodic import Periodic
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
@@ -48,10 +49,10 @@ class Housekeeping:
         self._wall_offset_ms = 0  # from the monotonic clock, at the start
         tree = state.config.tree
         self._timers = (
-            (looping_call(reactor, self._end_delays), DELAYS_LOOK_S),
-            (looping_call(reactor, self._sample_ages), AGES_SAMPLE_S),
-            (looping_call(reactor, self._sweep), tree.sweep_interval_ms / 1000),
-            (looping_call(reactor, self._close_silent_connections), LOBBY_CHECK_S),
+            (Periodic(reactor, self._end_delays), DELAYS_LOOK_S),
+            (Periodic(reactor, self._sample_ages), AGES_SAMPLE_S),
+            (Periodic(reactor, self._sweep), tree.sweep_interval_ms / 1000),
+            (Periodic(reactor, self._close_silent_connections), LOBBY_CHECK_S),
         )
 
     def start(self) -> None:
@@ -67,8 +68,7 @@ class Housekeeping:
     def stop(self) -> None:
         """Stop those that run."""
         for timer, _ in self._timers:
-            if timer.running:
-                timer.stop()
+            timer.stop()
         if self._next_sweep_step:
             self._next_sweep_step.cancel()
             self._next_sweep_step = None

@@ -11,7 +11,8 @@ from znoded.config import Config
 from znoded.config.memory import tree_room_bytes
 from znoded.config.schema import MIB
 from znoded.metrics.metric import PARENT, Metric, gauge
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.process.memory import MemoryLimit
 from znoded.tree import keyspace, memory
 from znoded.tree.tree import Tree
@@ -36,14 +37,13 @@ class MemoryMonitor:
         self._trees = trees
         self._limit: MemoryLimit | None = None
         self._has_warned = False
-        self._timer = looping_call(reactor, self._look)
+        self._timer = Periodic(reactor, self._look)
 
     def start(self) -> None:
         self._timer.start(INTERVAL_S)
 
     def stop(self) -> None:
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
 
     @property
     def room_bytes(self) -> int:

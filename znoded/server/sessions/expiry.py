@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from znoded.net.reactor.interface import Reactor, wall_ms
+from znoded.net.reactor.periodic import Periodic
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.sessions.leases import Leases
@@ -44,7 +44,6 @@ class SessionClock:
         self._availability = availability
         self._backend = backend
         self._leases = leases
-        self._reactor = reactor
         self._has_unapplied = has_unapplied
         self._tick_ms = state.sessions.step_ms * REPORTS_PER_TICK
         self._looked_ms = self._looked_zxid = 0
@@ -52,24 +51,18 @@ class SessionClock:
         self._time_ms = self._committed_ms = 0
         #: When the probe was proposed that the next decision waits for.
         self._probed_ms: int | None = None
-        self._timer: IDelayedCall | None = None
+        self._timer = Periodic(reactor, self._look, rests=True)
 
     def start(self) -> None:
         """Start the timer."""
         self._time_ms = self._committed_ms = self._looked_ms = self._state.monotonic_ms()
-        self._look_later()
+        self._timer.start(self._sessions.step_ms / 1000, now=False)
 
     def stop(self) -> None:
         """Decide nothing more."""
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
-
-    def _look_later(self) -> None:
-        """Wait a whole step even after a late look, so that a busy process reads its sockets before it decides."""
-        self._timer = self._reactor.callLater(self._sessions.step_ms / 1000, self._look)
+        self._timer.stop()
 
     def _look(self) -> None:
-        self._look_later()
         now_ms = self._state.monotonic_ms()
         gap_ms, self._looked_ms = now_ms - self._looked_ms, now_ms
         if gap_ms > self._tick_ms:

@@ -29,7 +29,7 @@ from twisted.logger import Logger
 
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.interface import Reactor
-from znoded.server.backend import Backend
+from znoded.server.backend import Backend, Uplink
 from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession, SessionTracker
 from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, report_of
@@ -107,7 +107,7 @@ class Leases:
         reactor: Reactor,
         clock_ms: Callable[[], int],
         backend: Backend,
-        confirm: Callable[[Callable[[bool], None]], None],
+        uplink: Uplink,
         sessions: SessionTracker,
         connections: Iterable[ClientConnection],
     ) -> None:
@@ -115,7 +115,7 @@ class Leases:
         self._reactor = reactor
         self._clock_ms = clock_ms
         self._backend = backend
-        self._confirm = confirm
+        self._uplink = uplink
         self._id = SystemRandom().randrange(1, 1 << 63)
         self._heard = sessions.heard
         self._live_session = sessions.get
@@ -170,10 +170,16 @@ class Leases:
                 del self._unconfirmed[session_id]
         self._tell(self._unconfirmed)
 
-    def renew(self) -> None:
-        """The regular report, also an empty one, with a read that confirms it."""
+    def renew(self, is_regular: bool = False) -> None:
+        """Send a report, also an empty one, with a read that confirms it.
+
+        A regular one waits for the leader's heartbeat, while all leases are long and confirmations come in time.
+        """
         self._tell(self._take_heard())
-        self._ask()
+        uplink = self._uplink
+        is_in_time = self._waiting_since_ms is None and not self._outstanding
+        can_wait = is_regular and is_in_time and self._shortest_ms >= uplink.long_lease_ms
+        self._ask(uplink.confirm_at_heartbeat if can_wait and uplink.confirm_at_heartbeat else uplink.confirm_reports)
         self._watch()
 
     def _take_heard(self) -> Collection[int]:
@@ -186,14 +192,14 @@ class Leases:
         if not self._backend.leads:
             self._backend.tell_leader(report_of(session_ids, self._id, self._clock_ms()))
 
-    def _ask(self) -> None:
+    def _ask(self, confirm: Callable[[Callable[[bool], None]], None]) -> None:
         now_ms = self._clock_ms()
         if self._waiting_since_ms is None:
             self._waiting_since_ms = now_ms
         if self._outstanding < MAX_OUTSTANDING:
             self._outstanding += 1
             self._round += 1
-            self._confirm(partial(self._answered, self._round, now_ms))
+            confirm(partial(self._answered, self._round, now_ms))
 
     def _answered(self, number: int, sent_ms: int, is_confirmed: bool) -> None:
         self._outstanding -= 1

@@ -17,7 +17,8 @@ from znoded.jute.frames import FrameSplitter, frame
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.records import ConnectRequest, ConnectResponse
-from znoded.net.reactor.interface import Reactor, looping_call
+from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.server.availability import Availability
 from znoded.server.connection import WRITES, ClientConnection, Host
 from znoded.server.requests.pipeline import REQUEST
@@ -176,7 +177,7 @@ class LocalSession:
         self._waiting: deque[_Write] = deque()
         self._waiting_bytes = 0
         self._sent: deque[_Write] = deque()
-        self._timer = looping_call(reactor, self._tick)
+        self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
         """Open a session as soon as the member lets clients in."""
@@ -184,8 +185,7 @@ class LocalSession:
 
     def stop(self) -> None:
         """Write nothing any more."""
-        if self._timer.running:
-            self._timer.stop()
+        self._timer.stop()
         if self._transport is not None:
             self._transport.loseConnection()
 

@@ -10,6 +10,7 @@ from znoded.zab_raft.core.conf_change import LEAVE_JOINT, ConfChange, changed
 from znoded.zab_raft.core.errors import InvariantBroken, Reason, Refused
 from znoded.zab_raft.core.inflights import Inflights
 from znoded.zab_raft.core.messages import (
+    CAN_WAIT,
     NOBODY,
     AppendRequest,
     AppendResponse,
@@ -91,11 +92,11 @@ class Leadership:
         self._replicate()
         return index
 
-    def read_index(self, read: Read) -> None:
+    def read_index(self, read: Read, can_wait: bool) -> None:
         """Have a read confirmed. Raises Refused."""
         if self._reads.full:
             raise Refused(Reason.READS_FULL)
-        self._reads.add(read)
+        self._reads.add(read, can_wait)
         self._begin_reads()
 
     def delay_commit_notices(self, members: Collection[int]) -> None:
@@ -201,7 +202,9 @@ class Leadership:
             self._heartbeat_elapsed = 0
             for progress in self.progress.values():
                 progress.may_retry = True
-            self._send_heartbeats()
+            self._reads.end_wait()
+            if not self._begin_reads():
+                self._send_heartbeats()
 
     # What the other members answer
 
@@ -243,7 +246,7 @@ class Leadership:
                 self._send_heartbeats()  # it may lack what it has to see, and is sent that when it answers one
             return
         try:
-            self.read_index(Read(request.sender, request.request))
+            self.read_index(Read(request.sender, request.request), can_wait=request.request >= CAN_WAIT)
         except Refused:
             self._raft.refuse_read(request)
 
@@ -304,7 +307,7 @@ class Leadership:
         self._log.commit_to(index)
         self._tail.free_to(index)
         self._commit_is_news = True
-        if not self._reads.is_empty:
+        if not self._reads.is_idle:
             self._confirm_reads()
             self._begin_reads()
         return True
@@ -469,12 +472,13 @@ class Leadership:
             progress.recently_active = progress.has_lost_snapshot = False
         return self._raft.configuration.is_quorum(filter(active.get, active))
 
-    def _begin_reads(self) -> None:
+    def _begin_reads(self) -> bool:
         """Begin a round, if an entry of this term is committed: until then older commits may not be known here."""
         index = max(self._log.committed, self._read_floor)
-        if self._committed_in_term and self._reads.begin_round(index):
+        if has_begun := self._committed_in_term and self._reads.begin_round(index):
             self._send_heartbeats()
             self._confirm_reads()
+        return has_begun
 
     def _confirm_reads(self) -> None:
         if not self._reads.in_flight:

@@ -177,6 +177,10 @@ class TimeoutNow(NamedTuple):
     term: int
 
 
+#: Set in the number of a `ReadRequest` that can wait for the next heartbeat. A leader of 0.6 only returns it.
+CAN_WAIT = 1 << 63
+
+
 class ReadRequest(NamedTuple):
     """A member asks its leader for a read index; `request` is the asker's own number for it."""
 

@@ -263,12 +263,12 @@ class Node:
         return self._leadership().propose_change(change)
 
     @_unless_failed
-    def read_index(self, context: int) -> None:
+    def read_index(self, context: int, can_wait: bool = False) -> None:
         """Have a read confirmed: `context` comes back in `reads` when it may be served, or in `failed_reads`.
 
-        Raises Refused.
+        If it `can_wait`, the leader's next heartbeat confirms it, which saves a round of messages. Raises Refused.
         """
-        self.raft.read_index(context)
+        self.raft.read_index(context, can_wait)
 
     @_unless_failed
     def delay_commit_notices(self, members: Collection[int]) -> None:

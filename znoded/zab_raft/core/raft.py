@@ -15,6 +15,7 @@ from znoded.zab_raft.core.errors import InvariantBroken, Reason, Refused
 from znoded.zab_raft.core.leadership import Leadership
 from znoded.zab_raft.core.log import RaftLog
 from znoded.zab_raft.core.messages import (
+    CAN_WAIT,
     NO_FLOOR,
     NOBODY,
     AppendRequest,
@@ -180,16 +181,16 @@ class Raft:
         if entry.term > self.term:
             self.become_follower(entry.term, NOBODY)
 
-    def read_index(self, context: int) -> None:
+    def read_index(self, context: int, can_wait: bool) -> None:
         """Have a read confirmed, here or by the leader. Raises Refused."""
         if self.leadership:
-            self.leadership.read_index(Read(self.id, context))
+            self.leadership.read_index(Read(self.id, context), can_wait)
         elif self.leader == NOBODY:
             raise Refused(Reason.NO_LEADER)
         elif self._forwarded.full:
             raise Refused(Reason.READS_FULL)
         else:
-            self._forwarded.add(context)
+            self._forwarded.add(context, can_wait)
             self._request_reads()
 
     def stored(self, term: int, vote: int, last_index: int, last_term: int) -> None:
@@ -531,7 +532,7 @@ class Raft:
 
     def _request_reads(self) -> None:
         if self._forwarded.begin_request():
-            self._request_elapsed = 0
+            self._request_elapsed = -2 * self.options.heartbeat_ticks if self._forwarded.request & CAN_WAIT else 0
             self._send_read_request()
 
     def _send_read_request(self) -> None:

@@ -2,6 +2,8 @@
 
 A round is known by its position, a number that is private to one leadership. A caller's own numbers are never matched:
 a late or repeated answer confirms what it really confirmed and nothing else.
+
+A read that can wait causes no round. It joins the next one, and the leader's regular heartbeat is one if need be.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ from typing import NamedTuple
 
 from znoded.zab_raft.core import quorum
 from znoded.zab_raft.core.errors import InvariantBroken
+from znoded.zab_raft.core.messages import CAN_WAIT
 
 
 class Read(NamedTuple):
@@ -30,6 +33,7 @@ class ReadQueue:
         self._most_waiting = most_waiting
         self._in_flight: list[Read] = []
         self._collecting: list[Read] = []
+        self._is_due = False
         self._acknowledged: dict[int, int] = {}
 
     @property
@@ -41,22 +45,27 @@ class ReadQueue:
         return len(self._collecting) >= self._most_waiting
 
     @property
-    def is_empty(self) -> bool:
-        return not self._in_flight and not self._collecting
+    def is_idle(self) -> bool:
+        return not self._in_flight and not self._is_due
 
     @property
     def waiting(self) -> list[Read]:
         """All that were not answered."""
         return self._in_flight + self._collecting
 
-    def add(self, read: Read) -> None:
+    def add(self, read: Read, can_wait: bool = False) -> None:
         self._collecting.append(read)
+        self._is_due |= not can_wait
+
+    def end_wait(self) -> None:
+        """Make the reads that could wait due."""
+        self._is_due = bool(self._collecting)
 
     def begin_round(self, index: int) -> bool:
-        """Begin to confirm what has collected, as of `index`. False if nothing has, or a round is in flight."""
-        if self._in_flight or not self._collecting:
+        """Begin to confirm what has collected, as of `index`. False if nothing is due, or a round is in flight."""
+        if self._in_flight or not self._is_due:
             return False
-        self._in_flight, self._collecting = self._collecting, []
+        self._in_flight, self._collecting, self._is_due = self._collecting, [], False
         self.index = index
         self.position += 1
         return True
@@ -87,6 +96,7 @@ class ForwardedReads:
         self._most_waiting = most_waiting
         self._in_flight: list[int] = []
         self._collecting: list[int] = []
+        self._is_due = False
 
     @property
     def in_flight(self) -> bool:
@@ -96,15 +106,19 @@ class ForwardedReads:
     def full(self) -> bool:
         return len(self._collecting) >= self._most_waiting
 
-    def add(self, context: int) -> None:
+    def add(self, context: int, can_wait: bool = False) -> None:
         self._collecting.append(context)
+        self._is_due |= not can_wait
 
     def begin_request(self) -> bool:
-        """Number a new request for what has collected. False if nothing has, or a request is with the leader."""
-        if self._in_flight or not self._collecting:
+        """Number a new request for what has collected. False if nothing has, or a request is with the leader.
+
+        A request that can wait holds up no other read: the new one takes its place.
+        """
+        if not self._collecting or (self._in_flight and not (self._is_due and self.request & CAN_WAIT)):
             return False
-        self._in_flight, self._collecting = self._collecting, []
-        self.request += 1
+        self.request = (self.request & ~CAN_WAIT) + 1 + (0 if self._is_due else CAN_WAIT)
+        self._in_flight, self._collecting, self._is_due = self._in_flight + self._collecting, [], False
         return True
 
     def answered(self, request: int) -> list[int]:
@@ -117,5 +131,5 @@ class ForwardedReads:
     def take_all(self) -> list[int]:
         """All contexts that wait; none does any more."""
         contexts = self._in_flight + self._collecting
-        self._in_flight, self._collecting = [], []
+        self._in_flight, self._collecting, self._is_due = [], [], False
         return contexts

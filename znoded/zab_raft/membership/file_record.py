@@ -14,6 +14,7 @@ from __future__ import annotations
 import os
 import re
 from contextlib import suppress
+from functools import lru_cache
 
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.membership.file_changes import FileReport, Members, edited_numbers
@@ -32,6 +33,7 @@ def encode_report(report: FileReport) -> bytes:
     return f"{_HEAD}version {report.version:x}\nedited{edited}\n{lines}".encode()
 
 
+@lru_cache(32)  # a leader gets the same ones again and again
 def decode_report(text: bytes) -> FileReport:
     """Raises ValueError."""
     match = _TEXT.fullmatch(text.decode())

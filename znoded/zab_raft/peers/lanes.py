@@ -1,6 +1,6 @@
 """Two connections from one member to another, so that control frames do not wait behind entries.
 
-Heartbeats, votes, acknowledgements, read confirmations and session reports use the control connection, and everything
+Heartbeats, votes, acknowledgements, read confirmations and regular reports use the control connection, and everything
 else the entries connection. Each keeps its frames in order. They are opened together and closed together.
 Sessions rely on that order: a read request never passes a report, and no report is lost without a new link.
 
@@ -26,8 +26,9 @@ from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError
 from znoded.net.packet_loss import LossMeter
 from znoded.net.rate_limited_log import PERIOD_S, RateLimitedLog
-from znoded.net.reactor.interface import Reactor
-from znoded.zab_raft.peers.connection import DelayedCall, PeerConnection
+from znoded.net.reactor.interface import Reactor, call_soon_of
+from znoded.net.reactor.periodic import Periodic
+from znoded.zab_raft.peers.connection import PeerConnection
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose
 from znoded.zab_raft.peers.levels import Versions
@@ -35,13 +36,15 @@ from znoded.zab_raft.peers.liveness import Requests, silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
 #: Frames of the control connection, besides the messages of the core that carry no entries.
-CONTROL_KINDS = frozenset({FrameKind.TELL, FrameKind.REPORT})
+CONTROL_KINDS = frozenset({FrameKind.TELL, FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED})
 #: Of each connection, and of the control frames that are held back.
 QUEUE_BYTES_LIMIT = 32 << 20
+#: Reports wait for company up to this size, so that they still fit into one small packet.
+REPORTS_BYTES = 512
 #: A later version may add to a receipt.
 RECEIPT_BYTES_LIMIT = 1024
-#: Receipts are at least this far apart.
-RECEIPT_S = 0.05
+#: Between the receipts of a busy connection: a tenth of the election timeout, within these bounds.
+MIN_RECEIPT_S, MAX_RECEIPT_S = 0.05, 0.1
 #: Time is counted in checks, so that a member does not blame the network for the time that it was busy itself.
 CHECK_S = 0.2
 #: After so many checks both connections get an empty frame, so that a silent one is known to be dead.
@@ -71,11 +74,12 @@ def has_two_lanes(own_level: int, other: Versions) -> bool:
 class Receipts:
     """The acceptor's end of an entries connection: tells the dialler how many bytes have arrived."""
 
-    def __init__(self, reactor: Reactor, connection: PeerConnection) -> None:
-        self._reactor = reactor
+    def __init__(self, reactor: Reactor, connection: PeerConnection, election_s: float) -> None:
         self._connection = connection
         self._arrived_bytes = self._told_bytes = 0
         self._is_pausing = False
+        self._timer = Periodic(reactor, self._tell)
+        self._timer.start(min(max(election_s / 10, MIN_RECEIPT_S), MAX_RECEIPT_S), now=False)
 
     def arrived(self, size_bytes: int) -> None:
         self._arrived_bytes += size_bytes
@@ -87,7 +91,8 @@ class Receipts:
         if self._is_pausing:
             self._told_bytes = self._arrived_bytes
             self._connection.send(frame(_RECEIPT.pack(self._told_bytes)))
-            self._reactor.callLater(RECEIPT_S, self._tell)
+        elif self._connection.closing:
+            self._timer.stop()
 
 
 class Overtaking:
@@ -140,7 +145,7 @@ class Lanes:
     ) -> None:
         """`on_loss(percent)` is called again and again while the connections lose packets."""
         self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
-        self._reactor = reactor
+        self._call_soon = call_soon_of(reactor)
         self._entries = entries
         self._control: Dialled | None = None
         self._connections: list[Dialled] = []
@@ -149,12 +154,14 @@ class Lanes:
         self._counts_requests = entries.versions.supported < Level.HEALING
         self._is_unanswered = False
         self._on_loss = on_loss
-        self._loss = LossMeter()
+        self.loss = LossMeter()
         #: Control frames that wait, each with the number of bytes of entries that were sent before it.
         self._held: deque[tuple[int, bytes]] = deque()
         self._held_bytes = 0
+        #: Reports that leave with the next message of the core, or in the reactor's next turn.
+        self._reports = b""
         self._checks = 0
-        self._timer: DelayedCall | None = None
+        self._timer = Periodic(reactor, self._check, rests=True)
         self._add(entries)
 
     @property
@@ -171,20 +178,16 @@ class Lanes:
         if self._is_unanswered:
             return "it answers nothing that is sent to it"
         if self._control and self._overtaking.is_stuck:
-            if self._loss.percent:
+            if self.loss.percent:
                 return "data sent to it is lost in the network (check packet loss, firewalls and the MTU)"
             return "it does not read what is sent to it"
-        if self._loss.percent:
-            return f"packet loss, {self._loss.percent} % of the packets to it are sent again"
+        if self.loss.percent:
+            return f"packet loss, {self.loss.percent} % of the packets to it are sent again"
         return ""
-
-    @property
-    def has_severe_loss(self) -> bool:
-        return self._loss.is_severe
 
     def start(self, control: Dialled | None) -> Lanes:
         """Frames can be sent from now on; without a control connection, all on the other one."""
-        self._timer = self._reactor.callLater(CHECK_S, self._check)
+        self._timer.start(CHECK_S, now=False)
         self._requests.clear()
         if control:
             self._control = control
@@ -217,13 +220,14 @@ class Lanes:
 
     def push(self) -> None:
         """For a reactor that is too busy to run its timers, and so to send fillers."""
+        self._send_reports()
         self._send_fillers()
         for connection in self._connections:
             connection.push()
 
     def close(self) -> None:
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        self._timer.stop()
+        self._send_reports()
         for connection in self._connections:
             connection.close()
 
@@ -239,10 +243,20 @@ class Lanes:
         return is_sent
 
     def _send_control(self, control: Dialled, encoded: bytes) -> bool:
+        if encoded and encoded[_KIND_AT] in CONTROL_KINDS and len(self._reports) + len(encoded) <= REPORTS_BYTES:
+            if not self._reports:
+                self._call_soon(self._send_reports)
+            self._reports += encoded
+            return True
+        encoded, self._reports = self._reports + encoded, b""
         if not control.send(encoded):
             self.close()
             return False
         return True
+
+    def _send_reports(self) -> None:
+        if self._reports and self._control:
+            self._send_control(self._control, b"")
 
     def _release(self) -> None:
         held, overtaking = self._held, self._overtaking
@@ -259,12 +273,12 @@ class Lanes:
 
     def _check(self) -> None:
         if self.closing:
+            self._timer.stop()
             return
-        self._timer = self._reactor.callLater(CHECK_S, self._check)
         self._checks += 1
-        self._loss.sample([connection.transport for connection in self._connections])
-        if self._loss.percent:
-            self._on_loss(self._loss.percent)
+        self.loss.sample([connection.transport for connection in self._connections])
+        if self.loss.percent:
+            self._on_loss(self.loss.percent)
         if self._control:
             self._overtaking.check()
             self._release()

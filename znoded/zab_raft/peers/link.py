@@ -90,7 +90,11 @@ class Link:
 
     @property
     def has_severe_loss(self) -> bool:
-        return self._connection is not None and self._connection.has_severe_loss
+        return self._connection is not None and self._connection.loss.is_severe
+
+    @property
+    def has_any_loss(self) -> bool:
+        return self._connection is not None and self._connection.loss.packets > 0
 
     def start(self) -> None:
         """Dial, and go on until `stop`."""

@@ -11,6 +11,7 @@ from math import ceil
 
 from znoded.backoff import Backoff
 from znoded.net.reactor.interface import Reactor
+from znoded.net.reactor.periodic import Periodic
 from znoded.zab_raft.core.messages import HeartbeatResponse, ReadResponse, VoteResponse
 from znoded.zab_raft.peers.connection import SILENCE_S, PeerConnection
 
@@ -37,23 +38,23 @@ class SilenceWatch:
     def __init__(
         self, reactor: Reactor, connection: PeerConnection, election_s: float, on_silent: Callable[[str], None]
     ) -> None:
-        self._reactor = reactor
         self._connection = connection
         self._timeout_s = silence_s(election_s)
         self._on_silent = on_silent
         self._seen_bytes = connection.received_bytes
         self._silent_checks = 0
-        reactor.callLater(CHECK_S, self._check)
+        self._timer = Periodic(reactor, self._check, rests=True)
+        self._timer.start(CHECK_S, now=False)
 
     def _check(self) -> None:
         if self._connection.closing:
+            self._timer.stop()
             return
         before, self._seen_bytes = self._seen_bytes, self._connection.received_bytes
         self._silent_checks = self._silent_checks + 1 if before == self._seen_bytes else 0
         if self._silent_checks >= ceil(self._timeout_s / CHECK_S):
+            self._timer.stop()
             self._on_silent(f"nothing has arrived on it for {self._timeout_s:g} s")
-        else:
-            self._reactor.callLater(CHECK_S, self._check)
 
 
 class Requests:

@@ -361,6 +361,10 @@ class Peers:
         """The members to which so many packets are lost that TCP cannot keep up."""
         return {raft_id for raft_id, link in self._links.items() if link.has_severe_loss}
 
+    def has_any_loss(self) -> bool:
+        """Whether even one packet to a member was lost lately."""
+        return any(link.has_any_loss for link in self._links.values())
+
     def level_of(self, raft_id: int) -> int:
         """The feature level that the member supports; 0 while there is no connection to it."""
         link = self._links.get(raft_id)
@@ -517,7 +521,7 @@ class Peers:
             earlier.close()
         self._close_control(raft_id)
         if has_two_lanes(self.levels.supported, hello.versions):
-            connection.on_bytes = Receipts(self._reactor, connection).arrived
+            connection.on_bytes = Receipts(self._reactor, connection, self._election_s).arrived
         self._absent.discard(raft_id)
         connection.open(ANSWERS_BYTES_LIMIT, FRAME_BYTES_LIMIT, partial(self._received, raft_id))
         self.placement.called(hello.identity.number, _announced(connection))

@@ -11,7 +11,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role
-from znoded.zab_raft.replica.fitness.ranking import Rank
+from znoded.zab_raft.replica.fitness.ranking import Fault, Rank
 
 LINES_PER_MINUTE = 60
 BACKPRESSURE_LINES_PER_MINUTE = 4
@@ -127,7 +127,7 @@ class EventLog:
         if own.cause == "network":
             text = "severe packet loss to the other voters: handing the leadership over"
             self._elections.warn(text, event="lossy_leader")
-        elif own.fault == 1:
+        elif own.fault is Fault.NO_CHECKPOINTS:
             text = "the checkpoint cannot be written: handing the leadership over. Check the disk"
             self._elections.warn(text, event="checkpoint_handover")
         preference = "has a higher priority" if theirs.priority > own.priority else "is nearer to a quorum"

@@ -64,12 +64,15 @@ class PeerEvents:
             to.elections.leader_reached()
 
     def closed(self, raft_id: int) -> None:
-        if (to := self.running) and not self._driver.failed and raft_id == to.node.leader:
-            to.elections.leader_closed()
+        if (to := self.running) and not self._driver.failed:
+            to.fitness.alert()
+            if raft_id == to.node.leader:
+                to.elections.leader_closed()
 
     def unreachable(self, raft_id: int) -> None:
         if (to := self.running) and not self._driver.failed:
             to.node.unreachable(raft_id)
+            to.fitness.alert()
 
     def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
         return to.members.welcome(other, seed) if (to := self.running) else None

@@ -451,16 +451,17 @@ class Replica:
         self._joined.proposals.add_change(command)
         return True
 
-    def confirm_reads(self, then: Callable[[bool], None]) -> None:
+    def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
         """Call `then(True)` once all that was committed anywhere before this call is applied here.
 
-        `then(False)` if there is no leader to confirm that.
+        `then(False)` if there is no leader to confirm that. For `can_wait` see `Node.read_index`.
         """
-        self._reads.add(then)
+        self._reads.add(then, can_wait)
         self._driver.wake()
 
     def tell_leader(self, payload: bytes) -> None:
         """Report the sessions that were heard here, if there is a leader."""
+        self._driver.wake()  # first, so that the report leaves together with the read that most often follows
         self.bus.send(FrameKind.TELL, payload)
 
     def tell_members(self, payload: bytes) -> None:

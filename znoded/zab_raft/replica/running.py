@@ -7,8 +7,8 @@ from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred, inlineCallbacks
-from twisted.internet.interfaces import IDelayedCall
 
+from znoded.net.reactor.periodic import Periodic
 from znoded.zab_raft.core.messages import NOBODY, Heartbeat, HeartbeatResponse
 from znoded.zab_raft.core.node import Node, Ready
 from znoded.zab_raft.core.raft import Role
@@ -82,7 +82,7 @@ class RunningReplica:
         self._reads = reads
         self._on_writable = on_writable
         self._had_synced = False  # at the last tick
-        self._tick_timer: IDelayedCall | None = None
+        self._tick_timer = Periodic(reactor, self._tick, rests=True)
         self._keep_alive_at_s = 0.0  # no heartbeat is missed before then
         timings.syncs = recovered.log.syncs
 
@@ -178,7 +178,7 @@ class RunningReplica:
         self.members.changed()
         if not self._options.standalone:
             self.meter.start()
-        self._schedule_tick()
+        self._tick_timer.start(self._options.heartbeat_ms / 1000, now=False)
         self._on_writable(not self._driver.closed)
         if self.node.configuration.voters == {self.node.id}:
             self.node.campaign()  # nobody else could
@@ -215,8 +215,7 @@ class RunningReplica:
         yield self._driver.wait_until(lambda: not self.handover.is_handing_over, STOP_TIMEOUT_S)
         self.elections.withdraw()
         self.meter.stop()
-        if self._tick_timer and self._tick_timer.active():
-            self._tick_timer.cancel()
+        self._tick_timer.stop()
         yield self._peers.stop()
         yield self.log.thread.stop()
         self._driver.halt()
@@ -227,12 +226,7 @@ class RunningReplica:
 
     # ---- ticks
 
-    def _schedule_tick(self) -> None:
-        # From now, not from when the last one was due: ticks that were missed are not made up for.
-        self._tick_timer = self._reactor.callLater(self._options.heartbeat_ms / 1000, self._tick)
-
     def _tick(self) -> None:
-        self._schedule_tick()
         if self._driver.failed:
             return
         node = self.node
@@ -271,10 +265,10 @@ class RunningReplica:
         if (
             self._options.standalone
             or (now_s := self._reactor.seconds()) < self._keep_alive_at_s
-            or self._tick_timer is None
+            or not self._tick_timer.running
         ):
             return
-        due_s, grace_s = self._tick_timer.getTime(), self._options.heartbeat_ms / 2000
+        due_s, grace_s = self._tick_timer.due_s, self._options.heartbeat_ms / 2000
         self._keep_alive_at_s = due_s + grace_s
         if now_s < due_s + grace_s or now_s - due_s > BUSY_LIMIT_S or self._driver.failed:
             return

@@ -12,7 +12,7 @@ from znoded.zab_raft.replica.fitness.report import RATES, Report
 @pytest.fixture
 def cell(quick_path):
     cell = Cell(quick_path, level=Level.HEALING).start()
-    cell.run(0.5)
+    cell.run(3.05)  # reports are rare by then
     return cell
 
 
@@ -51,6 +51,44 @@ def test_the_idle_disk_of_a_0_6_member_keeps_its_measurement_until_the_next_comm
     for committed_index, reported_ms, counted_ms in (5, 40, 40), (5, 0, 40), (5, 0, 40), (6, 0, 0):
         fitness.reported(2, Report(committed_index=committed_index, fsync_ms=reported_ms).encode())
         assert fitness.reports[2].fsync_ms == counted_ms
+
+
+def reports_in(cell, seconds):
+    """How many reports member 2 sends to member 3 in that time."""
+    cell.network.sent.clear()
+    cell.run(seconds)
+    return sum(each[:3] == (2, 3, FrameKind.REPORT) for each in cell.network.sent)
+
+
+def lack_memory(member, has_fault):
+    member.replica.note_memory(has_fault)
+
+
+def lose_one_packet(member, has_fault):
+    member._peers.has_any_loss = lambda: has_fault
+
+
+@pytest.mark.parametrize(("fault", "number"), [(lack_memory, 2), (lack_memory, 1), (lose_one_packet, 2)])
+def test_reports_are_rare_before_and_after_a_fault_and_frequent_from_its_first_tick(cell, fault, number):
+    assert reports_in(cell, 3) == 3
+    fault(cell[number], True)
+    assert reports_in(cell, 0.5) >= 4
+    fault(cell[number], False)
+    cell.run(4)
+    assert reports_in(cell, 3) == 3
+
+
+def test_a_member_of_0_5_gets_a_report_at_every_tick(cell):
+    report_as_0_5(cell, 3)
+    cell.run(3)
+    assert reports_in(cell, 2) == 20
+
+
+def test_reports_become_rare_again_beside_a_dead_member(cell):
+    cell[1].kill()
+    assert reports_in(cell, 0.5) >= 4
+    cell.run(6)
+    assert reports_in(cell, 3) == 3
 
 
 def test_a_verdict_fades_without_any_write(cell):

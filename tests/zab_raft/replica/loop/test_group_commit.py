@@ -23,7 +23,7 @@ def with_uncommitted(path: Path, count: int, batch_delays: bool = True) -> Cell:
     cell.write(1)
     cell.settle()
     for each in cell.running:
-        each.replica._running._tick_timer.cancel()
+        each.replica._running._tick_timer.stop()
     cell[2].log_thread.held = cell[3].log_thread.held = True
     propose(cell, 1, count)
     cell.network.sent.clear()

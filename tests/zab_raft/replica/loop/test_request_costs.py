@@ -24,7 +24,7 @@ class Meter:
         self.cell.write(1)
         self.cell.settle()
         for each in self.cell.running:
-            each.replica._running._tick_timer.cancel()
+            each.replica._running._tick_timer.stop()
         self.cell.run(3 * PERIOD_S)
         self._syncs = Counter()
         self.take()

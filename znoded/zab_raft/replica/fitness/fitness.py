@@ -1,4 +1,7 @@
-"""Exchanges reports with the other members, and keeps of their ranking what has lasted."""
+"""Exchanges reports with the other members, and keeps of their ranking what has lasted.
+
+While all members are well, each reports and ranks once a second. From the first sign of a change it does at every tick.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +16,11 @@ from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.event_log import EventLog
-from znoded.zab_raft.replica.fitness.ranking import CAUSES, FAILING, FAR, FIT, UNFIT, Rank, rank
+from znoded.zab_raft.replica.fitness.ranking import CAUSES, FAILING, FAR, FIT, UNFIT, Fault, Rank, is_urgent, rank
 from znoded.zab_raft.replica.fitness.report import (
     LASTING_S,
     PROMPT_S,
+    QUIET_MS,
     RATES,
     SEVERE_LOSS,
     SOME_LOSS,
@@ -43,11 +47,14 @@ class Fitness:
         self._seconds = seconds
         self._scale = options.time_scale
         self._window_ticks = round(WINDOW_S * self._scale * 1000 / options.heartbeat_ms)
+        self._quiet_ticks = max(1, QUIET_MS // options.heartbeat_ms)
+        self._alert_until_tick = self._window_ticks
+        self._configuration = node.configuration
         self._ticks, self._ticked_s, self._step_s = 0, seconds(), 0.0
         #: The tick and the time of each one's last report. It ages by ticks: a busy member has not read the next one.
         self._heard: dict[int, tuple[int, int]] = {}
-        #: Of the members that send whole reports.
-        self._round_trips_ms: dict[int, deque[int]] = {}
+        #: Of the members that send whole reports: the tick at which each was measured, and the round trip.
+        self._round_trips_ms: dict[int, deque[tuple[int, int]]] = {}
         #: By raft id and grade: for how long it has had that grade or a worse one.
         self._scores_s: dict[tuple[int, int], float] = {}
         self._past_causes: set[tuple[int, str]] = set()
@@ -62,36 +69,66 @@ class Fitness:
             if not report.fsync_ms and report.committed_index == last.committed_index:  # an idle disk of znoded 0.6
                 report = report._replace(fsync_ms=last.fsync_ms)
             if report.echo_ms:
-                round_trips_ms.append(max(0, now_ms - report.echo_ms))
+                round_trips_ms.append((self._ticks, max(0, now_ms - report.echo_ms)))
+                while round_trips_ms[0][0] < self._ticks - self._window_ticks:
+                    round_trips_ms.popleft()
             if report.chosen_term > self.chosen[1]:
                 self.chosen = self._node.id, report.chosen_term
         elif len(payload) >= RATES.size:
             report = Report(*RATES.unpack_from(payload))
         else:
             return
+        is_older = not report.sent_ms  # znoded 0.5 expects a report at every tick
+        if is_older or raft_id not in self.reports or is_urgent(report, self.reports[raft_id]):
+            self.alert()
         self.reports[raft_id], self._heard[raft_id] = report, (self._ticks, now_ms)
 
     def reconnected(self, raft_id: int) -> None:
         """The member may run elsewhere now, or another release."""
         self._round_trips_ms.pop(raft_id, None)
+        self.alert()
+
+    def alert(self) -> None:
+        """Something has changed or is wrong: report and rank at every tick, for one window from now."""
+        self._alert_until_tick = self._ticks + self._window_ticks
 
     def tick(self, measured: Report) -> None:
-        """Send this member's report, and rank all."""
-        node, now_s, lossy = self._node, self._seconds(), self._peers.lossy()
+        """Send this member's report and rank all, if that is due."""
+        node, now_s = self._node, self._seconds()
         self._ticks += 1
         self._step_s, self._ticked_s = min((now_s - self._ticked_s) / self._scale, 1), now_s  # one pause does not last
         for raft_id, (tick, _) in list(self._heard.items()):
             if self._ticks - tick > self._window_ticks:
                 del self._heard[raft_id], self.reports[raft_id]
+                self.alert()
+        if (
+            is_urgent(measured, self.reports[node.id])
+            or self._peers.has_any_loss()  # between followers, reports are the packets by which loss is measured
+            or node.configuration is not self._configuration
+        ):
+            self._configuration = node.configuration
+            self.alert()
+        if self._ticks <= self._alert_until_tick or self._ticks % self._quiet_ticks == 0:
+            self._report(measured)
+            return
+        for raft_id, progress in node.progress.items():
+            if raft_id != node.id and progress.match_index < node.committed_index:
+                self.send_to(raft_id)  # no heartbeat tells it how far it is behind
+
+    def _report(self, measured: Report) -> None:
+        node, lossy = self._node, self._peers.lossy()
         loss = self._to_quorum(lambda each: SEVERE_LOSS if each in lossy else SOME_LOSS * bool(self._peers.fault(each)))
         self.reports[node.id] = measured._replace(distance_ms=self._to_quorum(self._round_trip_ms), loss=loss)
         for raft_id in sorted(node.configuration.members - {node.id}):
             self.send_to(raft_id)
         self._judge(self.reports | dict.fromkeys(self._older_members(), _assumed(self.reports[node.id])))
+        if is_urgent(self.reports[node.id], measured) or any(0 < each < LASTING_S for each in self._scores_s.values()):
+            self.alert()
 
     def send_to(self, raft_id: int) -> None:
         now_ms, theirs = round(self._seconds() * 1000), self.reports.get(raft_id)
         report = self.reports[self._node.id]._replace(
+            committed_index=self._node.committed_index,
             sent_ms=now_ms,
             echo_ms=theirs.sent_ms + now_ms - self._heard[raft_id][1] if theirs and theirs.sent_ms else 0,
             chosen_term=self.chosen[1] if self.chosen[0] == raft_id else 0,
@@ -107,7 +144,7 @@ class Fitness:
         """The least one, since the others also waited in queues."""
         if not self._peers.connected(raft_id) or (raft_id in self._round_trips_ms and raft_id not in self.reports):
             return UNREACHABLE
-        return min(self._round_trips_ms.get(raft_id, ()), default=0)
+        return min((each for _, each in self._round_trips_ms.get(raft_id, ())), default=0)
 
     def _to_quorum(self, cost_of: Callable[[int], int]) -> int:
         """The highest cost within the cheapest quorum."""
@@ -174,7 +211,7 @@ class Fitness:
         return replace(status, zone=report.zone, priority=report.priority, unfit=verdict.why)
 
 
-_ABSENT = Rank(FAILING, fault=3, priority=0)
+_ABSENT = Rank(FAILING, Fault.ABSENT, priority=0)
 
 
 def _assumed(own: Report) -> Report:

@@ -6,13 +6,33 @@ A member is unfit only beside a quorum of fit voters that are clearly better off
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from enum import IntEnum
 from typing import NamedTuple
 
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.replica.fitness.report import SEVERE_LOSS, UNLIMITED, UNREACHABLE, Report
 
-#: Grades. Proxies prefer the lowest, and clients are moved from a member that is `FAILING`.
-FIT, FAR, UNFIT, FAILING = range(4)
+
+class Grade(IntEnum):
+    """Proxies prefer the lowest, and clients are moved from a member that is `FAILING`. Proxies are sent the number."""
+
+    FIT = 0
+    FAR = 1
+    UNFIT = 2
+    FAILING = 3
+
+
+class Fault(IntEnum):
+    """Why a member would block all writes as the leader. The highest is the worst."""
+
+    NONE = 0
+    NO_CHECKPOINTS = 1
+    #: Its disk is full, or it has no way to a quorum.
+    NO_COMMITS = 2
+    ABSENT = 3
+
+
+FIT, FAR, UNFIT, FAILING = Grade
 #: A latency is clearly worse above so many times the other plus the margin; a distance above twice the other plus its.
 FACTOR, MARGIN_MS, DISTANCE_MARGIN_MS = 4, 20, 5
 #: A process that uses less of a core is not slowed down by its load.
@@ -20,9 +40,8 @@ IDLE_PERCENT = 15
 
 
 class Rank(NamedTuple):
-    grade: int
-    #: 2 with a full disk or no way to a quorum, 1 without checkpoints. As the leader it would block all writes.
-    fault: int
+    grade: Grade
+    fault: Fault
     priority: int
     #: Of an unfit member: a key of `CAUSES`, and the same in words.
     cause: str = ""
@@ -30,7 +49,7 @@ class Rank(NamedTuple):
 
     @property
     def is_sick(self) -> bool:
-        return self.fault > 0 or self.grade >= UNFIT
+        return self.fault > Fault.NONE or self.grade >= UNFIT
 
     @property
     def order(self) -> tuple[int, bool, int, int]:
@@ -74,6 +93,22 @@ CAUSES: dict[str, tuple[Callable[[Report, Report], bool], str]] = {
 }
 
 
+def is_urgent(report: Report, last: Report) -> bool:
+    """Whether a member's report shows a fault, or a change of a latency that is long enough to matter."""
+    latencies_ms = (
+        (report.fsync_ms, last.fsync_ms),
+        (report.commit_ms, last.commit_ms),
+        (report.high_lag_ms, last.high_lag_ms),
+    )
+    return (
+        min(report.write_rate, report.quorum_rate) < UNLIMITED
+        or report.distance_ms == UNREACHABLE
+        or any((report.loss, report.is_full, report.hangs, report.is_behind))
+        or any((report.cannot_checkpoint, report.lacks_memory))
+        or any(now != before and max(now, before) > MARGIN_MS for now, before in latencies_ms)
+    )
+
+
 def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[int, Rank]:
     """By raft id, as `reports`."""
     unfit: dict[int, tuple[str, str]] = {}
@@ -92,6 +127,9 @@ def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[in
             grade = FAILING if cause == "network" or (own.is_behind and not own.is_full and cause != "cpu") else UNFIT
         else:
             grade = FAR if any(_is_farther(own, other) for other in fit_voters.values()) else FIT
-        fault = 2 if own.is_full or own.distance_ms == UNREACHABLE else int(own.cannot_checkpoint)
+        if own.is_full or own.distance_ms == UNREACHABLE:
+            fault = Fault.NO_COMMITS
+        else:
+            fault = Fault.NO_CHECKPOINTS if own.cannot_checkpoint else Fault.NONE
         ranks[raft_id] = Rank(grade, fault, own.priority, cause, why)
     return ranks

@@ -1,4 +1,4 @@
-"""What each member tells all others about itself, once every heartbeat."""
+"""What each member tells all others about itself."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ NO_LOSS, SOME_LOSS, SEVERE_LOSS = range(3)
 #: Measurements cover the first period, and a difference counts when it has lasted for the second. Both grow with an
 #: election timeout above one second.
 WINDOW_S, LASTING_S = 2, 5
+#: Between two reports while all is well. znoded 0.6 forgets a report after `WINDOW_S`.
+QUIET_MS = 1000
 #: A fault that needs no measuring counts after this. The others' next reports may show that they have it too.
 PROMPT_S = 0.25
 #: The pause between two moves doubles from `LASTING_S` up to this.

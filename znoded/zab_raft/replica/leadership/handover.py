@@ -80,7 +80,9 @@ class Handover:
         node, fitness = self._node, self._fitness
         own, report, has_tried = fitness.ranks[node.id], fitness.reports[node.id], self._tried_term == node.term
         is_unfit, is_chosen = fitness.verdicts[node.id].grade >= UNFIT, fitness.chosen == (node.id, node.term)
-        move = decide(own, report, self._successors(), is_unfit=is_unfit, is_chosen=is_chosen, has_tried=has_tried)
+        is_outranked = node.raft.leadership and min(each.order for each in fitness.ranks.values()) < own.order
+        successors = self._successors() if is_outranked else []
+        move = decide(own, report, successors, is_unfit=is_unfit, is_chosen=is_chosen, has_tried=has_tried)
         self._outranked_s = fitness.counted(self._outranked_s, move is not None) if node.raft.leadership else 0.0
         # Proposals wait during a transfer, so they get as much time between two that fail.
         self._quiet_ticks = node.raft.options.election_ticks if self.is_handing_over else self._quiet_ticks - 1

@@ -32,7 +32,10 @@ class CommitNotices:
         self._delays = delays
         self._forwarded_s: dict[int, float] = {}
         self._delayed: set[int] = set()
-        self._is_in_period = self._has_committed = False
+        self._is_in_period = False
+        self._committed = 0
+        #: When all followers were last told.
+        self._told_s = -inf
 
     def forwarded(self, member: int) -> None:
         """The follower sent commands for this leader to propose."""
@@ -40,29 +43,30 @@ class CommitNotices:
         if member in self._delayed:
             self._delay(self._delayed - {member})
 
-    def committed(self) -> None:
-        """More is committed, and the notices that were not delayed are sent."""
-        if self._is_in_period:
-            self._has_committed = True
-        elif self._delays and len(self._node.progress) > 1:
-            self._begin_period()
-
-    def _begin_period(self) -> None:
-        since_s = self._reactor.seconds() - WAITING_S
-        self._forwarded_s = {member: at_s for member, at_s in self._forwarded_s.items() if at_s > since_s}
+    def turn(self) -> None:
+        """Decide about the notices of a new commit, before the core sends them."""
+        committed = self._node.raft.log.committed
+        if committed == self._committed:
+            return
+        self._committed = committed
+        if self._is_in_period or not self._delays or len(self._node.progress) <= 1:
+            return
+        now_s = self._reactor.seconds()
+        if now_s >= self._told_s + PERIOD_S:
+            self._told_s = now_s
+            return
+        self._forwarded_s = {member: at_s for member, at_s in self._forwarded_s.items() if at_s > now_s - WAITING_S}
         if delayed := self._node.progress.keys() - self._forwarded_s.keys() - {self._node.id}:
-            self._is_in_period, self._has_committed = True, False
+            self._is_in_period = True
             self._delay(delayed)
-            self._reactor.callLater(PERIOD_S, self._end_period)
+            self._reactor.callLater(self._told_s + PERIOD_S - now_s, self._end_period)
 
     def _end_period(self) -> None:
         if self._driver.failed:
             return
         self._delay(set())
         self._driver.turn()
-        self._is_in_period = False
-        if self._has_committed and not self._driver.failed:
-            self._begin_period()
+        self._is_in_period, self._told_s = False, self._reactor.seconds()
 
     def _delay(self, members: set[int]) -> None:
         self._delayed = members

@@ -18,9 +18,11 @@ class ReadBarrier:
         self._to_repeat: list[Then] = []
         self._asked: dict[int, list[Then]] = {}
         self._count = 0
+        self._can_wait = False
 
-    def add(self, then: Then) -> None:
+    def add(self, then: Then, can_wait: bool = False) -> None:
         """Call `then` when the read may be served, or with False if there is no leader."""
+        self._can_wait = can_wait and not self._collected
         self._collected.append(then)
 
     def ask(self, node: Node) -> None:
@@ -30,7 +32,7 @@ class ReadBarrier:
         reads, self._collected = self._collected, []
         self._count += 1
         try:
-            node.read_index(self._count)
+            node.read_index(self._count, self._can_wait)
         except Refused:
             _tell(reads, False)
         else:
@@ -48,6 +50,7 @@ class ReadBarrier:
 
     def tick(self) -> None:
         """Time has passed: what failed is asked again."""
+        self._can_wait &= not self._to_repeat
         self._collected += self._to_repeat
         self._to_repeat = []
 

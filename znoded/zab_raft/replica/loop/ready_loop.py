@@ -66,6 +66,8 @@ class ReadyLoop:
         node, proposals = self._node, self._proposals
         self._elections.look(node)
         proposals.turn(node)
+        if node.raft.leadership:
+            proposals.notices.turn()
         self._reads.ask(node)
         self._take_readies(node)
         if node.raft.log.applied < node.raft.log.committed:
@@ -99,7 +101,6 @@ class ReadyLoop:
             self._driver.call_soon(self._applier.work_ahead)  # not at once: the log thread has to get going first
         if ready.committed:
             self._applier.apply(node, ready.committed)
-            self._proposals.notices.committed()
         if ready.reads:
             self._reads.confirmed(ready.reads)
         if ready.failed_reads:
