@@ -43,6 +43,20 @@ def test_a_hung_volume_is_asked_once_and_has_no_metrics_until_it_answers(replica
     wait_until(lambda: list(disk_metrics(replica)))
 
 
+def test_a_slow_volume_has_the_metrics_of_the_scrape_before(replica, monkeypatch, tmp_path):
+    replica.directory.log_path = str(tmp_path.parent)
+    answers, _ = hang(monkeypatch, "shutil.disk_usage", shutil.disk_usage)
+
+    def scrape_too_slowly():
+        answers.clear()
+        metrics = list(disk_metrics(replica))
+        answers.set()
+        wait_until(lambda: all(each.done() for each in threads._last_answers.values()))
+        return len(metrics)
+
+    assert [scrape_too_slowly() for _ in range(4)][-2:] == [2, 2]
+
+
 def test_the_sizes_of_a_hung_volume_are_the_last_known(replica, monkeypatch, tmp_path):
     (tmp_path / "file").write_bytes(b"x" * 10_000)
     parts = {name: Mock() for name in ("listeners", "feed", "cluster_proxies", "why_not_serving")}

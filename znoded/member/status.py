@@ -167,11 +167,12 @@ class ReplicaStatus(TreeObserver):
     def directory_bytes(self) -> tuple[int, int]:
         """Sizes on disk of the checkpoint and of the log; the last known ones while the disk hangs."""
         with suppress(TimeoutError):
-            ask_disk(self._measure_directories, *self.directories)
+            self._directory_bytes = ask_disk(_bytes_in_both, *self.directories)
         return self._directory_bytes
 
-    def _measure_directories(self, state_path: str, log_path: str) -> None:
-        self._directory_bytes = _bytes_in(state_path), _bytes_in(log_path)
+
+def _bytes_in_both(state_path: str, log_path: str) -> tuple[int, int]:
+    return _bytes_in(state_path), _bytes_in(log_path)
 
 
 def _bytes_in(path: str) -> int:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Hashable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any, TypeVar
 
 T = TypeVar("T")
 
 DISK_TIMEOUT_S = 0.2
-_unanswered: dict[Hashable, Future[Any]] = {}
+_last_answers: dict[Hashable, Future[Any]] = {}
 
 
 def in_background(work: Callable[[], T]) -> Future[T]:
@@ -28,16 +28,17 @@ def in_background(work: Callable[[], T]) -> Future[T]:
 
 
 def ask_disk(query: Callable[..., T], *paths: str) -> T:
-    """Return `query(*paths)` to the reactor. Raises TimeoutError if it is slow, and at once while it still hangs."""
-    key = query, paths
-    if key in _unanswered:
+    """Return `query(*paths)` to the reactor; if that is slow, its last result.
+
+    Raises TimeoutError if there is none, and at once while the last call still hangs.
+    """
+    last: Future[T] | None = _last_answers.get((query, paths))
+    if last and not last.done():
         raise TimeoutError
     try:
         answer = in_background(lambda: query(*paths))
     except RuntimeError:  # there are no more threads
         return query(*paths)
-    _unanswered[key] = answer
-    try:
-        return answer.result(DISK_TIMEOUT_S)
-    finally:
-        answer.add_done_callback(lambda _: _unanswered.pop(key))
+    _last_answers[query, paths] = answer
+    wait([answer], DISK_TIMEOUT_S)
+    return (last if last and not answer.done() else answer).result(0)
