@@ -99,7 +99,7 @@ def assemble_member(
     availability = Availability(state.tree, replica, is_to_migrate=config.migrate is not None)
     tick_ms = report_interval_ms(config.tick_ms)
     # Otherwise a new leader would take a late confirmation for a sign that the last one fell silent.
-    can_wait = tick_ms + config.cell.heartbeat_ms <= config.cell.election_ms / 2
+    can_wait = tick_ms + 2 * min(config.cell.heartbeat_ms, tick_ms) <= config.cell.election_ms / 2
     uplink = Uplink(
         open_session=partial(propose_session, state, replica),
         confirm_reports=replica.confirm_reads,

@@ -43,8 +43,8 @@ QUEUE_BYTES_LIMIT = 32 << 20
 REPORTS_BYTES = 512
 #: A later version may add to a receipt.
 RECEIPT_BYTES_LIMIT = 1024
-#: Between the receipts of a busy connection: a tenth of the election timeout, within these bounds.
-MIN_RECEIPT_S, MAX_RECEIPT_S = 0.05, 0.1
+#: Between the receipts of a busy connection; half as long with an election timeout below a second.
+RECEIPT_S = 0.1
 #: Time is counted in checks, so that a member does not blame the network for the time that it was busy itself.
 CHECK_S = 0.2
 #: After so many checks both connections get an empty frame, so that a silent one is known to be dead.
@@ -79,7 +79,7 @@ class Receipts:
         self._arrived_bytes = self._told_bytes = 0
         self._is_pausing = False
         self._timer = Periodic(reactor, self._tell)
-        self._timer.start(min(max(election_s / 10, MIN_RECEIPT_S), MAX_RECEIPT_S), now=False)
+        self._timer.start(RECEIPT_S if election_s >= 1 else RECEIPT_S / 2, now=False)
 
     def arrived(self, size_bytes: int) -> None:
         self._arrived_bytes += size_bytes
@@ -243,7 +243,9 @@ class Lanes:
         return is_sent
 
     def _send_control(self, control: Dialled, encoded: bytes) -> bool:
-        if encoded and encoded[_KIND_AT] in CONTROL_KINDS and len(self._reports) + len(encoded) <= REPORTS_BYTES:
+        """Once a packet is lost, each report is one of its own: it takes many to measure the loss."""
+        is_report = encoded and encoded[_KIND_AT] in CONTROL_KINDS
+        if is_report and not self.loss.packets and len(self._reports) + len(encoded) <= REPORTS_BYTES:
             if not self._reports:
                 self._call_soon(self._send_reports)
             self._reports += encoded

@@ -454,9 +454,10 @@ class Replica:
     def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
         """Call `then(True)` once all that was committed anywhere before this call is applied here.
 
-        `then(False)` if there is no leader to confirm that. For `can_wait` see `Node.read_index`.
+        `then(False)` if there is no leader to confirm that. For `can_wait` see `Node.read_index`. No read waits while
+        packets are lost: the lease needs the time, and the measurement of the loss needs the packets.
         """
-        self._reads.add(then, can_wait)
+        self._reads.add(then, can_wait and not self._startup.peers.has_any_loss())
         self._driver.wake()
 
     def tell_leader(self, payload: bytes) -> None:

@@ -78,12 +78,6 @@ def test_reports_are_rare_before_and_after_a_fault_and_frequent_from_its_first_t
     assert reports_in(cell, 3) == 3
 
 
-def test_a_member_of_0_5_gets_a_report_at_every_tick(cell):
-    report_as_0_5(cell, 3)
-    cell.run(3)
-    assert reports_in(cell, 2) == 20
-
-
 def test_reports_become_rare_again_beside_a_dead_member(cell):
     cell[1].kill()
     assert reports_in(cell, 0.5) >= 4

@@ -16,7 +16,18 @@ from znoded.zab_raft.membership.changes import MemberStatus
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.peers.wire import FrameKind
 from znoded.zab_raft.replica.event_log import EventLog
-from znoded.zab_raft.replica.fitness.ranking import CAUSES, FAILING, FAR, FIT, UNFIT, Fault, Rank, is_urgent, rank
+from znoded.zab_raft.replica.fitness.ranking import (
+    CAUSES,
+    DISTANCE_MARGIN_MS,
+    FAILING,
+    FAR,
+    FIT,
+    UNFIT,
+    Fault,
+    Rank,
+    is_urgent,
+    rank,
+)
 from znoded.zab_raft.replica.fitness.report import (
     LASTING_S,
     PROMPT_S,
@@ -68,18 +79,17 @@ class Fitness:
             last = self.reports.get(raft_id, report)
             if not report.fsync_ms and report.committed_index == last.committed_index:  # an idle disk of znoded 0.6
                 report = report._replace(fsync_ms=last.fsync_ms)
+            if abs(report.distance_ms - last.distance_ms) > DISTANCE_MARGIN_MS:
+                self.alert()
             if report.echo_ms:
                 round_trips_ms.append((self._ticks, max(0, now_ms - report.echo_ms)))
-                while round_trips_ms[0][0] < self._ticks - self._window_ticks:
-                    round_trips_ms.popleft()
             if report.chosen_term > self.chosen[1]:
                 self.chosen = self._node.id, report.chosen_term
         elif len(payload) >= RATES.size:
             report = Report(*RATES.unpack_from(payload))
         else:
             return
-        is_older = not report.sent_ms  # znoded 0.5 expects a report at every tick
-        if is_older or raft_id not in self.reports or is_urgent(report, self.reports[raft_id]):
+        if raft_id not in self.reports or is_urgent(report, self.reports[raft_id]):
             self.alert()
         self.reports[raft_id], self._heard[raft_id] = report, (self._ticks, now_ms)
 
@@ -97,10 +107,7 @@ class Fitness:
         node, now_s = self._node, self._seconds()
         self._ticks += 1
         self._step_s, self._ticked_s = min((now_s - self._ticked_s) / self._scale, 1), now_s  # one pause does not last
-        for raft_id, (tick, _) in list(self._heard.items()):
-            if self._ticks - tick > self._window_ticks:
-                del self._heard[raft_id], self.reports[raft_id]
-                self.alert()
+        self._forget_before(self._ticks - self._window_ticks)
         if (
             is_urgent(measured, self.reports[node.id])
             or self._peers.has_any_loss()  # between followers, reports are the packets by which loss is measured
@@ -114,6 +121,17 @@ class Fitness:
         for raft_id, progress in node.progress.items():
             if raft_id != node.id and progress.match_index < node.committed_index:
                 self.send_to(raft_id)  # no heartbeat tells it how far it is behind
+
+    def _forget_before(self, first_tick: int) -> None:
+        for raft_id, (tick, _) in list(self._heard.items()):
+            if tick < first_tick:
+                del self._heard[raft_id], self.reports[raft_id]
+                self.alert()
+        for samples in self._round_trips_ms.values():
+            while len(samples) > 1 and samples[0][0] < first_tick:
+                _, old_ms = samples.popleft()
+                if all(each > old_ms + DISTANCE_MARGIN_MS for _, each in samples):
+                    self.alert()
 
     def _report(self, measured: Report) -> None:
         node, lossy = self._node, self._peers.lossy()
