@@ -162,7 +162,7 @@ def test_reports_leave_in_one_send_before_whatever_follows(then):
     clock, control = Clock(), Mock(closing=False)
     entries = Mock(closing=False, versions=Mock(supported=Level.LINEAGE))
     lanes = Lanes(clock, entries, Overtaking(1), Requests(1), Mock()).start(control)
-    frames = [encode_frame(FrameKind.TELL, b"sessions"), encode_frame(FrameKind.REPORT, b"fitness")]
+    frames = [encode_frame(FrameKind.MEMORY, b"room"), encode_frame(FrameKind.REPORT, b"fitness")]
     frames += [encode_frame(FrameKind.RAFT, BEAT)] * (then == "message")
     assert all(map(lanes.send, frames))
     if then == "turn":

@@ -17,7 +17,6 @@ from zope.interface import implementer
 from tests.net.tls.certificates import Authority
 from tests.zab_raft.peers.loop import Loop, Member, connect, introduce
 from znoded.net.tls.contexts import TlsConnection
-from znoded.zab_raft.core.messages import Heartbeat
 from znoded.zab_raft.peers.peers import Tls
 from znoded.zab_raft.peers.wire import FrameKind
 
@@ -73,7 +72,7 @@ def test_frames_leave_without_the_reactor(loop: Loop, member: Make, tmp_path: Pa
         if isinstance(reader, Server):
             sockets.register(reader.getHandle(), select.POLLIN)
     assert not sockets.poll(0)
-    assert first.peers.send(2, FrameKind.RAFT, Heartbeat(1, 2, 1, 0, 0))
+    assert first.peers.send(2, FrameKind.TELL, b"alive")
     assert sockets.poll(30_000)
     loop.run_until(lambda: second.handler.frames)
 

@@ -35,8 +35,10 @@ from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.liveness import Requests, silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
+#: These can wait for the next frame. A session report does not: it wakes the leader for the read that follows it.
+REPORT_KINDS = frozenset({FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED})
 #: Frames of the control connection, besides the messages of the core that carry no entries.
-CONTROL_KINDS = frozenset({FrameKind.TELL, FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED})
+CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL}
 #: Of each connection, and of the control frames that are held back.
 QUEUE_BYTES_LIMIT = 32 << 20
 #: Reports wait for company up to this size, so that they still fit into one small packet.
@@ -158,7 +160,7 @@ class Lanes:
         #: Control frames that wait, each with the number of bytes of entries that were sent before it.
         self._held: deque[tuple[int, bytes]] = deque()
         self._held_bytes = 0
-        #: Reports that leave with the next message of the core, or in the reactor's next turn.
+        #: Reports that leave with the next control frame, or in the reactor's next turn.
         self._reports = b""
         self._checks = 0
         self._timer = Periodic(reactor, self._check, rests=True)
@@ -244,7 +246,7 @@ class Lanes:
 
     def _send_control(self, control: Dialled, encoded: bytes) -> bool:
         """Once a packet is lost, each report is one of its own: it takes many to measure the loss."""
-        is_report = encoded and encoded[_KIND_AT] in CONTROL_KINDS
+        is_report = encoded and encoded[_KIND_AT] in REPORT_KINDS
         if is_report and not self.loss.packets and len(self._reports) + len(encoded) <= REPORTS_BYTES:
             if not self._reports:
                 self._call_soon(self._send_reports)

@@ -462,7 +462,6 @@ class Replica:
 
     def tell_leader(self, payload: bytes) -> None:
         """Report the sessions that were heard here, if there is a leader."""
-        self._driver.wake()  # first, so that the report leaves together with the read that most often follows
         self.bus.send(FrameKind.TELL, payload)
 
     def tell_members(self, payload: bytes) -> None:
