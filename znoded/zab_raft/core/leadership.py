@@ -58,7 +58,7 @@ class Leadership:
         self._notices_delayed: Collection[int] = ()
         self._heartbeat_elapsed = 0
         self._check_elapsed = -raft.pace.slack_ticks  # a follower may store something before its first answer
-        self._transfer_elapsed = self._transfer_commit_ticks = 0
+        self._transfer_elapsed = self._transfer_commit_ticks = self._transfer_slack_ticks = 0
 
     def begin(self) -> None:
         """Take office: nothing of an earlier term counts as committed before an entry of this one is."""
@@ -117,7 +117,7 @@ class Leadership:
             self._append(EntryKind.COMMAND, [probe])
             self._replicate()
         self.transferee = target
-        self._transfer_elapsed = self._transfer_commit_ticks = 0
+        self._transfer_elapsed = self._transfer_commit_ticks = self._transfer_slack_ticks = 0
         if not self._finish_transfer(target):
             self._send_append(target, even_if_empty=True)
 
@@ -451,7 +451,9 @@ class Leadership:
     def _check_transfer(self) -> None:
         self._transfer_elapsed += 1
         self._transfer_commit_ticks += self._log.committed < self._log.last_index
-        slack_ticks = min(self._raft.pace.slack_ticks, LATENCIES * self._transfer_commit_ticks)
+        # Writes overlap, so one commit may follow another sooner than any write takes.
+        self._transfer_slack_ticks = max(self._transfer_slack_ticks, self._raft.pace.slack_ticks)
+        slack_ticks = min(self._transfer_slack_ticks, LATENCIES * self._transfer_commit_ticks)
         if self._transfer_elapsed >= self._options.election_ticks + slack_ticks:
             self.transferee = NOBODY
 
