@@ -229,9 +229,11 @@ def test_a_leader_that_blocks_all_writes_yields_at_once_each_time():
     with cluster(has_backpressure=True) as run:
         sick = followers(run)[0]
         run.sick.sicken(sick, "no checkpoint")
-        while 2 * sick.replica.backlog_bytes < sick.replica.backlog_limit_bytes:
-            run.features.backpressure.flood(0.05)
         run.is_quiet = True
+        # Just past half of the limit: at the limit it would take no entries, and could not be made the leader.
+        while 2 * sick.replica.backlog_bytes < sick.replica.backlog_limit_bytes:
+            run.features.backpressure._write(100)
+            run.let_pass(0.05)
         for _ in range(3):
             run.let_pass(1.0)
             leader = run.leader()
