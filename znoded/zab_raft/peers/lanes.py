@@ -41,7 +41,7 @@ REPORT_KINDS = frozenset({FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGUR
 CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL}
 #: Of each connection, and of the control frames that are held back.
 QUEUE_BYTES_LIMIT = 32 << 20
-#: Reports wait for company up to this size, so that they still fit into one small packet.
+#: Reports are buffered up to this size, so that they still fit into one small packet.
 REPORTS_BYTES = 512
 #: A later version may add to a receipt.
 RECEIPT_BYTES_LIMIT = 1024
@@ -245,7 +245,7 @@ class Lanes:
         return is_sent
 
     def _send_control(self, control: Dialled, encoded: bytes) -> bool:
-        """Once a packet is lost, each report is one of its own: it takes many to measure the loss."""
+        """Send a frame, or buffer a report. None is buffered under packet loss, which takes many packets to measure."""
         is_report = encoded and encoded[_KIND_AT] in REPORT_KINDS
         if is_report and not self.loss.packets and len(self._reports) + len(encoded) <= REPORTS_BYTES:
             if not self._reports:
