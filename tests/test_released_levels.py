@@ -8,7 +8,8 @@ import pytest
 
 from tests.layout import ROOT
 from tests.replay.generator import Generator
-from znoded.feature_level import CURRENT, Level
+from tests.support.releases import level_of
+from znoded.feature_level import CURRENT, Level, first_release
 from znoded.jute.ops import Op
 from znoded.login_schemes import SCHEMES
 from znoded.proxy.feed import wire as feed
@@ -21,7 +22,7 @@ from znoded.zab_raft.peers import bootstrap, handshake, snapshot_wire
 from znoded.zab_raft.peers import wire as peers
 from znoded.zab_raft.peers.identity import Identity
 
-#: Release 0.N has level N. Add a level here when it is released, and never change it afterwards.
+#: Add a level here when it is released, and never change it afterwards.
 RELEASED = {
     1: {
         "commands": "CREATE=1 DELETE=2 SET_DATA=5 SET_ACL=7 MULTI=14 CREATE2=15 RECONFIG=16 CREATE_CONTAINER=19 "
@@ -188,4 +189,9 @@ def test_the_options_of_released_levels_keep_their_stored_form():
 
 def test_every_level_up_to_the_last_release_is_pinned():
     minor = max(map(int, re.findall(r"(?m)^## \D*0\.(\d+)", (ROOT / "NEWS.md").read_text())))
-    assert max(RELEASED) >= min(minor, CURRENT), "add the level of this release to RELEASED"
+    assert max(RELEASED) >= level_of(f"0.{minor}"), "add the level of this release to RELEASED"
+
+
+def test_no_release_is_guessed_for_the_level_of_a_newer_server():
+    assert first_release(6) == "0.6"
+    assert first_release(CURRENT + 1) == f"with feature level {CURRENT + 1}"

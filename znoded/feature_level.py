@@ -41,11 +41,20 @@ class Level(IntEnum):
 
 #: The highest level that this version supports.
 CURRENT = max(Level)
+#: Not every release adds a level: 0.7 has none of its own.
+FIRST_RELEASES: dict[int, str] = {
+    Level.BASE: "0.1",
+    Level.ONE_ENGINE: "0.2",
+    Level.TENANT_MOVES: "0.3",
+    Level.SAFETY: "0.4",
+    Level.HEALING: "0.5",
+    Level.LINEAGE: "0.6",
+}
 
 
 def first_release(level: int) -> str:
-    """The oldest release that supports the level. So far, each release has added one."""
-    return f"0.{level:d}"
+    """Name the oldest release that supports the level, after the word "znoded". A newer server's level is unknown."""
+    return FIRST_RELEASES.get(level, f"with feature level {level:d}")
 
 
 class UpgradeNeeded(Exception):

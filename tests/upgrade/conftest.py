@@ -15,8 +15,9 @@ from typing import NamedTuple
 import pytest
 
 from tests.support.cluster_processes import CellProcesses
+from tests.support.releases import level_of
 from tests.support.server_process import ROOT, ServerProcess, free_port
-from znoded.feature_level import CURRENT, Level, first_release
+from znoded.feature_level import CURRENT
 
 COMMITS = {
     "0.1": "61ab0419b258",
@@ -24,10 +25,10 @@ COMMITS = {
     "0.3": "b76a829b2b84",
     "0.4": "c3eb245c52c0",
     "0.5": "39f1b1c7ecb2",
-    "0.6": "44bd9df4fb5d",
+    "0.6": "23dd34316117",
 }
 #: The releases that this version takes to a higher feature level.
-EARLIER = [version for version in COMMITS if version != first_release(CURRENT)]
+EARLIER = [version for version in COMMITS if level_of(version) < CURRENT]
 INSTALL_TIMEOUT_S = 600
 #: Small, so that the data lies in the checkpoint and in several segments.
 STORAGE = "[log]\nsegment_bytes = 1048576\ncheckpoint_bytes = 1048576\ncheckpoint_interval_ms = 600000\n"
@@ -38,7 +39,7 @@ def toml(api_port: int) -> str:
 
 
 class Release(NamedTuple):
-    """`refusal` is what it says of a directory that this version has taken over."""
+    """`refusal` is what it says of a directory that this version has taken to a higher level."""
 
     python: Path
     format: int
@@ -51,7 +52,7 @@ def release(request: pytest.FixtureRequest) -> Release:
     """Each earlier release in turn."""
     if request.param == "0.1":
         return Release(python_of("0.1"), 1, 1, "says 'format 2', this version reads format 1")
-    level = next(level.value for level in Level if first_release(level) == request.param)
+    level = level_of(request.param)
     return Release(python_of(request.param), 2, level, f"needs feature level {CURRENT:d}, and znoded {request.param}")
 
 

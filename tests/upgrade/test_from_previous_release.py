@@ -17,7 +17,8 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade import page
-from tests.upgrade.conftest import EARLIER, Release, toml
+from tests.upgrade.conftest import COMMITS, Release, toml
+from tests.upgrade.members import restart
 from tests.upgrade.workload import PATIENCE_S, Stored, Writer, check_session_goes_on, connected, dump, levels, post
 from znoded.feature_level import CURRENT, Level
 from znoded.zab_raft.storage.directory import read_meta
@@ -101,7 +102,27 @@ def test_backup_opens_whole(request: pytest.FixtureRequest, source: str, tmp_pat
         stored.check(restored.address, api_port)
 
 
-@pytest.mark.parametrize("release", EARLIER[-1:], indirect=True)
+@pytest.mark.parametrize("release", ["0.6"], indirect=True)
+def test_a_release_of_the_same_level_opens_this_versions_directory_and_archive(
+    old_server: ServerProcess, release: Release, api_port: int, tmp_path: Path
+) -> None:
+    archive, old_command = tmp_path / "new.backup", release.python.with_name("znoded")
+    page.run("Standalone", old_server)
+    with connected(old_server.address) as client:
+        stored = Stored(client)
+        Znoded(admin_port=old_server.admin_port).ok("backup", archive, "--data-dir", old_server.data_dir)
+        old_server.kill()
+        restart(old_server, release.python)
+        stored.check(old_server.address, api_port)
+        check_session_goes_on(client, stored)
+    old_server.stop()
+    shutil.rmtree(old_server.data_dir)
+    subprocess.run([old_command, "restore", archive, "--data-dir", old_server.data_dir], check=True, timeout=PATIENCE_S)
+    old_server.start()
+    stored.check(old_server.address, api_port)
+
+
+@pytest.mark.parametrize("release", [*COMMITS][-2:], indirect=True)
 def test_archive_restores_whole(old_server: ServerProcess, release: Release, api_port: int, tmp_path: Path) -> None:
     archive, admin = tmp_path / "old.backup", f"http://127.0.0.1:{old_server.admin_port}"
     backup = [
@@ -135,6 +156,8 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
         ("0.4", True),
         ("0.5", False),
         ("0.5", True),
+        ("0.6", False),
+        ("0.6", True),
     ],
     ids=[
         "0.1 leader last",
@@ -145,6 +168,8 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
         "0.4 leader first",
         "0.5 leader last",
         "0.5 leader first",
+        "0.6 leader last",
+        "0.6 leader first",
     ],
     indirect=["release"],
 )
@@ -169,10 +194,15 @@ def test_rolling_upgrade_under_writes(
         first.start()
         for member in (first, *others):
             writer.wait_for_more()
-            assert CURRENT not in levels(old_cluster)
+            if release.level < CURRENT:
+                assert CURRENT not in levels(old_cluster)
             page.run("A cluster", member)
         wait_until(lambda: levels(old_cluster) == {CURRENT})
         writer.wait_for_more()
+        if release.level == CURRENT:  # no level has risen, so all can go back without a hold
+            for member in old_cluster:
+                restart(member, release.python)
+                writer.wait_for_more()
         writer.finish()
 
         assert writer.error is None
