@@ -135,7 +135,9 @@ class RunningReplica:
         self.digests = Digests(digest_status, application, driver, peers, members, checkpoints)
         self.backpressure = Backpressure(
             node,
+            driver,
             options,
+            is_writable=lambda: log.has_room and not driver.closed,
             throttle=proposals.throttle,
             checkpointer=checkpointer,
             peers=peers,
@@ -215,6 +217,7 @@ class RunningReplica:
         yield self._driver.wait_until(lambda: not self.handover.is_handing_over, STOP_TIMEOUT_S)
         self.elections.withdraw()
         self.meter.stop()
+        self.backpressure.stop()
         self._tick_timer.stop()
         yield self._peers.stop()
         yield self.log.thread.stop()
@@ -236,7 +239,7 @@ class RunningReplica:
         self.log.notes.tick(node.durably_applied_index)
         if node.checkpoint_wanted and not self.checkpointer.is_stuck:
             self.checkpointer.begin()
-        self.backpressure.tick(self.log.has_room and not self._driver.closed)
+        self.backpressure.tick()
         self.members.admit(node)
         if self.members.leads:
             self.elections.upgrade.tick(node)

@@ -7,13 +7,16 @@ unless the quorum needs it: it lags, and slows nobody down.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+
+from twisted.internet.interfaces import IDelayedCall
 
 from znoded.feature_level import Level
 from znoded.zab_raft.core.messages import NOBODY
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.quorum import EVERYTHING, joint_committed
 from znoded.zab_raft.peers.peers import Peers
+from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.replica.fitness.report import UNLIMITED, Report
 from znoded.zab_raft.replica.loop.throttle import Throttle
@@ -24,6 +27,8 @@ from znoded.zab_raft.storage.checkpointer import Checkpointer
 HALVING_S = 2
 #: A checkpoint that failed is tried again after so many election timeouts, whatever the checkpoint interval is.
 RETRY_ELECTIONS = 5
+#: Under backpressure, a tick's writes pass in so many slices: none waits a whole tick, or long after the checkpoint.
+SLICES = 5
 
 
 def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
@@ -38,8 +43,10 @@ class Backpressure:
     def __init__(
         self,
         node: Node,
+        driver: Driver,
         options: ReplicaOptions,
         *,
+        is_writable: Callable[[], bool],
         throttle: Throttle,
         checkpointer: Checkpointer,
         peers: Peers,
@@ -47,6 +54,8 @@ class Backpressure:
         events: EventLog,
     ) -> None:
         self._node = node
+        self._driver = driver
+        self._is_writable = is_writable
         self._limit_bytes = options.storage.backlog_limit_bytes
         self._unstored_limit_bytes = options.storage.unstored_limit_bytes
         self._max_rate = min(self._limit_bytes, 4 * self._unstored_limit_bytes)
@@ -58,6 +67,7 @@ class Backpressure:
         self._reports = reports
         self._events = events
         self._ticks = 0
+        self._slices: list[IDelayedCall] = []
         self._own_rate = self._leader_rate = self._quorum_rate = UNLIMITED
         self._needed_from_index = EVERYTHING
         self._was_limited = self._was_refusing = False
@@ -89,10 +99,34 @@ class Backpressure:
             write_rate=self._own_rate, quorum_rate=self._quorum_rate, needed_from_index=self._needed_from_index
         )
 
-    def tick(self, is_writable: bool) -> None:
-        """On a full disk nothing leaves the throttle: it would stand in the log's queue before the reconnects."""
-        node = self._node
+    def tick(self) -> None:
         self._ticks += 1
+        self._update_rates()
+        self._hasten_checkpoint()
+        self._slices = [timer for timer in self._slices if timer.active()]
+        if self.is_limited:
+            later, slice_s = self._driver.reactor.callLater, self._tick_s / SLICES
+            self._slices += [later(each * slice_s, self._next_slice) for each in range(1, SLICES)]
+        self._allow(self._tick_s / SLICES if self.is_limited else self._tick_s)
+
+    def stop(self) -> None:
+        for timer in self._slices:
+            if timer.active():
+                timer.cancel()
+
+    def _next_slice(self) -> None:
+        if not self._driver.failed:
+            self._update_rates()
+            self._allow(self._tick_s / SLICES)
+            self._driver.wake()
+
+    def _allow(self, duration_s: float) -> None:
+        """On a full disk nothing leaves the throttle: it would stand in the log's queue before the reconnects."""
+        rate = min(self._leader_rate, self._quorum_rate, self._max_rate) if self._is_writable() else 0
+        self._throttle.tick(rate * duration_s, self.is_limited or self._checkpointer.is_behind)
+
+    def _update_rates(self) -> None:
+        node = self._node
         backlog_bytes, unstored_bytes = node.raft.log.stored.backlog_bytes, self._checkpointer.unstored_bytes
         self._own_rate = min(
             write_rate(backlog_bytes, self._limit_bytes), write_rate(unstored_bytes, self._unstored_limit_bytes)
@@ -104,9 +138,6 @@ class Backpressure:
             report = self._reports.get(node.leader, Report())
             self._leader_rate, self._quorum_rate = report.write_rate, report.quorum_rate
             self._needed_from_index = report.needed_from_index
-        self._hasten_checkpoint()
-        rate = min(self._leader_rate, self._quorum_rate, self._max_rate)
-        self._throttle.tick(rate * self._tick_s if is_writable else 0, self.is_limited or self._checkpointer.is_behind)
         self._log_changes(max(backlog_bytes, unstored_bytes))
 
     def _best_quorum_rate(self) -> int:
