@@ -329,6 +329,7 @@ MUTANTS = [
     Mutant("leader-whose-snapshots-fail-stays", "leadership.py", " or progress.has_lost_snapshot", ""),
     Mutant("back-off-never-ends", "pace.py", "self._latency_ticks // 2", "self._latency_ticks"),
     Mutant("new-leader-checks-nothing-for-long", "leadership.py", "self._check_elapsed < 0 and", "False and"),
+    Mutant("transfer-timeout-shrinks", "leadership.py", "max(self._transfer_slack_ticks, ", "max(0, "),
     Mutant("new-leader-gives-no-time", "leadership.py", "= -raft.pace.slack_ticks", "= 0"),
     Mutant(
         "no-pre-vote",

@@ -232,3 +232,21 @@ def test_a_transferee_that_catches_up_late_still_has_time_to_store_its_vote():
     let_pass(WRITE_TICKS)
     assert cell[2].role is Role.CANDIDATE
     assert leadership.transferee == 2
+
+
+def test_a_transfer_keeps_its_time_when_the_measured_latency_falls_and_then_ends():
+    cell = Cell(range(1, 4))
+    cell.elect(1)
+    cell.tick(1, 1)
+    cell.members[2].syncs = cell.members[3].syncs = False
+    leadership, pace = cell[1].raft.leadership, cell[1].raft.pace
+    pace.vote_stored(WRITE_TICKS)
+    cell.do(1, lambda _node: leadership.transfer(2, b"probe"))
+    limit_ticks = cell[1].raft.options.election_ticks + LATENCIES * WRITE_TICKS
+    for tick in range(limit_ticks):
+        assert leadership.transferee == 2
+        cell.tick(1, 1)
+        cell.settle()
+        if tick == WRITE_TICKS:
+            pace.vote_stored(0)
+    assert leadership.transferee != 2
