@@ -6,6 +6,9 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+import znoded
+from tests.upgrade.conftest import COMMITS
+
 FOLDER = Path(__file__).parent / "programs"
 #: What a header may ask for. README.md says what the program then gets.
 NEEDS = {"server", "ports", "postgresql", "mariadb", "curl", "linux", "network"}
@@ -27,6 +30,11 @@ def read(path: Path) -> Program:
 def series(release: str) -> str:
     """The name of a release in tests/upgrade: 0.5 for 0.5.0."""
     return release.removesuffix(".0")
+
+
+def is_the_checkout(release: str) -> bool:
+    """Whether this release is being made. Its commit is known only after the release gate."""
+    return release == znoded.__version__ and series(release) not in COMMITS
 
 
 PROGRAMS = {path.stem: read(path) for path in sorted(FOLDER.iterdir()) if path.suffix in {".py", ".sh"}}

@@ -16,7 +16,7 @@ import pytest
 
 from tests.fencing import databases
 from tests.interop.conftest import Parts
-from tests.released.catalog import PROGRAMS, Program, series
+from tests.released.catalog import PROGRAMS, Program, is_the_checkout, series
 from tests.support.server_process import ROOT, ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade.conftest import python_of
@@ -152,7 +152,7 @@ def test_on_the_checkout(name: str, run) -> None:
     assert status == 0, output
 
 
-@pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.parametrize("name", [name for name, program in PROGRAMS.items() if not is_the_checkout(program.release)])
 def test_on_its_release(name: str, run) -> None:
     status, output = run(PROGRAMS[name], PROGRAMS[name].release)
     assert status == 0, output

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.released.catalog import FOLDER, NEEDS, PROGRAMS, series
+from tests.released.catalog import FOLDER, NEEDS, PROGRAMS, is_the_checkout, series
 from tests.support.server_process import ROOT
 from tests.upgrade.conftest import COMMITS
 
@@ -44,7 +44,8 @@ def test_every_file_is_run() -> None:
 
 
 def test_a_program_names_a_release() -> None:
-    assert not [name for name, program in PROGRAMS.items() if series(program.release) not in COMMITS]
+    for name, program in PROGRAMS.items():
+        assert series(program.release) in COMMITS or is_the_checkout(program.release), name
 
 
 def test_a_program_needs_only_what_the_runner_provides() -> None:
