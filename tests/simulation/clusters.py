@@ -158,11 +158,13 @@ class Clusters:
         if self.wanted == Source("growth", machine):
             return reference.applied
         is_known = self.wanted is not None and self.wanted[:2] == ("recovery", machine)
+        accepts_loss = is_known and self.wanted != Source("recovery", machine)
 
         def compare(tree: Tree, zxid: int, command: bytes, result: Applied) -> None:
             nonlocal is_known
             is_known = is_known and zxid in reference.steps and reference.steps[zxid].command == command
-            if is_known:
+            # Without its checkpoint, a log names the founding members only in the first leader's second command.
+            if is_known and (tree.membership or not accepts_loss):
                 reference.applied(tree, zxid, command, result)
 
         return compare
