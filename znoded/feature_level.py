@@ -7,7 +7,10 @@ used only when `Tree.level` has reached its level, and a frame is sent only to a
 from __future__ import annotations
 
 import hashlib
+import re
 from enum import IntEnum
+from functools import cache
+from itertools import product
 
 from znoded import __version__
 
@@ -19,6 +22,20 @@ def build_id(version: str) -> str:
 
 #: Stands for this release in the version text of `srvr`, where ZooKeeper has its commit.
 BUILD_ID = build_id(__version__)
+#: `srvr` has only a hash of the version, so the minor and patch numbers below this are tried.
+_VERSION_PART_LIMIT = 50
+
+
+def release_in(srvr: bytes) -> tuple[int, ...]:
+    """The version of znoded in an answer to `srvr`; empty for any other server."""
+    found = re.search(rb"-([0-9a-f]{40})", srvr)
+    return _versions_by_build_id().get(found[1].decode(), ()) if found else ()
+
+
+@cache
+def _versions_by_build_id() -> dict[str, tuple[int, ...]]:
+    majors, parts = range(int(__version__.partition(".")[0]) + 1), range(_VERSION_PART_LIMIT)
+    return {build_id(".".join(map(str, each))): each for each in product(majors, parts, parts)}
 
 
 class Level(IntEnum):

@@ -24,6 +24,7 @@ from tests.server.harness import Transport
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
+from znoded.feature_level import build_id
 from znoded.migrate.checks.probe import PROBE_S, Found, Prober
 from znoded.migrate.live import wiring
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
@@ -75,6 +76,7 @@ def probed(method, *answers):
         ([ZOOKEEPER % b"standalone"], Found.OTHER, "standalone"),
         ([b"This ZooKeeper instance is not currently serving requests\n"], Found.OTHER, "without a quorum"),
         ([f"Zookeeper version: {version_text()}\nMode: leader\n".encode()], Found.OTHER, "another znoded cluster"),
+        ([f"Zookeeper version: 3.9.5-{build_id('0.6.0')}\nMode: leader\n".encode()], Found.OTHER, "another znoded"),
         ([SILENT], Found.OTHER, "is open"),
         ([b""], Found.OTHER, "is open"),
     ],

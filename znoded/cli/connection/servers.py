@@ -7,22 +7,18 @@ import socket
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import product
 from typing import Any
 from urllib.parse import urlsplit
 
 import click
 
-from znoded import __version__
 from znoded.addresses import Address, is_ip_address
 from znoded.cli.output import printable
-from znoded.feature_level import build_id
+from znoded.feature_level import release_in
 from znoded.word_client import answer_parts
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]
-#: `srvr` has only a hash of the version, so the minor and patch numbers below this are tried.
-_VERSION_PART_LIMIT = 50
 _NO_HOSTS = ("", "0.0.0.0", "::")
 
 
@@ -129,13 +125,6 @@ def ask_server(dial: Dial, host: str, question: bytes) -> Server:
         listeners=listeners,
         admin_path=path,
     )
-
-
-def release_in(srvr: bytes) -> tuple[int, ...]:
-    """The version of znoded in an answer to `srvr`; empty for any other server."""
-    majors, parts = range(int(__version__.partition(".")[0]) + 1), range(_VERSION_PART_LIMIT)
-    versions = product(majors, parts, parts)
-    return next((each for each in versions if build_id(".".join(map(str, each))).encode() in srvr), ())
 
 
 def ask_port(dial: Dial, question: bytes) -> bytes:

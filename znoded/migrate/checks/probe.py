@@ -18,10 +18,10 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from znoded.addresses import Address
+from znoded.feature_level import release_in
 from znoded.migrate.live.follower import Connect
 from znoded.net.reactor.interface import Reactor
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for
-from znoded.status.process import release_text
 from znoded.tree.sessions import as_long
 
 #: The IP addresses of a host, without brackets.
@@ -70,7 +70,7 @@ def finding_of(answer: bytes) -> Finding:
     mode = re.search(rb"^Mode: ([a-z-]{1,20})$", answer, re.MULTILINE)
     if answer == THIS_CLUSTER:
         return _CLOSED
-    if release_text().encode() in answer:
+    if release_in(answer):
         return Finding(Found.OTHER, "is open (another znoded cluster)")
     if b"not currently serving" in answer:
         return Finding(Found.OTHER, "is open (a server without a quorum)")
