@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse, HttpClient, b64
 from tests.api.streams import ALICE, ONLY_CREATOR, events, leaders, watch
+from znoded.api import feed, replay
 
 Fields = dict[str, Any]
 
@@ -108,6 +109,41 @@ def test_progress_is_told_after_all_before_it(house: ApiHouse) -> None:
     assert [line["type"] for line in lines] == ["events", "progress"]
     assert lines[0]["revision"] == revision
     assert lines[1]["revision"] >= other
+
+
+@pytest.fixture
+def take_turn(house, monkeypatch):
+    """Gives one stream one step, as on a busy member. Nothing else gives streams a turn."""
+    monkeypatch.setattr(feed, "TURN_S", -1)
+    monkeypatch.setattr(house.site.feed, "_run_later", lambda: None)
+    return house.site.feed._run
+
+
+def test_a_stream_catches_up_although_something_is_written_between_all_its_turns(house, take_turn):
+    client = watch(house, f"key=/a&after={house.put('/a')}")
+    for _ in range(3):
+        house.put("/b")
+        take_turn()
+    revision = house.put("/a")
+    take_turn()
+    progress, changed = client.lines()
+    assert (progress["type"], changed["type"], changed["revision"]) == ("progress", "events", revision)
+
+
+def test_a_stream_that_catches_up_slowly_reports_only_what_it_has_sent(house, take_turn, monkeypatch):
+    monkeypatch.setattr(replay, "CHANGES", 2)
+    revisions = [house.put("/a") for _ in range(9)]
+    client = watch(house, f"key=/a&after={revisions[0]}")
+    house.pass_time(8)
+    take_turn()
+    house.pass_time(8)
+    lines = client.lines()
+    assert {line["type"] for line in lines} == {"events"}
+    house.pass_time(3)
+    assert client.lines() == [{"type": "progress", "revision": lines[-1]["revision"]}]
+    for _ in revisions:
+        take_turn()
+    assert [line["revision"] for line in lines + client.lines()] == [*revisions[1:], revisions[-1]]
 
 
 def test_events_come_as_server_sent_events_to_who_asks(house: ApiHouse) -> None:

@@ -296,7 +296,7 @@ class Feed:
         for group in list(self._groups.values()):
             if self._ticks % PROGRESS_TICKS == 0:
                 group.progress(self.position)
-            group.cut_slow()
+            group.tick()
             if group.identities and has_removed_user(group.identities, state.config.auth):
                 for stream in list(group.streams):
                     stream.end(errors.access_changed())

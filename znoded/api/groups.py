@@ -122,10 +122,10 @@ class Group:
         blocked = [stream for stream in self.streams if stream.is_live and stream.is_blocked]
         return [stream for stream in blocked if stream.next_line <= number]
 
-    def cut_slow(self) -> None:
-        """End the streams whose next line is gone, and those that have not read anything for long. Once a tick."""
+    def tick(self) -> None:
+        """End the streams whose next line is gone, and those that have not read anything for long."""
         for stream in list(self.streams):
-            stream.stalled_ticks = stream.stalled_ticks + 1 if stream.is_blocked else 0
+            stream.tick()
             is_behind = stream.is_live and stream.next_line < self._first
             if is_behind or stream.stalled_ticks > STALLED_TICKS:
                 stream.end(self.too_slow(stream))

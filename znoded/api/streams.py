@@ -6,7 +6,7 @@ from collections.abc import Generator
 from typing import Any, Protocol
 
 from znoded.api import errors
-from znoded.api.feed import Feed
+from znoded.api.feed import PROGRESS_TICKS, Feed
 from znoded.api.groups import ChangeGroup, Group
 from znoded.api.lines import Form, line
 from znoded.api.load import Caller
@@ -76,6 +76,10 @@ class Stream:
     def resumed(self) -> None:
         """The client has read what was sent."""
         self._feed.write_later(self)
+
+    def tick(self) -> None:
+        """Count for how long the client has not read."""
+        self.stalled_ticks = self.stalled_ticks + 1 if self.is_blocked else 0
 
     def write(self) -> None:
         """Send what there is for this client."""
@@ -148,6 +152,14 @@ class WatchStream(Stream):
         self.next_line = group.end
         self.is_live = False
         self._making: Generator[None, None, Portion] | None = None
+        self._silent_ticks = 0
+
+    def tick(self) -> None:
+        """Report progress during a long search of the history too, or the client would give up and start over."""
+        super().tick()
+        self._silent_ticks = 0 if self.is_live or self.is_blocked else self._silent_ticks + 1
+        if self._silent_ticks >= PROGRESS_TICKS:
+            self._send_progress()
 
     def write(self) -> None:
         """Send what there is. A portion that is begun is finished even for a blocked client: others wait for it."""
@@ -171,7 +183,9 @@ class WatchStream(Stream):
         except StopIteration as made:
             data, self.position = made.value
             if data:
-                self._sink.send(data)
+                self._send(data)
+            if self.position == self._feed.position:
+                super().write()  # join the group now: under load, the feed has moved on by the next turn
         except errors.ApiError as error:
             self.end(error)
         self._feed.write_later(self)
@@ -187,4 +201,11 @@ class WatchStream(Stream):
             return
         self.is_live = True
         self.next_line = group.end
-        self._sink.send(line(self._form, "progress", {"revision": feed.position}))
+        self._send_progress()
+
+    def _send_progress(self) -> None:
+        self._send(line(self._form, "progress", {"revision": self.position}))
+
+    def _send(self, data: bytes) -> None:
+        self._silent_ticks = 0
+        self._sink.send(data)
