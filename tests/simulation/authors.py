@@ -7,7 +7,7 @@ from tests.zab_raft.core.history import require
 from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
-from znoded.tree.commands import EXPIRY_SEQUENCE, TXN
+from znoded.tree.commands import EXPIRY_SEQUENCE, TXN, Command
 from znoded.tree.history.authors import Cause, decode_author
 from znoded.tree.tree import CLIENT_OPS, Tree
 from znoded.tree.txn_records import TxnRequest
@@ -16,6 +16,7 @@ from znoded.tree.txn_records import TxnRequest
 def check_authors(tree: Tree, reference: Reference) -> int:
     """How many changes were checked. One that a restore made offline has no command. Authors need level 5."""
     count = 0
+    last_below = max((zxid for zxid, step in reference.steps.items() if step.state.level < Level.HEALING), default=0)
     for block in tree.history.log.blocks_after(tree.history.oldest):
         for place, revision in enumerate(block.revisions):
             if (
@@ -24,6 +25,8 @@ def check_authors(tree: Tree, reference: Reference) -> int:
                 and step.state.level >= Level.HEALING
             ):
                 author, (causes, session_id) = decode_author(block.author(place)), _expected(step)
+                if author is None and step.op == Command.SET_MEMBERSHIP and revision < last_below:
+                    continue  # an unused server has grown into a cluster, and stored its own change at level 4
                 is_right = author is not None and author.cause in causes and author.session_id == session_id
                 require(is_right, "state machine safety", f"the history says {author} for op {step.op} at {revision}")
                 count += 1
