@@ -15,6 +15,7 @@ TESTS = [
     "tests/zab_raft/peers/test_liveness.py",
     "tests/zab_raft/peers/test_host_names.py",
     "tests/proxy/test_slow_links.py",
+    "tests/proxy/test_upstream.py",
 ]
 
 MUTANTS = [
@@ -27,6 +28,7 @@ MUTANTS = [
     Mutant("hung-lookup-is-waited-for", HOST_NAMES, "KNOWN_TIMEOUT_S if name.addresses else ", ""),
     Mutant("proxy-gives-up-an-arriving-frame", UPSTREAM, "self._frame_advanced(self._link)", "pass"),
     Mutant("proxy-gives-up-a-leaving-frame", UPSTREAM, "self._frame_advanced(link)", "pass"),
+    Mutant("proxy-follows-one-below-it", UPSTREAM, "self.config.proxy.listen and not self._is_late", "False"),
     Mutant("loading-proxy-is-silent", UPSTREAM, "link.send(wire.encode(Kind.TELL))", "pass"),
 ]
 #: The simulator has to notice these.

@@ -31,6 +31,25 @@ def test_a_client_writes_reads_and_watches_through_a_chain(net):
     assert [(each.name, each.via) for each in server.feed.proxies()] == [("first", ""), ("second", "first")]
 
 
+@pytest.mark.parametrize("other", ["below", "beside"])
+def test_a_proxy_that_loses_its_upstream_while_it_looks_for_its_zone_follows_none_below_it(net, other):
+    net.server(A)
+    proxy = net.proxy(A, C, at=B, **{"proxy.zone": "east"})
+    net.proxy(B if other == "below" else A, at=C)
+    net.wait(0.5)
+    backend = proxy.member.backend
+    assert C in [each.address for each in backend._search.candidates]
+    server = net.listening.pop(A)
+    for link in *backend._search.candidates, backend._link:
+        if link.address == A:
+            next(pipe for pipe in net.pipes if pipe.proxy_end is link).lose()
+    net.wait(0.25)
+    assert backend.address == ("" if other == "below" else C)
+    net.listening[A] = server
+    net.wait(1)
+    assert not backend.fault
+
+
 def test_a_read_waits_for_what_was_committed_before_it(net):
     server, proxy = net.server(A), net.proxy(A)
     writer, reader = server.client(), proxy.client()

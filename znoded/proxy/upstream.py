@@ -497,6 +497,8 @@ class Upstream:
 
     def _lost(self, link: Link, why: str) -> None:
         if link is self._link:
+            if self.config.proxy.listen and not self._is_late:
+                self._search.stop()  # a candidate may have reached the leader through this proxy
             self._leave()
             self._search.failed(link.address, why)
             self._search.dial_next()
