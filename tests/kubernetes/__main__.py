@@ -26,7 +26,8 @@ def main() -> int:
     if arguments[:1] == ["--short"]:
         arguments[0] = "-k=test_in_short"
     else:
-        python_of("0.4")  # it is installed here, where packages can be downloaded
+        for version in "0.4", "0.5", "0.6":
+            python_of(version)  # it is installed here, where packages can be downloaded
     pytest = [sys.executable, "-m", "pytest", "--override-ini=python_files=check_*.py", str(Path(__file__).parent)]
     return subprocess.run(isolated([*pytest, *arguments]), check=False).returncode
 

@@ -18,9 +18,9 @@ def unpack(release, commit):
     return release.kubelet.directory / "old"
 
 
-@pytest.mark.parametrize("commit", [COMMITS["0.4"], HOOKLESS])
-def test_an_earlier_chart(release, commit):
-    release.kubelet.images["0.4.0"] = python_of("0.4").parent
+@pytest.mark.parametrize(("commit", "version"), [(COMMITS["0.4"], "0.4"), (HOOKLESS, "0.5")])
+def test_an_earlier_chart(release, commit, version):
+    release.kubelet.images[f"{version}.0"] = python_of(version).parent
     release.install("proxies.replicas=1,members.replicas=4", unpack(release, commit) / "charts/znoded")
     release.settle(4)
     assert "znoded members remove 4 " in release.upgrade("members.replicas=3", fails=True)
@@ -32,6 +32,18 @@ def test_an_earlier_chart(release, commit):
     assert release.pod(0).container["image"] == f"znoded:{__version__}"
     release.shell(f"helm upgrade znoded {CHART} --set proxies.replicas=1,members.replicas=4")
     release.settle(4)
+
+
+def test_the_chart_of_0_6_is_upgraded_and_rolled_back(release):
+    release.kubelet.images["0.6.0"] = python_of("0.6").parent
+    release.install("proxies.replicas=1", unpack(release, COMMITS["0.6"]) / "charts/znoded")
+    release.settle(3)
+    release.upgrade("proxies.replicas=1")
+    release.settle(3)
+    assert release.pod(0).container["image"] == f"znoded:{__version__}"
+    release.shell("helm rollback znoded 1")
+    release.settle(3)
+    assert release.pod(0).container["image"] == "znoded:0.6.0"
 
 
 def test_the_plain_manifest(release):
