@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from importlib.machinery import PathFinder
+from multiprocessing import resource_tracker
 from pathlib import Path
 
 import pytest
@@ -101,7 +102,8 @@ def processes_of_a_file(request: pytest.FixtureRequest, fork_server: ForkServer)
         pool = getattr(sys.modules.get("twisted.internet.reactor"), "threadpool", None)
         helpers = filter(None, [fork_server.process, *reaper._helpers.values()])
         timeouts = [each for each in threading.enumerate() if each.name.startswith("pytest_timeout")]
-        return [*timeouts, *(pool.threads if pool else []), *(each.pid for each in helpers)]
+        tracker_pid = resource_tracker._resource_tracker._pid  # Python starts it once, and it ends with this process
+        return [*timeouts, *(pool.threads if pool else []), *(each.pid for each in helpers), tracker_pid]
 
     if request.path.match("check_*.py"):  # they run other systems, whose processes serve several files
         yield
