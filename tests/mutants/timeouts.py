@@ -12,6 +12,7 @@ RAFT = "zab_raft/core/raft.py"
 UPSTREAM = "proxy/upstream.py"
 
 TESTS = [
+    "tests/zab_raft/core/test_slow_disks.py",
     "tests/zab_raft/peers/test_liveness.py",
     "tests/zab_raft/peers/test_host_names.py",
     "tests/proxy/test_slow_links.py",
@@ -30,6 +31,7 @@ MUTANTS = [
     Mutant("proxy-gives-up-a-leaving-frame", UPSTREAM, "self._frame_advanced(link)", "pass"),
     Mutant("proxy-follows-one-below-it", UPSTREAM, "self.config.proxy.listen and not self._is_late", "False"),
     Mutant("loading-proxy-is-silent", UPSTREAM, "link.send(wire.encode(Kind.TELL))", "pass"),
+    Mutant("pre-vote-is-granted-during-the-back-off", RAFT, " or self._election_elapsed < 0", ""),
 ]
 #: The simulator has to notice these.
 SIMULATED = [
@@ -40,5 +42,4 @@ SIMULATED = [
     Mutant("link-to-an-old-member-stays", LANES, "entries.versions.supported < Level.HEALING", "False"),
     Mutant("late-vote-is-lost", RAFT, "Tally(pre_vote=True, election=election)", "Tally(pre_vote=True)"),
     Mutant("elections-do-not-back-off", "zab_raft/core/pace.py", "LATENCIES * min(ticks, limit_ticks)", "0"),
-    Mutant("pre-vote-is-granted-during-the-back-off", RAFT, " or self._election_elapsed < 0", ""),
 ]
