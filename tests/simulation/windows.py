@@ -24,4 +24,5 @@ def window_laws(simulation: Simulation) -> list[tuple[Any, str, Any]]:
     if not has_narrow_window(simulation.seed):
         return []
     all_are_large = [(module, "LARGE_BYTES", 0) for module in (copy, cost, create, delete, large_znodes, set_data)]
-    return [(cost, "SMALL_BYTES", 0), (throttle, "WINDOW_COST_BYTES", 1), *all_are_large]
+    one_at_a_time = [(throttle, name, 1) for name in ("WINDOW_COST_BYTES", "UNQUEUED_COST_BYTES")]
+    return [(cost, "SMALL_BYTES", 0), *one_at_a_time, *all_are_large]

@@ -97,7 +97,7 @@ FAULTS = {
     "a silent link is kept": (link.Link, "tick", lambda *_: None),
     "sessions are not reported": (Follower, "take_heard", lambda self: ()),
     "held writes are dropped": (apply._Entry, "_release", lambda self: iter(())),
-    "txns of different sessions pass each other": (flows, "LEGACY_TXN", None),
+    "txns of different sessions pass each other": (flows, "_LEGACY_TXN", None),
     "another pzxid is a lost write": (comparison, "differences", _harmless_is_lost),
     "a snapshot lowers the counts": (resync, "_keep_ours", lambda *_: None),
 }
@@ -118,6 +118,10 @@ NEEDED = {
     "another pzxid is a lost write": ("migration.simulation.ODD_SERVERS_ODDS",),
     "a snapshot lowers the counts": ("migration.simulation.ODD_SERVERS_ODDS",),
 }
+
+
+def test_every_planted_fault_replaces_a_name_that_exists() -> None:
+    assert not [fault for fault, (owner, name, _) in (FAULTS | FAULTS_IN_PLACE).items() if not hasattr(owner, name)]
 
 
 @pytest.mark.parametrize("fault", [*FAULTS, *FAULTS_IN_PLACE])
