@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from functools import partial
-from itertools import takewhile
+from itertools import dropwhile
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -304,12 +304,13 @@ class Client:
         """The oldest request; only a ping may overtake, and only what a tenant's rate or a busy server holds back."""
         call = self._pending[0]
         if xid == PING_XID != call.xid:
-            ahead = list(takewhile(lambda each: each.xid != PING_XID, self._pending))
-            if len(ahead) < len(self._pending) and any(map(self._tenant.may_delay, ahead)):
+            pings = [each for each in self._pending if each.xid == PING_XID]
+            delayed = dropwhile(lambda each: not self._tenant.may_delay(each), self._pending)
+            if ping := next((each for each in delayed if each.xid == PING_XID), None):
                 self.simulation.reached["request delayed by a rate"] += 1
-                call = self._pending[len(ahead)]
-            elif len(ahead) < len(self._pending) and is_busy(self.simulation.seed):
-                call = self._pending[len(ahead)]
+                call = ping
+            elif pings and is_busy(self.simulation.seed):
+                call = pings[0]
         self._pending.remove(call)
         return call
 

@@ -278,6 +278,12 @@ class Operator:
                 if machine.number not in self._removed:
                     machine.start()
 
+    def start_late_members(self) -> None:
+        """Start the machines that `tidy` switched off while the change that adds them was still under way."""
+        for number in sorted(self._removed & self.members().keys()):
+            self._removed.remove(number)
+            self._simulation.machine(number).start()
+
     def _tidy_members(self, leader: Machine) -> None:
         membership = leader.replica.membership
         numbers = set(membership.by_number) or {leader.number}

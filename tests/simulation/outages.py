@@ -67,6 +67,10 @@ class Outages:
         self._simulation._await("new holder", lambda: holder.is_idle)
         return holder
 
+    def _has_all_voters(self) -> bool:
+        self._simulation.operator.start_late_members()
+        return self._simulation.has_all_voters()
+
     def once(self, fault: str, scope: str) -> None:
         """One client dies, and others keep trying.
 
@@ -74,7 +78,7 @@ class Outages:
         these backs off once it is disconnected. The other's timeout is nearly over when the outage begins.
         """
         simulation, world = self._simulation, self._simulation.world
-        simulation._await("promotion of new voters", simulation.has_all_voters)  # it would change what a quorum is
+        simulation._await("promotion of new voters", self._has_all_voters)  # it would change what a quorum is
         dead, patient, late, *eager = (self.holder() for _ in range(6))
         sessions = {each: each.session_id for each in (patient, late, *eager)}
         disks, lasts_s = self._machines(scope), self._chance.uniform(2.0, 3.0) * TIMEOUT_S

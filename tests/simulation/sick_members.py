@@ -185,6 +185,9 @@ class SickMembers:
             client.took_s.clear()
             client.errors.clear()
         simulation.let_pass(WATCH_S)
+        if has_narrow_window(simulation.seed) and self._is_preferred_from_afar(machine, sickness):
+            # A write takes a long round trip for each client at its member.
+            simulation.let_pass(2 * WATCH_S, until=lambda: all(each.has_written_and_read for each in clients.values()))
         members = [self._member_of(each) for each in clients.values()]
         for client, member in zip(clients.values(), members, strict=True):
             turns = members.count(member) if has_narrow_window(simulation.seed) else 1
