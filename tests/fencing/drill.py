@@ -34,7 +34,7 @@ class Worker:
     """A process of `tests.fencing.worker`, started anew when it is killed."""
 
     def __init__(self, kind: str, name: str, servers: str, database: Path) -> None:
-        self.kind = kind
+        self.kind, self.name = kind, name
         self._command = [sys.executable, "-m", "tests.fencing.worker", servers, str(database), name, kind]
         self.said: Counter[str] = Counter()
         self.last_words: deque[str] = deque(maxlen=20)
@@ -115,7 +115,8 @@ class Drill:
                 counts = self._check()
                 tell(f"{number}/{rounds} {what}: {dict(counts)}")
         except TimeoutError as error:
-            words = {worker.kind: list(worker.last_words)[-5:] for worker in self.workers}
+            self._check()
+            words = {worker.name: list(worker.last_words)[-5:] for worker in self.workers}
             raise AssertionError(f"a worker does not get on: {words}") from error
         finally:
             for worker in self.workers:

@@ -6,6 +6,7 @@ After SIGUSR1 it stops itself between the two. A SIGSTOP from outside could come
 
 from __future__ import annotations
 
+import os
 import random
 import signal
 import sqlite3
@@ -75,7 +76,8 @@ def think() -> None:
 
 
 def say(word: str) -> None:
-    print(word, flush=True)
+    """Print a line in one write: Kazoo's thread logs to the same pipe."""
+    os.write(sys.stdout.fileno(), f"{word}\n".encode())
 
 
 def main(servers: str, database_path: str, name: str, kind: str) -> None:
