@@ -283,6 +283,8 @@ class MigrationSimulation(Simulation):
             )
 
     def _check_counts(self, tree: Tree) -> None:
+        if tree.migration and tree.migration.is_loading and not tree.migration.legacy_zxid:
+            return  # no client sees a part of the first snapshot, and another snapshot may replace it
         for path in () if self.has_lost_writes else tree.nodes.keys() & {b"/", *self.ensemble.odd_paths}:
             znode, counts = (path, czxid_of(tree.nodes[path])), (tree.created.get(path, 0), pzxid_of(tree.nodes[path]))
             before = self._counts.get(znode, counts)
