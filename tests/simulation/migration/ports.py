@@ -146,7 +146,9 @@ class Visit(Line):
 
     def _deliver(self, data: bytes) -> None:
         port = self._port
-        if not data[:4].isalpha() or port.session:
+        if data.startswith(b"\x16\x03") and not port.session:
+            port.close()  # ZooKeeper reads a TLS handshake as a frame that is too long
+        elif not data[:4].isalpha() or port.session:
             port.dataReceived(data)
         elif port in port.ensemble.clients:
             mode = port.ensemble.mode_of(port.server)

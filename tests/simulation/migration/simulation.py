@@ -51,6 +51,7 @@ from znoded.migrate.live import control
 from znoded.server.hooks import TreeObserver
 from znoded.tree.commands import HEAD
 from znoded.tree.migration.state import ELSEWHERE, Migration, Phase
+from znoded.tree.sessions import zookeeper_password
 from znoded.tree.tree import Tree
 from znoded.tree.znode import czxid_of, pzxid_of, with_creates
 
@@ -283,8 +284,7 @@ class MigrationSimulation(Simulation):
             )
 
     def _check_counts(self, tree: Tree) -> None:
-        if tree.migration and tree.migration.is_loading and not tree.migration.legacy_zxid:
-            return  # no client sees a part of the first snapshot, and another snapshot may replace it
+        """Compare counters with those of the last whole tree: no client sees a partly loaded snapshot."""
         for path in () if self.has_lost_writes else tree.nodes.keys() & {b"/", *self.ensemble.odd_paths}:
             znode, counts = (path, czxid_of(tree.nodes[path])), (tree.created.get(path, 0), pzxid_of(tree.nodes[path]))
             before = self._counts.get(znode, counts)
@@ -293,9 +293,15 @@ class MigrationSimulation(Simulation):
                 "counters grow",
                 f"{path.decode()} goes back from {before} to {counts}",
             )
-            self._counts[znode] = counts
+            if not (tree.migration and tree.migration.is_loading):
+                self._counts[znode] = counts
 
     # ---- what clients see
+
+    def opened(self, session_id: int, password: bytes) -> None:
+        """Count a password of ZooKeeper's together with its id: it is the same for ids that differ in the server."""
+        is_zookeepers = password == zookeeper_password(session_id)
+        super().opened(session_id, b"%x %s" % (session_id, password) if is_zookeepers else password)
 
     def attached(self, client: Client, line: Line) -> None:
         self.reached["attach at ZooKeeper" if client.is_at_zookeeper else "attach at the cell"] += 1
