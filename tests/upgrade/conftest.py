@@ -26,9 +26,12 @@ COMMITS = {
     "0.4": "c3eb245c52c0",
     "0.5": "39f1b1c7ecb2",
     "0.6": "23dd34316117",
+    "0.7": "173d1e071cff",
 }
 #: The releases that this version takes to a higher feature level.
 EARLIER = [version for version in COMMITS if level_of(version) < CURRENT]
+#: The releases of the last two feature levels that were released.
+RECENT = [version for version in COMMITS if level_of(version) >= max(map(level_of, COMMITS)) - 1]
 INSTALL_TIMEOUT_S = 600
 #: Small, so that the data lies in the checkpoint and in several segments.
 STORAGE = "[log]\nsegment_bytes = 1048576\ncheckpoint_bytes = 1048576\ncheckpoint_interval_ms = 600000\n"

@@ -17,7 +17,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade import page
-from tests.upgrade.conftest import COMMITS, Release, toml
+from tests.upgrade.conftest import RECENT, Release, toml
 from tests.upgrade.members import restart
 from tests.upgrade.workload import PATIENCE_S, Stored, Writer, check_session_goes_on, connected, dump, levels, post
 from znoded.feature_level import CURRENT, Level
@@ -122,7 +122,7 @@ def test_a_release_of_the_same_level_opens_this_versions_directory_and_archive(
     stored.check(old_server.address, api_port)
 
 
-@pytest.mark.parametrize("release", [*COMMITS][-2:], indirect=True)
+@pytest.mark.parametrize("release", RECENT, indirect=True)
 def test_archive_restores_whole(old_server: ServerProcess, release: Release, api_port: int, tmp_path: Path) -> None:
     archive, admin = tmp_path / "old.backup", f"http://127.0.0.1:{old_server.admin_port}"
     backup = [
@@ -158,6 +158,8 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
         ("0.5", True),
         ("0.6", False),
         ("0.6", True),
+        ("0.7", False),
+        ("0.7", True),
     ],
     ids=[
         "0.1 leader last",
@@ -170,6 +172,8 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
         "0.5 leader first",
         "0.6 leader last",
         "0.6 leader first",
+        "0.7 leader last",
+        "0.7 leader first",
     ],
     indirect=["release"],
 )

@@ -1,15 +1,15 @@
-"""This version makes the same of a log as the last two releases. `make replay` tries more logs."""
+"""This version makes the same of a log as the recent releases. `make replay` tries more logs."""
 
 import pytest
 
 from tests.replay.compare import differences, logs_of, release
-from tests.upgrade.conftest import COMMITS
+from tests.upgrade.conftest import COMMITS, RECENT
 
 #: Writes with no feature, with ACLs, with quotas and tenants, with limits, and with all of them.
 SEEDS = (0, 1, 6, 8, 15)
 
 
-@pytest.mark.parametrize("version", [*COMMITS][-2:])
+@pytest.mark.parametrize("version", RECENT)
 def test_state_replies_and_events_are_those_of_a_release(version):
     with release(COMMITS[version]) as (level, replays):
         assert differences(logs_of(SEEDS, level), replays[:1]) == []
