@@ -15,7 +15,7 @@ def test_the_examples_run_and_the_configuration_outlives_the_server(start_server
     with connected(server.address) as client:
         client.create("/app/config/db/host", b"db-1", makepath=True)
         client.create("/app/config/workers", b"4")
-    page = PAGE.replace("127.0.0.1:2181", server.address).replace("127.0.0.1:2380", api)
+    page = re.sub(r"127\.0\.0\.1:2380\b", api, PAGE.replace("127.0.0.1:2181", server.address))
     lock, config, http = re.findall(r"^```\w*\n(.*?)^```$", page, re.M | re.S)
     for block in (lock, config, http):
         exec(block, {})
