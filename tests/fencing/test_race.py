@@ -274,8 +274,6 @@ def test_no_update_is_lost_by_a_check_that_waits(
     def wait_and_add():
         for name in checked_before:
             FencingGuard().check(late, name, 1)
-        if checked_before and is_own_race(settings, rival):
-            return add_one_in_place(late)
         return add_one_as_advised(late)
 
     if earlier:
@@ -290,7 +288,7 @@ def test_no_update_is_lost_by_a_check_that_waits(
             first.commit()
     if was_refused.result():
         assert has_snapshot
-        assert checked_before or kind == "postgresql" or "SET innodb_snapshot_isolation = ON" in settings
+        assert kind == "postgresql" or "SET innodb_snapshot_isolation = ON" in settings
     assert state(database) == (3 if earlier else 2, 6)
 
 
@@ -336,6 +334,21 @@ def test_every_client_does_so_in_a_table_that_refuses_the_counter(kind, old, dat
     with closing(database.connect_plain()) as admin:
         execute(admin, "ALTER TABLE fencing_tokens ADD CHECK (object NOT LIKE '#%')")
     test_every_client_refuses_an_old_snapshot_and_accepts_the_retry(kind, old, database)
+
+
+@table(lambda client: client.holds and client.kind == "mariadb" and not client.name.endswith(LEVELS))
+@pytest.mark.parametrize("reads_first", [False, True])
+def test_no_client_needs_a_retry_for_several_objects(client, old, database, reads_first):
+    if reads_first and "connector" in client.name:
+        pytest.skip("its ping for each new cursor hides the read, as guards.md says")
+    with old.block() as (handle, _):
+        if reads_first:
+            old.wait(old.guard.highest(handle, NAME))
+        for name in "first", "second":
+            old.wait(old.guard.check(handle, name, 6))
+        new_holder_writes(database)
+        old.wait(old.guard.check(handle, NAME, 6))
+        assert old.wait(old.guard.highest(handle, NAME)) == 6
 
 
 @only("mariadb")

@@ -1,10 +1,13 @@
 """Which snapshots the guard accepts in MariaDB and MySQL: in tables that users made, and beside release 0.6."""
 
 from contextlib import closing, nullcontext
+from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
 from tests.fencing.databases import MYSQLD, execute, only
+from tests.fencing.histories import assert_verdicts, every_setting
 from znoded.fencing import FencingGuard, StaleSnapshot, StaleToken
 
 pytestmark = only("mariadb")
@@ -84,6 +87,22 @@ def test_a_snapshot_may_lack_only_the_holders_own_writes(first, late, columns, n
         with pytest.raises(StaleToken):
             guard.check(first, name, 6)
         assert len(execute(first, "SELECT * FROM fencing_tokens")) == (1 if columns in WITHOUT_COUNTER else 2)
+
+
+@every_setting
+def test_only_a_transaction_that_read_first_may_miss_a_write(first, late, key, snapshot_isolation, token, strict):
+    def check(table, strict, name, token):
+        try:
+            FencingGuard(table=table, strict=strict).check(late, name, token)
+        except StaleToken:
+            return "stale"
+        except refusal:
+            return "refused"
+        return "ok"
+
+    refusal = late.OperationalError if snapshot_isolation else StaleSnapshot
+    python = SimpleNamespace(run=partial(execute, late), value=lambda query: execute(late, query)[0][0], check=check)
+    assert_verdicts(first, python, key, snapshot_isolation, token, strict)
 
 
 @pytest.mark.skipif(not MYSQLD, reason="MariaDB needs no counter")

@@ -28,6 +28,11 @@ async def immediate(result: Any) -> Any:
     return result
 
 
+def text_of(value: object) -> str:
+    """A value as text. A driver may be configured to return bytes."""
+    return bytes(value).decode() if isinstance(value, bytes | bytearray | memoryview) else str(value)
+
+
 class Statements:
     """Runs statements in whatever transaction the connection has. `cursor` is that of the DB-API, if one is used."""
 

@@ -17,11 +17,16 @@ from contextlib import suppress
 from typing import NamedTuple, NoReturn, Protocol
 from uuid import UUID
 
-from znoded.fencing.connections import Statements
+from znoded.fencing.connections import Statements, text_of
 from znoded.fencing.errors import SNAPSHOT_ADVICE, OutsideTransaction, StaleSnapshot
+from znoded.fencing.transaction_state import NOTE_VARIABLE, Counts, Note
 
 #: Only SQLite does not convert the text to compare it, and only MariaDB and MySQL run the comment.
-_WHICH_DIALECT = "SELECT CASE WHEN '1' = 1 THEN 1 /*! + 1 */ ELSE 0 END AS dialect"
+#: ROW_COUNT() is negative after a statement that returned rows or failed, so only a check's first statement can ask.
+_WHICH_DIALECT = (
+    "SELECT CASE WHEN '1' = 1 THEN 1 ELSE 0 END AS dialect"
+    f" /*! , ROW_COUNT() < 0 AND @@error_count = 0 AS follows_read, {NOTE_VARIABLE} AS note */"
+)
 _COLUMNS = "(object VARCHAR(1024) NOT NULL PRIMARY KEY, token BIGINT NOT NULL)"  # SQLite's keys may be NULL else
 _NO_TRANSACTION = "begin a transaction first: the token check and the write must be atomic"
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_./-]*")
@@ -33,6 +38,7 @@ _RECORD_CHANGED = 1020
 _ROW_REFUSED = (1526, 1644, 3819, 4025)
 #: The characters or digits of a counter's key. Text is cut to fit its column, but not so far that keys collide.
 _COUNTER_KEY_WIDTH, _MIN_COUNTER_KEY_WIDTH = 10, 8
+_NO_KEY, _NUMERIC_KEY = 0, -1
 #: For so many checks, a counter shows which value it started from. Another start matches with odds of 2 ** -40.
 _RECENT_CHECKS = 1 << 20
 
@@ -50,16 +56,19 @@ class Dialect(Protocol):
         """Lock the object's row until the transaction ends, raise its token to this one, and return its token.
 
         Raises OutsideTransaction, and stores nothing, if the lock would not outlast the statement.
-        Raises StaleSnapshot, or the database's own error, if the transaction misses a write of another holder.
+        Raises StaleSnapshot, or the database's own error, if the transaction misses a write that it must see.
         """
 
     async def read(self, name: str) -> int | None:
         """The object's token; None if it has no row."""
 
 
-async def dialect_of(sql: Statements, table: str) -> Dialect:
-    dialects: tuple[Dialect, ...] = (_SQLite(sql, table), _PostgreSQL(sql, table), _MariaDB(sql, table))
-    return dialects[int(await sql.value(_WHICH_DIALECT))]
+async def dialect_of(sql: Statements, table: str, strict: bool) -> Dialect:
+    ((dialect, *session),) = await sql.rows(_WHICH_DIALECT)
+    if not session:
+        return _PostgreSQL(sql, table) if int(dialect) else _SQLite(sql, table)
+    follows_read, note = session
+    return _MariaDB(sql, table, strict, bool(int(follows_read)), Note.parse(note))
 
 
 class _SQLite:
@@ -148,6 +157,13 @@ class _PostgreSQL:
         return _number(await self._sql.value(_select(self._table, name)))
 
 
+class _Layout(NamedTuple):
+    """The counters that a table admits: their keys' length, `_NUMERIC_KEY` or `_NO_KEY`, and a `_Counter.sign`."""
+
+    key_width: int
+    sign: int
+
+
 class _Counter(NamedTuple):
     """The row that changes with each check of an object. `sign` is that of its starts; 0 if they would not fit."""
 
@@ -167,11 +183,18 @@ class _MariaDB:
     A snapshot has all writes of other holders if it has the caller's token, or the state that the previous holder
     left. A token stays the same while its holder writes, so that state includes a counter in a second row. Where the
     table admits no such row, each check rewrites the object's own, and MariaDB is asked whether the snapshot has it.
+
+    Unless a transaction read before its first check, it must see its own holder's writes too. While it has no snapshot,
+    a check takes none, so that it sees them without a retry.
     """
 
-    def __init__(self, sql: Statements, table: str) -> None:
+    def __init__(self, sql: Statements, table: str, strict: bool, follows_read: bool, note: Note) -> None:
         self._sql = sql
         self._table = table
+        self._note = note
+        self._must_see_own_writes = strict
+        self._read_first = follows_read
+        self._may_have_snapshot = True
         schema, _, name = table.rpartition(".")
         self._in_catalog = f"table_schema = {repr(schema) if schema else 'DATABASE()'} AND table_name = '{name}'"
         #: Turns innodb_snapshot_isolation off for a statement, if it is on. It would refuse the holder's own checks.
@@ -191,7 +214,9 @@ class _MariaDB:
             )
 
     async def advance(self, name: str, token: int) -> int | None:
+        at_start = await Counts.of(self._sql)
         try:
+            layout = await self._examine_transaction(at_start)
             await _use_savepoint(self._sql, self._table, name)
         except Exception as error:
             if not _is_about_savepoint(error):
@@ -203,31 +228,63 @@ class _MariaDB:
         # Before any read: in MySQL, even one of information_schema takes the snapshot.
         if not await self._try(self._locking(name, 0)):
             await self._run(self._locking(name, token))
-        if not await self._is_innodb():
+        layout = layout or await self._look_up_layout()
+        if layout is None:
             raise OutsideTransaction(
                 f"{self._table} must be an InnoDB table to take part in the transaction:"
                 f" ALTER TABLE {self._table} ENGINE=InnoDB"
             )
         highest = await self._read_latest(name)
-        if highest is None or highest > token:
-            return highest
-        if counter := await self._lock_counter(name):
-            await self._advance_with_counter(name, token, highest, counter)
-        else:
-            await self._advance_without_counter(name, token, highest, can_ask=isolation is not None)
-        return highest if highest == token else await self.read(name)
+        if highest is not None and highest <= token:
+            counter = await self._lock_counter(name, layout)
+            await self._notice_triggers(at_start)
+            if counter:
+                await self._advance_with_counter(name, token, highest, counter)
+            else:
+                await self._advance_without_counter(name, token, highest, can_ask=isolation is not None)
+            highest = highest if highest == token else await self._read_latest(name)
+        counts = await self._notice_triggers(at_start)
+        note = Note(self._table, counts.boundaries, counts.reads, self._read_first, self._may_have_snapshot, *layout)
+        await note.store(self._sql)
+        return highest
+
+    async def _notice_triggers(self, at_start: Counts) -> Counts:
+        """Count again while there is no snapshot, since a trigger of the guard's table may have taken one."""
+        counts = at_start if self._may_have_snapshot else await Counts.of(self._sql)
+        self._may_have_snapshot |= counts.nested != at_start.nested
+        return counts
+
+    async def _examine_transaction(self, counts: Counts) -> _Layout | None:
+        """Find out what the transaction must see. Returns the table's layout if the check needs no snapshot."""
+        note = self._note
+        if note.rules_out_snapshot(counts) and note.table == self._table:
+            self._read_first = self._may_have_snapshot = False
+            return _Layout(note.key_width, note.sign)
+        await self._sql.run("SAVEPOINT fencing_savepoint")
+        if (await Counts.of(self._sql)).shows_unused_transaction(counts):
+            self._read_first = self._may_have_snapshot = False
+            layout = await self._look_up_layout()
+            await self._sql.run("ROLLBACK TO SAVEPOINT fencing_savepoint")  # InnoDB joined later, so it starts anew
+            return layout
+        if note.boundaries == counts.boundaries:  # not the transaction's first check
+            self._read_first = bool(note.read_first)
+            self._must_see_own_writes |= not note.read_first
+        return None
 
     async def _advance_with_counter(self, name: str, token: int, highest: int, counter: _Counter) -> None:
-        seen = await self.read(name)
-        if highest < token:
-            if seen != highest or await self.read(counter.key) != counter.value:  # release 0.5 counts no checks
+        latest = highest, counter.value  # the token too, since release 0.5 counts no checks
+        seen, seen_count = (await self.read(name), await self.read(counter.key)) if self._may_have_snapshot else latest
+        if (seen, seen_count) != latest:
+            if highest < token or self._must_see_own_writes:
                 await self._refuse_snapshot(name, counter.key)
+            self._read_first = True
+        if highest < token:
             await self._run(self._setting(name, token))
             start = counter.start(highest, counter.value, token)
             if start and await self._try(self._setting(counter.key, start)):
                 return
         elif seen != token:  # another transaction of this holder came first
-            start = counter.start(seen or 0, await self.read(counter.key) or 0, token)
+            start = counter.start(seen or 0, seen_count or 0, token)
             if not start or not 0 <= counter.value - start < _RECENT_CHECKS:
                 await self._refuse_snapshot(name)
             await self._rewrite(name, token)  # for further checks in this transaction
@@ -239,9 +296,9 @@ class _MariaDB:
                 f"{self._table} admits no counter row, so this server could lose an update under REPEATABLE READ:"
                 " set the session to READ COMMITTED, or make `object` a VARBINARY(255) without constraints"
             )
-        if await self.read(name) != highest:
+        if self._may_have_snapshot and await self.read(name) != highest:
             await self._refuse_snapshot(name)
-        if can_ask and highest < token:
+        if self._may_have_snapshot and can_ask and (highest < token or self._must_see_own_writes):
             query = f"SET STATEMENT innodb_snapshot_isolation = ON FOR {_select(self._table, name)} FOR UPDATE"
             try:
                 await self._sql.value(query)
@@ -257,8 +314,8 @@ class _MariaDB:
             await self._sql.value(f"{_select(self._table, key)} FOR UPDATE")
         raise StaleSnapshot(_OLD_SNAPSHOT)
 
-    async def _lock_counter(self, name: str) -> _Counter | None:
-        """Create or lock the object's counter; None if the table admits none.
+    async def _look_up_layout(self) -> _Layout | None:
+        """Read the table's layout from the catalog; None unless it is an InnoDB table with both columns.
 
         Types and foreign keys are looked up, since a row that is tried in vain would leave gap locks.
         """
@@ -268,12 +325,19 @@ class _MariaDB:
             " AND column_name IN ('object', 'token')) AS foreign_keys FROM information_schema.columns"
             f" WHERE {self._in_catalog} AND column_name IN ('object', 'token') ORDER BY LOWER(column_name)"
         )
-        (key_type, width, foreign_keys), (token_type, _, _) = (map(_text, row) for row in rows)
-        key = None if int(foreign_keys) else _counter_key(name, key_type, int(width))
+        if len(rows) < 2 or not await self._is_innodb():
+            return None
+        (key_type, width, foreign_keys), (token_type, _, _) = (map(text_of, row) for row in rows)
+        key_width = _NO_KEY if int(foreign_keys) else _counter_key_width(key_type, int(width))
+        sign = 1 if "unsigned" in token_type else -1  # a negative value is not mistaken for a token
+        return _Layout(key_width, sign if token_type.startswith("bigint") else 0)
+
+    async def _lock_counter(self, name: str, layout: _Layout) -> _Counter | None:
+        """Create or lock the object's counter; None if the table admits none."""
+        key = _counter_key(name, layout.key_width)
         if key is None or not await self._try(self._locking(key, 0)) or (value := await self._read_latest(key)) is None:
             return None
-        sign = 1 if "unsigned" in token_type else -1  # a negative value is not mistaken for a token
-        return _Counter(key, value, sign if token_type.startswith("bigint") else 0)
+        return _Counter(key, value, layout.sign)
 
     def _locking(self, key: str, initial: int) -> str:
         """SQL that creates or locks a row without changing it: a transaction always sees the rows that it changed."""
@@ -315,7 +379,7 @@ class _MariaDB:
         """The session's value of the first of these variables that the server has."""
         for name in names:
             if rows := await self._sql.rows(f"SHOW VARIABLES LIKE '{name}'"):
-                return _text(rows[0][1])
+                return text_of(rows[0][1])
         return None
 
     async def _is_innodb(self) -> int | None:
@@ -324,25 +388,28 @@ class _MariaDB:
         return _number(await self._sql.value(query))
 
 
-def _counter_key(name: str, column_type: str, width: int) -> str | None:
-    """The key of an object's counter in such a column, if one fits. Release 0.6 uses the same rows."""
+def _counter_key_width(column_type: str, width: int) -> int:
+    """The `_Layout.key_width` for such a column of names."""
     if re.match("int|bigint|decimal|double", column_type) and width >= _COUNTER_KEY_WIDTH:
-        return f"(2147483647 - CRC32({name}) MOD 1000000)"
+        return _NUMERIC_KEY
     if not re.match("[a-z]*(char|binary|text|blob)", column_type) or width < _MIN_COUNTER_KEY_WIDTH:
+        return _NO_KEY
+    return width if column_type.startswith("binary") else min(width, _COUNTER_KEY_WIDTH)
+
+
+def _counter_key(name: str, width: int) -> str | None:
+    """The key of an object's counter, if one fits. Release 0.6 uses the same rows."""
+    if width == _NO_KEY:
         return None
-    length = width if column_type.startswith("binary") else min(width, _COUNTER_KEY_WIDTH)
-    return f"CAST(RPAD(CONCAT('#', TO_BASE64(UNHEX(SHA2({name}, 256)))), {length}, '#') AS BINARY)"
+    if width == _NUMERIC_KEY:
+        return f"(2147483647 - CRC32({name}) MOD 1000000)"
+    return f"CAST(RPAD(CONCAT('#', TO_BASE64(UNHEX(SHA2({name}, 256)))), {width}, '#') AS BINARY)"
 
 
 def _error_number(error: BaseException) -> object:
     """The number of an error of MariaDB or MySQL, from any driver, also behind Django or SQLAlchemy."""
     error = getattr(error, "orig", error)
     return getattr(error, "errno", None) or next(iter(error.args), None)
-
-
-def _text(value: object) -> str:
-    """A value as text. A driver may be configured to return bytes."""
-    return bytes(value).decode() if isinstance(value, _Binary) else str(value)
 
 
 def _has_own_text(object_name: object) -> bool:

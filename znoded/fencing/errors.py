@@ -20,7 +20,7 @@ class StaleToken(Exception):
 
 
 class StaleSnapshot(Exception):
-    """The transaction may not see a write of an earlier holder. The token is not stale: roll back and retry."""
+    """The transaction may not see a write that the guard accepted. The token is not stale: roll back and retry."""
 
 
 class OutsideTransaction(Exception):

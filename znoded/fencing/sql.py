@@ -28,12 +28,14 @@ class FencingGuard:
 
     A `connection` is a connection or cursor of the DB-API or of Django, or a Connection or Session of SQLAlchemy. Its
     exceptions are let through. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
+
+    With `strict`, a transaction that read before its first check must see the writes of its own holder too.
     """
 
-    def __init__(self, paramstyle: str | None = None, table: str = "fencing_tokens") -> None:
+    def __init__(self, paramstyle: str | None = None, table: str = "fencing_tokens", *, strict: bool = False) -> None:
         if paramstyle is not None and paramstyle not in _PARAMSTYLES:
             raise ValueError(f"paramstyle must be one of {', '.join(_PARAMSTYLES)}, not {paramstyle!r}")
-        self._table = _Table(table, immediate)
+        self._table = _Table(table, strict, immediate)
 
     def create_table(self, connection: Any) -> None:
         """Create the table unless it exists. The caller commits, except in MariaDB and MySQL, where DDL does."""
@@ -45,7 +47,7 @@ class FencingGuard:
         Raises StaleToken if a higher one has been here: roll back. Raises OutsideTransaction if the database has no
         open transaction, where the check would guard nothing. Raises TypeError or ValueError if the token is neither a
         whole number nor its decimal text. Raises StaleSnapshot, or the database's serialization error, if the
-        transaction's snapshot lacks a write of an earlier holder: roll back and retry.
+        transaction's snapshot lacks a write that it must see: roll back and retry.
         """
         _complete(self._table.check(connection, object_name, token))
 
@@ -57,8 +59,8 @@ class FencingGuard:
 class AsyncFencingGuard:
     """FencingGuard for asynchronous drivers, and for SQLAlchemy's AsyncConnection and AsyncSession."""
 
-    def __init__(self, *, table: str = "fencing_tokens") -> None:
-        self._table = _Table(table, awaited)
+    def __init__(self, *, table: str = "fencing_tokens", strict: bool = False) -> None:
+        self._table = _Table(table, strict, awaited)
 
     async def create_table(self, connection: Any) -> None:
         """See FencingGuard.create_table."""
@@ -76,21 +78,22 @@ class AsyncFencingGuard:
 class _Table:
     """What both guards do."""
 
-    def __init__(self, name: str, resolve: Resolve) -> None:
+    def __init__(self, name: str, strict: bool, resolve: Resolve) -> None:
         if not _TABLE.fullmatch(name):
             raise ValueError(f"table must be a plain name, with or without a schema, not {name!r}")
         self._name = name
+        self._strict = strict
         self._resolve = resolve
 
     async def create(self, connection: Any) -> None:
         async with statements_on(connection, self._resolve) as sql:
-            dialect = await dialect_of(sql, self._name)
+            dialect = await dialect_of(sql, self._name, self._strict)
             await dialect.create_table()
 
     async def check(self, connection: Any, object_name: str, token: Token) -> None:
         token = token_number(token)
         async with statements_on(connection, self._resolve) as sql:
-            dialect = await dialect_of(sql, self._name)
+            dialect = await dialect_of(sql, self._name, self._strict)
             try:
                 highest = await dialect.advance(await dialect.literal(object_name), token)
             except Exception as error:
@@ -107,7 +110,7 @@ class _Table:
 
     async def highest(self, connection: Any, object_name: str) -> int | None:
         async with statements_on(connection, self._resolve) as sql:
-            dialect = await dialect_of(sql, self._name)
+            dialect = await dialect_of(sql, self._name, self._strict)
             return await dialect.read(await dialect.literal(object_name))
 
 

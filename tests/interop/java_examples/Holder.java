@@ -3,6 +3,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.net.URLDecoder;
 import java.sql.Connection;
 import java.sql.DriverManager;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Scanner;
@@ -114,6 +115,15 @@ final class Holder {
             case "check":
                 guard.check(database, words[1], Long.parseLong(words[2]));
                 break;
+            case "check-with":
+                new FencingGuard(words[1], Boolean.parseBoolean(words[2]))
+                        .check(database, words[3], Long.parseLong(words[4]));
+                break;
+            case "value":
+                try (Statement statement = database.createStatement();
+                        ResultSet rows = statement.executeQuery(words[1])) {
+                    return rows.next() ? rows.getString(1) : null;
+                }
             case "sql":
                 try (Statement statement = database.createStatement()) {
                     statement.execute(words[1]);

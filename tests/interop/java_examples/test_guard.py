@@ -3,10 +3,13 @@
 import signal
 import sys
 from contextlib import closing
+from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
 from tests.fencing.databases import NAMES, execute, only
+from tests.fencing.histories import assert_verdicts, every_setting
 from tests.interop.java_examples.holder import LONG_MS, SHORT_MS, jdbc_url
 from tests.interop.programs import Conversation
 from znoded.fencing import FencingGuard, StaleToken
@@ -174,6 +177,17 @@ def test_a_snapshot_may_lack_only_writes_with_its_own_token(holder, python):
     python_writes(python, 500)
     python_writes(python, 900)
     assert " 40001 " in holder.ask("check", "7", 900)
+
+
+@only("mariadb")
+@every_setting
+def test_only_a_transaction_that_read_first_may_miss_a_write(holder, python, key, snapshot_isolation, token, strict):
+    def check(*arguments):
+        result = holder.ask("check-with", *arguments)
+        return "stale" if result.startswith("StaleToken") else "refused" if " 40001 " in result else result
+
+    java = SimpleNamespace(run=partial(holder.do, "sql"), value=lambda sql: int(holder.ask("value", sql)), check=check)
+    assert_verdicts(python, java, key, snapshot_isolation, token, strict)
 
 
 @BOTH
