@@ -55,6 +55,22 @@ def test_a_list_shuts_out_no_client_of_the_port_s_other_ca(pki, tmp_path, tmp_pa
     assert "TLSv" not in handshake(server(pki, client_ca=pki.ca, crl=other.crl), ann), "with the wrong file"
 
 
+@pytest.mark.parametrize("name", ["öther_1 CA", "own"])
+def test_a_trusted_ca_without_a_list_is_named_until_it_has_one(pki, tmp_path, tmp_path_factory, name):
+    def warnings(**keys):
+        start_revocations(config := configured(pki, tmp_path / "both", **keys), reactor := Clock())
+        metrics = CertificateExpiry(config).revocation_metrics(revocations_of(reactor))
+        values = {"_".join([*each.labels.values(), each.name]): each.value for each in metrics}
+        return certificate_warnings(config) + [each.message for each in health_warnings([ServerMetrics("", values)], 0)]
+
+    other, crl = Pki(tmp_path_factory.mktemp("other"), name), str(pki.crl)
+    (tmp_path / "both").write_bytes(pki.ca.read_bytes() + other.ca.read_bytes())
+    assert [f"no revocation list of the trusted CA 'CN={name}'" in each for each in warnings(crl=crl)] == [True, True]
+    assert warnings() == warnings(crl=crl, crl_distribution_points=True) == warnings(crl=crl, client_auth="none") == []
+    pki.crl.write_bytes(pki.crl.read_bytes() + other.crl.read_bytes())
+    assert warnings(crl=crl) == []
+
+
 def test_no_older_damaged_or_missing_file_brings_a_key_back_even_at_a_new_worker(pki, tmp_path):
     main(["certs", str(tmp_path), "--hosts=a", "--clients=ann,bob"])
     ca, file, parent = tmp_path / "ca.crt", tmp_path / "ca.crl", Clock()

@@ -35,6 +35,8 @@ from znoded.jute.ops import Op
 from znoded.tree.acl import digest_id
 
 LEAVER, KEEPER = "x509:CN=leaver", "x509:CN=keeper"
+#: Its certificate is of another CA.
+PARTNER = "x509:CN=partner"
 POLICY = f"/zookeeper/tenants{TENANT}".encode()
 SUPER_DIGEST = f'super_digest = "{digest_id(b"super:pw").decode()}"'
 SUPERUSERS = 'superusers = ["x509:CN=boss", "x509:CN=root", "sasl:ops"]'
@@ -60,6 +62,9 @@ class Site:
     def __init__(self, directory, stack):
         self._pki, self._stack = directory / "pki", stack
         self.certs("--hosts", "127.0.0.1", "--clients", "leaver,keeper,boss,root,guest")
+        self._other_pki = directory / "other"
+        assert not main(["certs", str(self._other_pki), "--hosts", "127.0.0.1", "--clients", "partner"])
+        self.trust(is_partner_trusted=True)
         self._ports = {place: Ports(free_port(), free_port(), free_port()) for place in ("member", "proxy")}
         inherited = f'{SUPER_DIGEST}\n{SUPERUSERS}\nrequire = ["x509", "sasl", "digest"]'
         cluster = CellProcesses(directory, lambda _number: self._toml("member", inherited), size=1)
@@ -70,12 +75,12 @@ class Site:
             self._revision = self._write(Op.CREATE, create_body(path.encode(), SECRET * (path == PATH)))
         self._write(Op.CREATE, create_body(POLICY.rpartition(b"/")[0], b""))
         self._write(Op.CREATE, create_body(POLICY, b"{}"))
-        self.set_role(LEAVER, KEEPER, "sasl:app")
-        self._edited = self.set_acl(LEAVER, KEEPER, "sasl:app")
+        self.set_role(LEAVER, KEEPER, PARTNER, "sasl:app")
+        self._edited = self.set_acl(LEAVER, KEEPER, PARTNER, "sasl:app")
 
     def _toml(self, place, auth=""):
         ports, pki = self._ports[place], self._pki
-        tls = f'certificate = "{pki}/member-1.crt"\nprivate_key = "{pki}/member-1.key"\nclient_ca = "{pki}/ca.crt"'
+        tls = f'certificate = "{pki}/member-1.crt"\nprivate_key = "{pki}/member-1.key"\nclient_ca = "{pki}/cas.crt"'
         tls += '\nclient_auth = "want"'
         return f"""
             [auth]\n{auth}
@@ -97,7 +102,8 @@ class Site:
         scheme, _, name = identity.partition(":")
         tls = ssl.create_default_context(cafile=self._pki / "ca.crt")
         if scheme == "x509":
-            tls.load_cert_chain(*(self._pki / f"{name.removeprefix('CN=')}.{kind}" for kind in ("crt", "key")))
+            pki = self._other_pki if identity == PARTNER else self._pki
+            tls.load_cert_chain(*(pki / f"{name.removeprefix('CN=')}.{kind}" for kind in ("crt", "key")))
             return Login(tls)
         if scheme == "operator":  # which alone does not meet auth.require
             return Login(self.login("x509:CN=guest").tls, scheme, self.token_path.read_text().strip())
@@ -128,6 +134,10 @@ class Site:
 
     def certs(self, *arguments):
         assert not main(["certs", str(self._pki), *arguments])
+
+    def trust(self, is_partner_trusted):
+        folders = [self._pki, self._other_pki] if is_partner_trusted else [self._pki]
+        (self._pki / "cas.crt").write_text("".join((each / "ca.crt").read_text() for each in folders))
 
     def remove(self, text):
         """Take a setting out of the configuration files."""
@@ -212,6 +222,7 @@ WITHDRAWALS = {
     ),
     "removed-sasl-superuser": Withdrawal("sasl:ops", "sasl:app", lambda site: site.remove('ops = "pw"'), "file"),
     "replaced-token": Withdrawal("operator", ROOT, lambda site: site.token_path.write_text("n" * 32), "file"),
+    "removed-ca": Withdrawal(PARTNER, KEEPER, lambda site: site.trust(is_partner_trusted=False), "file"),
     "revoked-key": Withdrawal(LEAVER, KEEPER, lambda site: site.certs("--revoke", "leaver"), "file"),
 }
 

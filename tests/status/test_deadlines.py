@@ -149,10 +149,10 @@ def test_the_list_of_a_replaced_ca_warns_of_nothing_whether_it_stays_or_goes(tmp
     server.connect(pair("app", old), old)
     assert server.due()
     server.trust(CA)
-    for content in crl(old, -1), crl(CA, 300):
+    for content, of_new_ca in (crl(old, -1), ["missing_revocation_list"]), (crl(CA, 300), []):
         file.write_bytes(content)
         assert server.due() == []
-        assert not any(each.value for each in server.expiry.revocation_metrics(server.revocations))
+        assert [each.name for each in server.expiry.revocation_metrics(server.revocations) if each.value] == of_new_ca
 
 
 def test_status_warns_without_an_admin_listener_too():

@@ -31,7 +31,7 @@ from znoded.net.tls.key_stores import (
     load_keys,
     pem_certificates,
 )
-from znoded.net.tls.revocation import RevocationList, read_lists
+from znoded.net.tls.revocation import RevocationList, cas_without_list, is_ca, read_lists
 
 _ROLES = {AS_SERVER: "server authentication", AS_CLIENT: "client authentication"}
 
@@ -109,10 +109,13 @@ def _faults(settings: TlsSettings, roles: Sequence[x509.ObjectIdentifier]) -> It
         trusted = settings.read_trusted()
         if trusted and all(map(_why_not_valid, trusted)):
             yield f"{settings.ca} {_why_not_valid(trusted[0])}, so every certificate will be refused"
-        elif trusted and not any(map(_is_ca, trusted)):
+        elif trusted and not any(map(is_ca, trusted)):
             yield f"{settings.ca} has no CA, so only the very certificates in it will be accepted"
         if settings.crl and not all(each.is_current for each in read_lists(settings.crl)):
             yield f"{settings.crl} has an outdated revocation list; without a current one, its CA is refused"
+        if settings.crl and not settings.crl_distribution_points:
+            for name in cas_without_list(trusted, read_lists(settings.crl)):
+                yield f"{settings.crl} has no revocation list of the trusted CA {name}; its revoked keys may pass"
 
 
 def _revocation_faults(settings: TlsSettings, lists: Callable[[], list[RevocationList]]) -> Iterator[str]:
@@ -140,12 +143,6 @@ def _chains(settings: TlsSettings, role: x509.ObjectIdentifier) -> list[Sequence
 
 def _pem(path: str) -> list[x509.Certificate]:
     return list(pem_certificates(read_pem_or_der(path)))
-
-
-def _is_ca(certificate: x509.Certificate) -> bool:
-    values = (extension.value for extension in certificate.extensions)
-    is_marked = any(isinstance(each, x509.BasicConstraints) and each.ca for each in values)
-    return is_marked or certificate.subject == certificate.issuer
 
 
 def _why_not_valid(certificate: x509.Certificate) -> str:

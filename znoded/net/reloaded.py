@@ -45,6 +45,8 @@ class Reloaded(Generic[Value]):
         self._clock = clock
         self._loaded: list[Stamp] | None = self._stamps()
         self._reported: list[Stamp] | None = None
+        #: Whether the last reload found the files unusable.
+        self.has_failed = False
         try:
             self._value = load()
         except ValueError:
@@ -63,6 +65,7 @@ class Reloaded(Generic[Value]):
 
     def _reload_if_changed(self) -> None:
         stamps = self._stamps()  # before the files are read: the next check sees a change made meanwhile
+        self.has_failed = False
         if stamps == self._loaded and not self._is_outdated(self._value):
             return
         try:
@@ -70,7 +73,7 @@ class Reloaded(Generic[Value]):
         except ValueError as error:
             if stamps != self._reported:
                 log.error("cannot reload: {error}; the previous content stays in force", error=error)
-            self._reported = stamps
+            self._reported, self.has_failed = stamps, True
         else:
             self._loaded = stamps
             log.info("reloaded {subject}", subject=self._subject)

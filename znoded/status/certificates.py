@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -23,6 +24,7 @@ from znoded.net.listen import endpoint_tls
 from znoded.net.tls.deadlines import NOTICE_S, Deadline, deadline, is_znoded_ca
 from znoded.net.tls.distinguished_name import quoted_subject
 from znoded.net.tls.key_stores import Password, has_signed, is_binary_store, load_keys, load_trusted, pem_certificates
+from znoded.net.tls.revocation import cas_without_list
 from znoded.net.tls.shared_lists import Revocations
 from znoded.status.clients import Clients
 
@@ -40,6 +42,11 @@ class CertificateExpiry:
         self._trusted: dict[str, list[x509.Certificate]] = {}
         self._own: dict[str, list[x509.Certificate]] = {}
         self._list_files = {table.crl for table in config.all_tls_tables}
+        self._ca_and_list_files = {
+            (table.trusted, table.crl)
+            for table in config.all_tls_tables
+            if table.trusted and table.crl and table.asks_for != "none" and not table.crl_distribution_points
+        }
 
     def metrics(self) -> Iterator[Metric]:
         """One for each file. A file that cannot be read keeps its last value: its old certificates stay in use."""
@@ -76,6 +83,15 @@ class CertificateExpiry:
             yield gauge("unstored_revocation_lists", unstored_count, "lists", "In force, but in no file", PARENT)
         for name, count in counts.most_common(MAX_REPORTED_CAS):
             yield gauge("certificate_revocations", count, "certificates", "Entries in a CA's lists", PARENT, key=name)
+        for name in sorted(set(self._cas_without_list(revocations)))[:MAX_REPORTED_CAS]:
+            key = re.sub(rb"[^A-Za-z0-9]", lambda byte: b"_%02x" % ord(byte[0]), name.encode()).decode()  # for `mntr`
+            yield gauge("missing_revocation_list", 1, "lists", "A trusted CA has no list in `crl`", PARENT, key=key)
+
+    def _cas_without_list(self, revocations: Revocations) -> Iterator[str]:
+        in_force, stored = revocations.by_file(), revocations.stored()
+        for ca_file, list_file in self._ca_and_list_files:
+            lists = [each for each in in_force.get(list_file, ()) if each in stored]
+            yield from cas_without_list(self._trusted.get(ca_file, ()), lists)
 
     def deadlines(self, revocations: Revocations) -> list[Deadline]:
         """The most urgent of this process' clients, and of the CAs and lists in use."""

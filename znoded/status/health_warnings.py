@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from operator import methodcaller
 from typing import Any, NamedTuple
+from urllib.parse import unquote
 
 from rich.filesize import decimal
 
@@ -23,6 +24,7 @@ CERTIFICATE_LEFT_S = 14 * DAY_S
 BACKUP_MIN_S, BACKUP_MAX_S = 10, 3_600
 _EXPIRY = "_certificate_expiry_timestamp_seconds"
 _REVOKED = "_certificate_revocations"
+_NO_LIST = "_missing_revocation_list"
 
 
 class HealthWarning(NamedTuple):
@@ -72,7 +74,7 @@ def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[Heal
     messages = {
         "backup": [*_scheduled_backups(servers), *_requested_backups(servers, now_s)],
         "certificate": [message for each in servers for message in _certificates(each, now_s)],
-        "revocation": _revocations(servers),
+        "revocation": [*_revocations(servers), *_missing_lists(servers)],
         "disk": [message for each in servers for message in _disk(each)],
         "memory": _memory(newest, servers),
         "keyspace": _keyspace(newest),
@@ -138,6 +140,14 @@ def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
                 f"{each.name} will accept revoked keys after a restart, since their list has left its file; "
                 "ca.crl must have the newest list of each trusted CA, one after the other"
             )
+
+
+def _missing_lists(servers: Sequence[ServerMetrics]) -> Iterator[str]:
+    """Name each trusted CA that a `crl` has no list of. Its key is the subject, percent-encoded with `_` for `%`."""
+    for key in sorted({key for each in servers for key in each.values if key.endswith(_NO_LIST)}):
+        subject = "".join(filter(str.isprintable, unquote(key.removesuffix(_NO_LIST).replace("_", "%"))))
+        names = ", ".join(each.name for each in servers if key in each.values)
+        yield f"at {names}, the crl file has no revocation list of the trusted CA {subject}; its revoked keys may pass"
 
 
 def _disk(server: ServerMetrics) -> Iterator[str]:

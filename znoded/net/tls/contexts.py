@@ -6,7 +6,9 @@ in one of its three steps: protocols and ciphers, the own identity, the trusted 
 
 from __future__ import annotations
 
+import hashlib
 import os
+import re
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -39,6 +41,7 @@ from znoded.net.tls.key_stores import (
     pem_certificates,
     with_password,
 )
+from znoded.net.tls.removed_cas import RemovedCas
 from znoded.net.tls.revocation import DistributionPoints, read_lists
 from znoded.net.tls.trust import TlsConnection, Trust
 
@@ -53,6 +56,8 @@ NO_RENEGOTIATION_ALERT = 100
 VERSIONS = {"TLSv1.2": SSL.TLS1_2_VERSION, "TLSv1.3": SSL.TLS1_3_VERSION}
 #: By `client_auth`. Whoever dials always verifies.
 VERIFY_MODES = {"need": SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, "want": SSL.VERIFY_PEER}
+#: The last line of a PEM file that ends inside a BEGIN line, or in unwritten space. OpenSSL takes it for a comment.
+_CUT_OFF = re.compile(rb"-{1,5}|-----B.*|.*\0")
 
 Loaded = TypeVar("Loaded")
 
@@ -110,21 +115,31 @@ class Contexts(NamedTuple):
 
 @implementer(IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator)
 class ReloadingContext:
-    """Makes the TLS side of each connection from the current files. Open connections keep what they were made with."""
+    """Makes the TLS side of each connection from the current files."""
 
     def __init__(self, settings: TlsSettings, clock: Callable[[], float] = time.monotonic) -> None:
         """`clock` gives seconds that never go back. Raises TlsFilesError if the files are unusable now."""
         self._asks_clients = settings.client_auth in VERIFY_MODES
         load = partial(make_contexts, settings, DistributionPoints())
         self._contexts = Reloaded(settings.paths, load, clock, Contexts.is_outdated)
+        self._ca_file = RemovedCas(settings.ca, self._if_usable, clock) if settings.ca else None
+
+    def _if_usable(self) -> SSL.Context | None:
+        contexts = self._contexts.current()
+        return None if self._contexts.has_failed else contexts.server
+
+    def _new_connection(self, context: SSL.Context) -> TlsConnection:
+        connection = TlsConnection(context, None)
+        connection.ca_file = self._ca_file
+        return connection
 
     def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """The side that dials."""
-        return TlsConnection(self._contexts.current().client, None)
+        return self._new_connection(self._contexts.current().client)
 
     def serverConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """The side that accepts."""
-        connection = TlsConnection(self._contexts.current().server, None)
+        connection = self._new_connection(self._contexts.current().server)
         if not self._asks_clients:
             connection.set_verify(SSL.VERIFY_NONE)
         return connection
@@ -226,6 +241,7 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
         return
     store = context.get_cert_store()
     assert store is not None
+    digest = _digest_if_whole(settings.ca)
     certificates = settings.read_trusted()
     if is_binary_store(settings.ca):
         try:
@@ -237,10 +253,19 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
     else:
         _load(context.load_verify_locations, settings.ca, "the CA certificates to trust")
         context.load_client_ca(os.fsencode(settings.ca))
+    if digest != _digest_if_whole(settings.ca):  # it changed while it was loaded
+        digest = None
     lists = read_lists(settings.crl) if settings.crl else []
-    trust = Trust(store, certificates, lists, points if settings.crl_distribution_points else None)
+    trust = Trust(store, certificates, lists, points if settings.crl_distribution_points else None, digest)
     context.set_app_data(trust)
     context.set_verify(VERIFY_MODES.get(settings.client_auth, SSL.VERIFY_PEER), trust.verify)
+
+
+def _digest_if_whole(path: str) -> bytes | None:
+    """Hash a CA file; None if it is cut off in a way that would not fail its loading."""
+    content = _load(read_pem_or_der, path, "the CA certificates to trust")
+    is_cut_off = not is_binary_store(path) and _CUT_OFF.fullmatch(content.rpartition(b"\n")[2])
+    return None if is_cut_off else hashlib.sha256(content).digest()
 
 
 def _load(load: Callable[[str], Loaded], path: str, expected: str) -> Loaded:

@@ -10,8 +10,8 @@ import http.client
 import re
 import threading
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import closing
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from twisted.logger import Logger
 
 from znoded.input_files import read_pem_or_der
+from znoded.net.tls.distinguished_name import quoted_subject
 from znoded.net.tls.key_stores import TlsFilesError
 
 #: `znoded certs --revoke` writes it, and a server looks for it beside each CA file.
@@ -209,6 +210,20 @@ def why_refused(certificate: x509.Certificate, issuer: x509.Certificate, lists: 
     return (
         "" if any(each.is_current for each in covering) else "cannot be checked: its CA's revocation list has expired"
     )
+
+
+def is_ca(certificate: x509.Certificate) -> bool:
+    """Whether it is marked as a CA, or has signed itself."""
+    constraints = _extension(certificate, x509.BasicConstraints)
+    return bool(constraints and constraints.ca) or certificate.subject == certificate.issuer
+
+
+def cas_without_list(trusted: Iterable[x509.Certificate], lists: Sequence[RevocationList]) -> Iterator[str]:
+    """The quoted subjects of the CAs that have signed none of these lists."""
+    for ca in trusted:
+        with suppress(ValueError):  # a malformed name
+            if is_ca(ca) and not any(each.is_of(ca) for each in lists):
+                yield quoted_subject(ca)
 
 
 def _points(certificate: x509.Certificate) -> Iterator[x509.GeneralName]:

@@ -7,12 +7,13 @@ it, which `Trust` checks.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from typing import Any, Protocol, cast
+from weakref import WeakSet
 
-from OpenSSL import crypto
+from OpenSSL import SSL, crypto
 
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reloaded import Reloaded
@@ -23,6 +24,17 @@ from znoded.net.tls.revocation import DistributionPoints, RevocationList, read_l
 class OpenConnection(Protocol):
     def close_if_revoked(self) -> None:
         """Check the other end's certificate again."""
+
+    def check_ca_soon(self, changed: Container[object]) -> None:
+        """Close if its CA file is one of these, and no longer has the CA of the other end."""
+
+
+class CaFile(Protocol):
+    """What connections use of `RemovedCas`."""
+
+    def poll(self) -> bool: ...
+
+    def shuts_out(self, connection: SSL.Connection, is_between_servers: bool) -> bool: ...
 
 
 def revocations_of(reactor: Reactor) -> Revocations:
@@ -52,10 +64,11 @@ class _ListFile:
 
 
 class Revocations:
-    """The lists of all TLS tables, and the connections that they apply to."""
+    """The lists and CA files of all TLS tables, and the connections that they apply to."""
 
     def __init__(self) -> None:
         self.connections: set[OpenConnection] = set()
+        self.ca_files: WeakSet[CaFile] = WeakSet()
         self.clients = ClientChains()
         self._files: dict[str, _ListFile] = {}
         self._points: DistributionPoints | None = None
@@ -90,12 +103,15 @@ class Revocations:
         return next((shown for issuer, shown in links if self._is_revoked(shown, issuer, lists)), None)
 
     def close_revoked(self) -> None:
-        """Check the open connections if there is a new list."""
+        """Check the open connections if there is a new list or a new CA file."""
         lists = self._in_files() + self.downloaded()
         before, self._enforced = self._enforced, {each.signature for each in lists}
         if self._enforced - before:
             for connection in list(self.connections):
                 connection.close_if_revoked()
+        if changed := {file for file in self.ca_files if file.poll()}:
+            for connection in list(self.connections):
+                connection.check_ca_soon(changed)
 
     def _in_files(self) -> list[RevocationList]:
         return [each for file in self._files.values() for each in file.current()]

@@ -7,7 +7,7 @@ After the handshake a connection is read and written as a plain one is. The poll
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Any, cast
 
 from OpenSSL import SSL
@@ -133,6 +133,8 @@ class TlsTransport(ProtocolWrapper):
             self._fail(error.with_traceback(None))
             return b""
         self._has_shaken_hands = True
+        if self._close_if_untrusted():  # it was verified with the CAs of the time when it connected
+            return b""
         if self.factory.has_clients and (chain := self._connection.chain):
             self.factory.revocations.clients.add(self, _host(self.transport), chain, time.time())
         self._read_with(records.decrypt)
@@ -197,6 +199,17 @@ class TlsTransport(ProtocolWrapper):
         if why := self._connection.why_revoked():
             self.factory.complain(self.transport, why)
             self.abortConnection()
+
+    def check_ca_soon(self, changed: Container[object]) -> None:
+        """Verify the other end again if its CA file has changed. That is costly, so it waits for its turn."""
+        if self._has_shaken_hands and self._connection.ca_file in changed:
+            self.factory.scheduler.run(self._close_if_untrusted, "removed CAs")
+
+    def _close_if_untrusted(self) -> bool:
+        if why := "" if self.disconnecting else self._connection.why_untrusted(not self.factory.has_clients):
+            self.factory.complain(self.transport, why)
+            self.abortConnection()
+        return bool(why)
 
     def _stopped(self, error: Exception) -> None:
         if isinstance(error, SSL.ZeroReturnError):
@@ -352,6 +365,8 @@ class TlsFactory(WrappingFactory):
             connection = self._context.serverConnectionForTLS(None)
             connection.set_accept_state()
         connection.revocations = self.revocations
+        if connection.ca_file:
+            self.revocations.ca_files.add(connection.ca_file)
         return connection
 
     def complain(self, transport: Any, why: str) -> None:

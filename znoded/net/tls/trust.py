@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
@@ -13,7 +14,7 @@ from OpenSSL._util import lib
 
 from znoded.net.tls.distinguished_name import quoted_subject, subject_of
 from znoded.net.tls.revocation import DistributionPoints, RevocationList, why_refused
-from znoded.net.tls.shared_lists import Revocations
+from znoded.net.tls.shared_lists import CaFile, Revocations
 
 MALFORMED = "its certificate is malformed"
 UNTRUSTED = "is not signed by a trusted CA"
@@ -22,6 +23,8 @@ VERIFY_ERRORS = {9: "is not valid yet", 10: "has expired", 26: "is not made for 
 VERIFY_ERRORS |= dict.fromkeys((2, 7, 18, 19, 20, 21), UNTRUSTED)
 #: A wrong signature and an unknown self-signed certificate. OpenSSL tries only one trusted certificate of each name.
 NAMESAKE_ERRORS = (7, 18)
+#: OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which pyOpenSSL has no name.
+NO_CHECK_TIME = 0x200000
 
 
 class TlsConnection(SSL.Connection):
@@ -39,18 +42,22 @@ class TlsConnection(SSL.Connection):
     chain: Sequence[crypto.X509] = ()
     #: Those of the whole process.
     revocations: Revocations | None = None
+    #: The file that the other end was verified with.
+    ca_file: CaFile | None = None
+
+    def why_untrusted(self, is_between_servers: bool) -> str:
+        """Name the other end's certificate if its CA was removed after it was verified; else return nothing."""
+        is_shut_out = self.chain and self.ca_file and self.ca_file.shuts_out(self, is_between_servers)
+        return _refusal(self.chain[0], "is signed by a CA that is no longer trusted") if is_shut_out else ""
 
     def why_revoked(self) -> str:
         """Name the certificate of the other end that a list of any port revokes; empty if there is none."""
         revoked = self.revocations.revoked_in(self.chain) if self.revocations else None
-        try:
-            return _refusal(revoked, "is revoked") if revoked else ""
-        except Exception:  # as in `Trust.verify`
-            return MALFORMED
+        return _refusal(revoked, "is revoked") if revoked else ""
 
 
 class Trust:
-    """`store` is OpenSSL's, and holds the `trusted` certificates."""
+    """`store` is OpenSSL's, and holds the `trusted` certificates. `file_digest` is None if their file is cut off."""
 
     def __init__(
         self,
@@ -58,11 +65,14 @@ class Trust:
         trusted: Sequence[Certificate],
         lists: list[RevocationList],
         points: DistributionPoints | None,
+        file_digest: bytes | None,
     ) -> None:
+        self.file_digest = file_digest
         self._store = _with_partial_chains(store)
         subjects = {certificate: subject_of(certificate.tbs_certificate_bytes) for certificate in trusted}
         counts = Counter(subjects.values())
-        self._namesakes = [_store_of(certificate) for certificate, name in subjects.items() if counts[name] > 1]
+        self._namesake_cas = [certificate for certificate, name in subjects.items() if counts[name] > 1]
+        self._namesakes = [_store_of(certificate) for certificate in self._namesake_cas]
         self._trusted = trusted
         self._lists = lists
         self._points = points
@@ -82,6 +92,18 @@ class Trust:
             return bool(chain) and not self._why_revoked(chain)
         except Exception:  # malformed, as in `verify`
             return False
+
+    def has_ca_of(self, own: crypto.X509, others: Sequence[crypto.X509]) -> bool:
+        """Whether a certificate leads to a trusted CA, whatever the date: an expiry ends no open connection."""
+        chain, _ = _verified_chain([self._store, *self._timeless_stores], own, others)
+        return bool(chain)
+
+    @cached_property
+    def _timeless_stores(self) -> list[crypto.X509Store]:
+        stores = [_store_of(*self._trusted), *map(_store_of, self._namesake_cas)]
+        for store in stores:
+            store.set_flags(NO_CHECK_TIME)
+        return stores
 
     def _step(self, connection: TlsConnection, shown: crypto.X509, error: int, depth: int, is_valid: bool) -> str:
         if is_valid:
@@ -142,9 +164,10 @@ def _meaning(error: int) -> str:
     return VERIFY_ERRORS.get(error, f"is not valid (OpenSSL verify error {error})")
 
 
-def _store_of(certificate: Certificate) -> crypto.X509Store:
+def _store_of(*certificates: Certificate) -> crypto.X509Store:
     store = _with_partial_chains(crypto.X509Store())
-    store.add_cert(crypto.X509.from_cryptography(certificate))
+    for certificate in certificates:
+        store.add_cert(crypto.X509.from_cryptography(certificate))
     return store
 
 
@@ -155,4 +178,7 @@ def _with_partial_chains(store: crypto.X509Store) -> crypto.X509Store:
 
 
 def _refusal(shown: crypto.X509, why: str) -> str:
-    return f"the certificate of {quoted_subject(shown.to_cryptography())} {why}"
+    try:
+        return f"the certificate of {quoted_subject(shown.to_cryptography())} {why}"
+    except Exception:  # as in `Trust.verify`
+        return MALFORMED
