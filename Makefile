@@ -186,7 +186,7 @@ fencing: $(VENV)/installed-test ## test fencing tokens and locks under pauses, k
 	$(BIN)/python -m tests.simulation.locks $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.fencing --seeds $(FIRST_SEED) $(SEEDS) --rounds $(ROUNDS)
 
-mutants: $(VENV)/installed-test ## mutation testing: remove each safety check from a copy of the source; a test must fail
+mutants: $(VENV)/installed-interop ## mutation testing: remove each safety check from a copy of the source; a test must fail
 	$(BIN)/python -m tests.mutants
 
 consumers: $(VENV)/installed-test ## test SolrCloud, ClickHouse, Spark, Zuul and tooz through failovers; needs Debian, Java and micromamba

@@ -24,4 +24,11 @@ MUTANTS = [
         "bool(sasl_identities(user_password, self.auth))",
     ),
 ]
+REMOVED_CAS = [
+    Mutant("removed-ca-keeps-its-connections", "shared_lists.py", "connection.check_ca_soon(changed)", "pass"),
+    Mutant("slow-handshake-outlives-its-ca", "transport.py", "if self._close_if_untrusted():", "if False:"),
+    Mutant("growing-ca-file-closes-connections", "removed_cas.py", ">= SETTLE_S", ">= 0"),
+    Mutant("cut-off-ca-file-closes-connections", "contexts.py", "None if is_cut_off else ", ""),
+    Mutant("wrong-ca-file-costs-the-quorum", "removed_cas.py", "if is_between_servers else", "if False else"),
+]
 TESTS = ["tests/access/test_logins.py", "tests/access/test_sasl.py", "tests/access/test_operator.py"]

@@ -18,4 +18,15 @@ MUTANTS = [
     ),
     Mutant("rounded-float-is-a-token", "tokens.py", " and token <= _EXACT_FLOAT_MAX", ""),
 ]
+#: Their tests need MariaDB.
+SNAPSHOTS = [
+    Mutant("second-check-misses-its-holders-write", "dialects.py", "|= not note.read_first", "|= False"),
+    Mutant(
+        "read-between-checks-goes-unnoticed",
+        "transaction_state.py",
+        " and now.reads == self.reads + _OWN_STATEMENTS",
+        "",
+    ),
+    Mutant("snapshot-of-a-trigger-goes-unnoticed", "dialects.py", "counts.nested != at_start.nested", "False"),
+]
 TESTS = ["tests/fencing/test_in_process.py", "tests/fencing/test_sql.py", "tests/fencing/test_tokens.py"]

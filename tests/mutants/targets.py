@@ -156,7 +156,9 @@ TARGETS += [
     Target("znoded/recipes", recipes.MUTANTS, recipes.TESTS),
     Target("znoded/client", client.MUTANTS, client.TESTS),
     Target("znoded/fencing", fencing.MUTANTS, fencing.TESTS),
+    Target("znoded/fencing", fencing.SNAPSHOTS, ["tests/fencing/test_snapshots.py"]),
     Target("znoded/access", access.MUTANTS, access.TESTS),
+    Target("znoded/net/tls", access.REMOVED_CAS, ["tests/net/tls/test_removed_cas.py"]),
     Target("znoded/cli", cli.MUTANTS, cli.TESTS),
     Target("znoded/migrate", migrate.MUTANTS, migrate.TESTS),
 ]
