@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from znoded.proxy import copy
 from znoded.tree import cost, create, delete, large_znodes, set_data
+from znoded.tree.commands import ATTACH, HEAD
 from znoded.zab_raft.replica.loop import throttle
 
 if TYPE_CHECKING:
@@ -25,4 +26,9 @@ def window_laws(simulation: Simulation) -> list[tuple[Any, str, Any]]:
         return []
     all_are_large = [(module, "LARGE_BYTES", 0) for module in (copy, cost, create, delete, large_znodes, set_data)]
     one_at_a_time = [(throttle, name, 1) for name in ("WINDOW_COST_BYTES", "UNQUEUED_COST_BYTES")]
-    return [(cost, "SMALL_BYTES", 0), *one_at_a_time, *all_are_large]
+    return [(cost, "SMALL_BYTES", 0), (cost.CommandCosts, "are_light", _are_attaches), *one_at_a_time, *all_are_large]
+
+
+def _are_attaches(_costs: cost.CommandCosts, commands: list[bytes]) -> bool:
+    """Keeps attaches light: they have a fixed, small size, so no real load makes one wait for the window."""
+    return all(HEAD.unpack_from(command)[4] == ATTACH for command in commands)
