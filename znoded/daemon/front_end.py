@@ -152,7 +152,7 @@ class FrontEnd(Generic[BackendT]):
         # Timers
         self.alarms = Alarms(reactor, backend, self.tree)
         self.leader_monitor = LeaderMonitor(state, availability, backend, leases, uplink.disk_slack_ms)
-        self._housekeeping = Housekeeping(state, availability, limiter, backend, reactor)
+        self._housekeeping = Housekeeping(state, availability, limiter, pipeline.receipts, backend, reactor)
         self._session_clock = SessionClock(state, availability, backend, leases, reactor, uplink.has_unapplied)
         self._ticking = Periodic(reactor, self._tick)
         self._register_metrics()

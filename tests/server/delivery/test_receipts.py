@@ -3,18 +3,21 @@
 import pytest
 
 from tests.jute.factory import i4, i8, request, string, strings
-from tests.server.harness import House, create, ping
+from tests.server.harness import House, create, ping, set_data
 from znoded.feature_level import Level
 from znoded.jute.ops import Op
+from znoded.net.reactor.interface import wall_ms
 
 
 class Scene:
-    def __init__(self, events=1):
-        self.house = House()
+    watched = b"/"
+
+    def __init__(self, events=1, **keys):
+        self.house = House(**keys)
         self.now_ms = self.house.member.state.monotonic_ms()
         self.house.member.state.monotonic_ms = lambda: self.now_ms
-        self.listener, self.writer = self.house.client(timeout_ms=9000), self.house.client()
-        self.listener.send(request(1, Op.ADD_WATCH, string(b"/"), i4(1)))
+        self.listener, self.writer = self.house.client(timeout_ms=9000), self.house.client(40_000)
+        self.listener.send(request(1, Op.ADD_WATCH, string(self.watched), i4(1)))
         self.seen_zxid = self.house.member.state.zxid
         self.write(*(b"/%d" % number for number in range(events)))
 
@@ -35,7 +38,7 @@ class Scene:
         again = self.house.connect()
         again.resume(self.listener.session_id, self.listener.password)
         again.established()
-        again.send(request(2, Op.SET_WATCHES2, i8(self.seen_zxid), *[strings()] * 4, strings(b"/")))
+        again.send(request(2, Op.SET_WATCHES2, i8(self.seen_zxid), *[strings()] * 4, strings(self.watched)))
         return len(again.replies()) - 1
 
 
@@ -83,3 +86,62 @@ def test_an_idle_listener_causes_no_writes():
     zxid = scene.house.member.state.zxid
     scene.pings(50)
     assert scene.house.member.state.zxid == zxid
+
+
+class QuietScene(Scene):
+    """The listener watches /quiet, and has received all its frames. Others write to /busy."""
+
+    watched = b"/quiet"
+
+    def __init__(self, monkeypatch, keys=None):
+        super().__init__(events=0, **keys or {"history.retention_ms": 1000})
+        wall_offset_ms = wall_ms() - self.now_ms
+        monkeypatch.setattr("time.time_ns", lambda: (wall_offset_ms + self.now_ms) * 1_000_000)
+        monkeypatch.setattr("time.time", lambda: (wall_offset_ms + self.now_ms) / 1000)
+        self.write(b"/busy", b"/quiet")
+        self.pings(5)
+
+    def run(self, steps, value=b""):
+        """Each step takes 200 ms, and has a write if there is a value. The listener does not ping."""
+        for _ in range(steps):
+            self.writer.send(set_data(1, b"/busy", value) if value else ping())
+            self.now_ms += 200
+            self.house.clock.advance(0.2)
+            if self.house.replica.collected:
+                self.house.replica.commit()
+
+
+@pytest.mark.parametrize("keys", [{"history.retention_ms": 1000}, {"history.bytes": 1 << 20}], ids=str)
+def test_a_quiet_listener_catches_up_from_the_history_that_has_dropped_its_last_event(monkeypatch, keys):
+    scene = QuietScene(monkeypatch, keys)
+    last_event_zxid = scene.house.member.state.zxid
+    scene.run(20, bytes(100_000))
+    assert scene.house.member.tree.history.oldest > last_event_zxid
+    scene.write(b"/quiet/a")
+    assert scene.replayed() == 1  # events derived from the state would name the parent too
+
+
+def test_renewals_end_with_the_last_change(monkeypatch):
+    scene = QuietScene(monkeypatch)
+    scene.run(1, b"x")
+    scene.run(2)
+    zxid = scene.house.member.state.zxid
+    scene.run(20)
+    assert scene.house.member.state.zxid == zxid
+
+
+@pytest.mark.parametrize("case", ["no ping", "one ping", "blocked", "closing", "crst"])
+def test_no_renewal_passes_an_event_that_may_not_have_arrived(monkeypatch, case):
+    scene = QuietScene(monkeypatch)
+    connection, zxid = scene.listener.connection, scene.house.member.state.zxid
+    paths = [b"/quiet/%d" % number for number in range(connection.stats.packets_sent)]
+    if case == "blocked":
+        scene.listener.transport.block()
+    elif case == "closing":
+        connection.finish()
+    elif case == "crst":
+        connection.stats.reset()
+    scene.write(*paths)
+    scene.pings(case in ("one ping", "blocked"))
+    scene.run(5, b"x")
+    assert scene.house.member.tree.receipts[connection.session_id] <= zxid

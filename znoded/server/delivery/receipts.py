@@ -7,11 +7,15 @@ pings that long after an event was sent has read past the event, unless it reads
 - Time: the read timeout has passed here, with a margin for the delay of the network.
 - Count: so many pings came that it has passed at the client too. Pings that were held up on the way prove no more.
 - Backlog: the time starts when a slow client would have read all frames sent so far, and nothing is queued here.
+
+A client that has received all its frames has missed nothing, however far the tree has moved on. Its receipt is renewed
+before the history drops that zxid, or a reconnect could not be served from the history.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from znoded.feature_level import Level
@@ -31,6 +35,11 @@ MIN_MARGIN_MS = 500
 MAX_MARKS = 64
 #: The receipts of all connections are collected for this long and become one command.
 BATCH_S = 0.1
+MAX_BATCH_RECEIPTS = 4096
+#: Receipts are renewed each time that the history has moved by this share of its retention or of its size limit.
+RENEWAL_SHARE = 1 / 8
+#: Or by so many bytes: the client may reconnect to a proxy, whose history is smaller.
+MAX_RENEWAL_BYTES = 4 << 20
 
 
 class Mark(NamedTuple):
@@ -85,17 +94,31 @@ class Listener:
             marks.append(Mark(sent_zxid, due_ms, self._pings + pings_in_read_timeout(timeout_ms)))
         return received
 
+    def has_received_all(self, frames: int) -> bool:
+        """Whether pings have proved the arrival of all `frames` that were made so far, apart from their own answers."""
+        return self._is_marked and not self._marks and frames + self.extra_frames == self._frames
+
 
 class Receipts:
     """Proposes the receipts of one member's connections, so that every member knows them."""
 
-    def __init__(self, state: StateView, availability: Availability, backend: Backend, reactor: Reactor) -> None:
+    def __init__(
+        self,
+        state: StateView,
+        connections: Iterable[ClientConnection],
+        availability: Availability,
+        backend: Backend,
+        reactor: Reactor,
+    ) -> None:
         self._state = state
         self._tree = state.tree
+        self._connections = connections
         self._availability = availability
         self._backend = backend
         self._reactor = reactor
         self._collected: dict[int, int] = {}
+        self._renewed_ms = state.monotonic_ms()
+        self._renewed_bytes = 0
 
     def pinged(self, connection: ClientConnection, listener: Listener) -> None:
         """A ping of this connection is about to be answered."""
@@ -104,13 +127,37 @@ class Receipts:
             return
         sent_zxid = None if connection.is_blocked or self._tree.migration is not None else self._tree.zxid
         now_ms = self._state.monotonic_ms()
-        if zxid := listener.pinged(now_ms, live.timeout_ms, connection.stats.packets_sent, sent_zxid):
+        if zxid := listener.pinged(now_ms, live.timeout_ms, connection.stats.packets_ever_sent, sent_zxid):
             if not self._collected:
                 self._reactor.callLater(BATCH_S, self._propose)
             self._collected[live.session_id] = zxid
 
+    def renew(self) -> None:
+        """Renew the receipts of the quiet listeners, if that is due. Call it several times a second.
+
+        It waits for no ping, since a busy history can be shorter than the time between two. Only a change of a znode
+        outdates a receipt, so an idle cluster writes nothing.
+        """
+        tree, history, now_ms = self._tree, self._tree.history.log, self._state.monotonic_ms()
+        step_ms = tree.options.history_retention_ms * RENEWAL_SHARE
+        step_bytes = min(tree.options.history_bytes * RENEWAL_SHARE, MAX_RENEWAL_BYTES)
+        if now_ms - self._renewed_ms < step_ms and history.packed_bytes - self._renewed_bytes < step_bytes:
+            return
+        self._renewed_ms, self._renewed_bytes = now_ms, history.packed_bytes
+        changed_zxid = history.last_revision
+        for connection in self._connections:
+            if connection.listener is None or connection.has_ended or not connection.owns_session:
+                continue
+            is_outdated = tree.receipts.get(connection.session_id, 0) < changed_zxid
+            if is_outdated and connection.listener.has_received_all(connection.stats.packets_ever_sent):
+                self._collected[connection.session_id] = tree.zxid
+        self._propose()
+
     def _propose(self) -> None:
         """A receipt that the log does not take is dropped: its events are then repeated, not lost."""
-        collected, self._collected = self._collected, {}
+        collected, self._collected = list(self._collected.items()), {}
         if self._availability.serving and self._tree.level >= Level.ONE_ENGINE and self._tree.migration is None:
-            self._backend.propose([receipts_command(wall_ms(), collected)])
+            for start in range(0, len(collected), MAX_BATCH_RECEIPTS):
+                self._backend.propose(
+                    [receipts_command(wall_ms(), dict(collected[start : start + MAX_BATCH_RECEIPTS]))]
+                )

@@ -11,6 +11,7 @@ from znoded.net.reactor.periodic import Periodic
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
+from znoded.server.delivery.receipts import Receipts
 from znoded.server.limiter import Limiter
 from znoded.server.monitors.tree import TreeMonitor
 from znoded.server.state import ServerState
@@ -35,11 +36,18 @@ class Housekeeping:
     """The timers of one member. Each decision becomes a command; the log decides when it takes effect."""
 
     def __init__(
-        self, state: ServerState, availability: Availability, limiter: Limiter, backend: Backend, reactor: Reactor
+        self,
+        state: ServerState,
+        availability: Availability,
+        limiter: Limiter,
+        receipts: Receipts,
+        backend: Backend,
+        reactor: Reactor,
     ) -> None:
         self._state = state
         self._availability = availability
         self._limiter = limiter
+        self._receipts = receipts
         self._backend = backend
         self._reactor = reactor
         self._delays = Delays()
@@ -80,7 +88,7 @@ class Housekeeping:
             self._propose_sweeps(over)
 
     def _sample_ages(self) -> None:
-        """Sample the applied zxid, and expire the history.
+        """Sample the applied zxid, expire the history, and keep the receipts within it.
 
         Every member samples, so that the next leader knows the age of each TTL node without trusting a clock.
         """
@@ -92,6 +100,7 @@ class Housekeeping:
         if self._backend.standalone:
             aged = max(aged, ages.recovered_zxid)
         state.tree.history.expire(max(wall_ms(), state.tree.time_ms), aged)
+        self._receipts.renew()
 
     def _sweep(self) -> None:
         """Begin a round, unless the last one goes on."""

@@ -145,7 +145,8 @@ class Pipeline:
         self.limit_frames(state.limits.frame_bytes)
         self._admit = hooks.admit
         self._is_guarded = hooks.router is not None
-        answers = Answers(state, limiter, backend, Receipts(state, availability, backend, reactor))
+        self.receipts = Receipts(state, state.admission, availability, backend, reactor)
+        answers = Answers(state, limiter, backend, self.receipts)
         self._read_and_watch = answers.read_and_watch
         self._senders = {
             op: self._sender_of(answer, None if op == PING else op) for op, answer in answers.by_op.items()

@@ -99,6 +99,8 @@ class HistoryLog:
         #: When a block and a segment are full.
         self.block_changes = BLOCK_CHANGES
         self.segment_bytes = min(SEGMENT_BYTES, limit_bytes // SEGMENTS_LEAST)
+        #: The size of all blocks so far, also of those that were dropped.
+        self.packed_bytes = 0
         self.reset(0)
 
     def reset(self, oldest: int) -> None:
@@ -134,6 +136,14 @@ class HistoryLog:
         self._newest_block: Block | None = None
         #: By key, of the blocks that `PastRights` has read.
         self.deletion_summaries: dict[bytes, DeletionSummary] = {}
+
+    @property
+    def last_revision(self) -> int:
+        """The revision of the newest change, or `oldest` if none is kept."""
+        if self._newest:
+            return self._newest[-1][0]
+        packed = self._tail or self._stored
+        return packed[-1].last_revision if packed else self.oldest
 
     # ---- recording
 
@@ -223,6 +233,7 @@ class HistoryLog:
         self._unsealed.append(key)
         self._unsealed_bytes += added.size_bytes
         self.size_bytes += added.size_bytes
+        self.packed_bytes += added.size_bytes
         if self._unsealed_bytes >= self.segment_bytes or len(self._unsealed) >= BLOCKS_MOST:
             self._seal()
 
