@@ -145,6 +145,23 @@ def test_time_in_which_the_leader_confirms_no_read_does_not_count(monkeypatch):
     assert client.session_id not in house.member.tree.sessions
 
 
+@pytest.mark.parametrize(("delay_ms", "lives_ms", "ends_ms"), [(500, 4_000, 6_500), (3_000, 12_000, 30_000)])
+def test_confirmations_that_all_come_too_late_for_a_lease_are_outages(monkeypatch, delay_ms, lives_ms, ends_ms):
+    house = Follower(monkeypatch)
+    house.wait(2_100)
+    house.replica.leads, house.member.tree.term = True, house.replica.term
+    client = house.client(4_000)
+    house.stop_confirming()
+    for time_ms in range(0, ends_ms, STEP_MS):
+        assert time_ms > lives_ms or client.session_id in house.member.tree.sessions
+        house.wait(STEP_MS)
+        while house.replica.asked:
+            house.clock.callLater(delay_ms / 1000, house.replica.asked.pop(0), True)
+        if house.replica.collected:
+            house.replica.commit()
+    assert client.session_id not in house.member.tree.sessions
+
+
 @pytest.mark.parametrize(
     "obstacle", [{}, {"stall": "its disk hangs"}, {"writable": False}, {"confirms": None}], ids=str
 )

@@ -1,6 +1,8 @@
 """The leader's session clock, and the expiry of the sessions whose time is up on it.
 
 The clock shows the last time at which the cluster committed and confirmed reads, so it stops during an outage.
+It waits for one report's whole round trip: confirmations that all come late let no client keep its lease either.
+
 An expiry that is in the log cannot be taken back, and all reads wait for it. So when sessions are due, the leader first
 proposes a command that changes nothing, and decides at a later look, when the clock has passed that moment.
 """
@@ -92,7 +94,8 @@ class SessionClock:
         if self._backend.writable and (zxid != self._looked_zxid or not self._has_unapplied()):
             self._committed_ms = now_ms
         self._looked_zxid = zxid
-        self._time_ms = max(before_ms, min(self._committed_ms, now_ms - self._leases.unconfirmed_ms))
+        report_ms = self._leases.timed_report_ms
+        self._time_ms = max(before_ms, min(self._committed_ms, now_ms if report_ms is None else report_ms))
         return self._time_ms - before_ms
 
     def _expire(self, due_ms: int) -> None:

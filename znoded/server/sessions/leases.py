@@ -131,6 +131,8 @@ class Leases:
         #: Each session that was reported and not confirmed, with the first round that confirms it, and when.
         self._unconfirmed: dict[int, tuple[int, int]] = {}
         self._waiting_since_ms: int | None = None
+        #: When the report was sent whose round trip is being timed. The first report after its confirmation is next.
+        self.timed_report_ms: int | None = None
         #: The shortest lease of any connection, and a time before which none lapses. Both may be too low.
         self._shortest_ms = self._first_lapse_ms = _NEVER
 
@@ -196,6 +198,8 @@ class Leases:
         now_ms = self._clock_ms()
         if self._waiting_since_ms is None:
             self._waiting_since_ms = now_ms
+        if self.timed_report_ms is None:
+            self.timed_report_ms = now_ms
         if self._outstanding < MAX_OUTSTANDING:
             self._outstanding += 1
             self._round += 1
@@ -207,6 +211,8 @@ class Leases:
             self.enforce()  # a lease that has lapsed is not renewed: the report may have come after an expiry
             self.confirmed_ms = max(self.confirmed_ms, sent_ms)
             self._waiting_since_ms = None
+            if self.timed_report_ms is not None and sent_ms >= self.timed_report_ms:
+                self.timed_report_ms = None
             self._unconfirmed = {each: report for each, report in self._unconfirmed.items() if report[0] > number}
 
     # ---- connections
