@@ -12,7 +12,7 @@ LAYERS = [
     {"feature_level", "platforms"},
     {"addresses", "atomic_file", "backoff", "certificates", "forks", "input_files", "lock_queue", "login_schemes",
      "multiplex", "tenure", "units", "volume", "word_client"},
-    {"jute", "net", "config", "metrics", "path_index", "fair_queue"},
+    {"jute", "net", "config", "metrics", "path_index", "fair_queue", "write_window"},
     {"tree", "watches", "zab_raft", "process"},
     {"access"},
     {"status"},

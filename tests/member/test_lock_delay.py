@@ -124,7 +124,7 @@ def test_a_delay_ends_while_writes_are_stopped_and_its_command_does_not_pile_up(
     monkeypatch.setattr(house.member.state, "monotonic_ms", lambda: round(house.clock.seconds() * 1000))
     keep_a_lock(house)
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, costs_of(house.member.tree), 1 << 20, 1 << 20)
+    throttle = Throttle(own, flow_of, costs_of(house.member.tree), 1 << 20, 1 << 20, house.clock.seconds)
     throttle.tick(0, is_limited=True)
     monkeypatch.setattr(house.replica, "propose", lambda commands: throttle.add(commands) or True)
     for _ in range(round(2 * DELAY_MS / 1000 / housekeeping.DELAYS_LOOK_S)):

@@ -14,6 +14,13 @@ MUTANTS = [
     Mutant("logins-are-walked", "tree/acl.py", "len(identities) > FEW_IDENTITIES", "False"),
     Mutant("value-under-way-is-free", "tree/cost.py", "written_bytes > SMALL_BYTES", "False"),
 ]
+OVERLOAD = [
+    Mutant("write-window-is-unlimited", "server/limiter.py", "has_storm else window", "has_storm else 1 << 30"),
+    Mutant("write-window-never-shrinks", "write_window.py", "*= 0.5 **", "*= 1 **"),
+    Mutant(
+        "heavy-window-is-fixed", "zab_raft/replica/loop/throttle.py", "min(self._heavy_window", "max(self._heavy_window"
+    ),
+]
 PAGES = [
     Mutant("split-revision-is-cut-short", "admin/changes.py", "(key) < before:", "(key) < page.last_revision:"),
 ]

@@ -52,7 +52,7 @@ class HandReplica:
         self.sync_counts = SyncCounts()
         self.term = 1
         self.writable = True
-        self._index = 0
+        self._index = self.applied_count = 0
         self.collected: list[bytes] = []
         self._drained: list[tuple[int, Deferred[None]]] = []
 
@@ -130,6 +130,7 @@ class HandReplica:
         del self.collected[: len(commands)]
         first_index = self._index + 1
         self._index += len(commands)
+        self.applied_count += len(commands)
         self.application.machine.apply_batch(first_index, commands)
         self._tell_drained()
         self._reactor.advance(0)
@@ -158,6 +159,9 @@ class Transport(StringTransport):
 class House:
     """A member and its clients."""
 
+    #: As on a fast, busy server, so that one commit takes a test's whole batch.
+    has_full_window = True
+
     def __init__(self, **keys: Any) -> None:
         table = {
             "auth": {"super_digest": "super:D/InIHSb7yEEbrWz8b9l71RjZJU="},
@@ -167,6 +171,8 @@ class House:
         assembled = assemble_member(parse(table, keys), self.clock, HandReplica)  # type: ignore[arg-type]
         self.parts, self.member = assembled.server, assembled.server.front_end
         self.replica: HandReplica = self.member.backend  # type: ignore[assignment]
+        if self.has_full_window:
+            self.member.limiter._window._minimum = self.member.config.limits.outstanding
         assembled.start()
         self.replica.commit()
 

@@ -105,7 +105,7 @@ class FrontEnd(Generic[BackendT]):
         has_delays, uplink, router = state.config.batch_delays, role.uplink, hooks.router
 
         # The path of a request
-        self.limiter = limiter = Limiter(state, availability, backend, hooks.quota_allows)
+        self.limiter = limiter = Limiter(state, availability, backend, hooks.quota_allows, reactor.seconds)
         self.expiry_log = expiry_log = ExpiryLog(reactor, backend, self.tree)
         self.handshake = handshake = Handshake(
             state=state,

@@ -53,7 +53,7 @@ class Proposals:
         self._given: dict[bytes, tuple[Kind, bytes]] = {}
         self._given_bytes = 0
         self._window_bytes = min(2 * MIN_WINDOW_BYTES, WINDOW_BYTES)
-        self.size_bytes = 0
+        self.size_bytes = self.applied_count = 0
         self._openings: dict[int, _Opening] = {}
         self._unasked: list[int] = []
         #: The key of each createSession that an upstream has proposed -> the number of the request.
@@ -134,6 +134,7 @@ class Proposals:
             for key in map(_key, commands):
                 if key in given:
                     self._uncount(given.pop(key)[1])
+                    self.applied_count += 1
                 elif key in assigned:
                     self._openings.pop(assigned.pop(key), None)
 

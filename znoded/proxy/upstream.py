@@ -193,6 +193,10 @@ class Upstream:
         return self._proposals.size_bytes
 
     @property
+    def applied_count(self) -> int:
+        return self._proposals.applied_count
+
+    @property
     def _election_s(self) -> float:
         return self.config.cell.election_ms / 1000
 
@@ -550,8 +554,8 @@ class Upstream:
 
     def _committed(self, first_index: int, commands: list[bytes]) -> None:
         self._committed_s = self._reactor.seconds()
+        self._proposals.applied(commands)  # first: clients that are answered go on writing, and need the room
         self._copy.committed(first_index, commands)
-        self._proposals.applied(commands)
         if self._proposals.has_more:
             self._wake()
         if self._state.tree.dirty_bytes > STORE_BYTES:

@@ -83,6 +83,10 @@ class Backend(Protocol):
     def outstanding_bytes(self) -> int:
         """Their size."""
 
+    @property
+    def applied_count(self) -> int:
+        """How many of the commands proposed here were applied since the start."""
+
     def stop(self) -> Deferred[None]:
         """Take no more commands, finish those taken if possible, and close."""
 

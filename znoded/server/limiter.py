@@ -15,12 +15,12 @@ from znoded.server.state import ServerState
 from znoded.tree import memory
 from znoded.tree.acl import Identities
 from znoded.watches.table import WATCH_BYTES
+from znoded.write_window import WriteWindow
 
 log = Logger()
 
-#: During a reconnect storm, `limits.outstanding` and `limits.outstanding_bytes` are at most these.
-STORM_OUTSTANDING = 1000
-STORM_OUTSTANDING_BYTES = 4 << 20
+#: The write window of a process after a quiet time, and during a reconnect storm.
+MIN_WINDOW_WRITES = 250
 
 
 class Limiter:
@@ -32,57 +32,63 @@ class Limiter:
         availability: Availability,
         backend: Backend,
         quota_allows: Callable[[Iterable[bytes], bool], bool],
+        clock_s: Callable[[], float],
     ) -> None:
         """`quota_allows(paths, are_restored)` is whether the tenants' quotas allow watches on these paths."""
         self._state = state
         self._availability = availability
         self._backend = backend
         self._quota_allows = quota_allows
+        self._window = WriteWindow(MIN_WINDOW_WRITES, clock_s)
+        self._max_writes = min(state.limits.outstanding, MIN_WINDOW_WRITES)
         self.client_memory = ClientMemory(state)
         #: How often each limit was hit.
         self.hits: Counter[str] = Counter()
         self._throttled: dict[str, str] = {}  # since the last report: the limit, and an address that it stopped
+        self._host_at_window = ""  # an address that the window stopped since the last report
+        self._was_window_full = False
 
     def is_over_outstanding_limit(self, connection: ClientConnection) -> bool:
         """Whether so many requests of a connection wait that it must not be read from for now.
 
         The limits for all connections stop only those that have at least their equal share waiting.
         """
-        limits = self._state.limits
+        limits, backend = self._state.limits, self._backend
         pending, pending_bytes = len(connection.pending or ()), connection.waiting_bytes
         if pending >= limits.outstanding_per_connection:
             limit = "outstanding_per_connection"
         elif pending_bytes >= limits.outstanding_bytes_per_connection:
             limit = "outstanding_bytes_per_connection"
-        elif self._backend.outstanding >= limits.outstanding and pending >= self.share_of_writes()[0]:
+        elif backend.outstanding >= self._max_writes and pending >= self.share_of_writes(connection)[0]:
+            if backend.outstanding < limits.outstanding:
+                self._host_at_window = connection.host
+                return True
             limit = "outstanding"
-        elif self._backend.outstanding_bytes >= limits.outstanding_bytes and pending_bytes >= self.share_of_writes()[1]:
+        elif (
+            backend.outstanding_bytes >= limits.outstanding_bytes
+            and pending_bytes >= self.share_of_writes(connection)[1]
+        ):
             limit = "outstanding_bytes"
         else:
-            return self._availability.has_storm and self._is_over_storm_limit(pending, pending_bytes)
+            return False
         self._throttled[limit] = connection.host
         return True
 
-    def _is_over_storm_limit(self, pending: int, pending_bytes: int) -> bool:
-        (room, room_bytes), (share, share_bytes) = self.room_for_writes(), self.share_of_writes()
-        return (room <= 0 and pending >= share) or (room_bytes <= 0 and pending_bytes >= share_bytes)
-
-    def _write_limits(self) -> tuple[int, int]:
-        most, most_bytes = self._state.limits.outstanding, self._state.limits.outstanding_bytes
-        if self._availability.has_storm:
-            return min(most, STORM_OUTSTANDING), min(most_bytes, STORM_OUTSTANDING_BYTES)
-        return most, most_bytes
-
     def room_for_writes(self) -> tuple[int, int]:
-        """How many writes, and how many bytes of them, all connections together may send before they have to wait."""
-        most, most_bytes = self._write_limits()
-        return most - self._backend.outstanding, most_bytes - self._backend.outstanding_bytes
+        """Update the window, and return how many more writes, and bytes of them, all connections together may send."""
+        limits, backend = self._state.limits, self._backend
+        window = self._window.update(backend.applied_count)
+        self._max_writes = min(limits.outstanding, MIN_WINDOW_WRITES if self._availability.has_storm else window)
+        return self._max_writes - backend.outstanding, limits.outstanding_bytes - backend.outstanding_bytes
 
-    def share_of_writes(self) -> tuple[int, int]:
-        """How many requests, and how many bytes of them, one connection may have waiting when there is no room."""
-        connections = max(1, len(self._state.admission))
-        most, most_bytes = self._write_limits()
-        return most // connections, most_bytes // connections
+    def share_of_writes(self, connection: ClientConnection) -> tuple[int, int]:
+        """How many requests, and how many bytes of them, a connection may have waiting when there is no room.
+
+        The HTTP API's connection carries one write for each of many clients, so the window does not cut its share.
+        """
+        limits, connections = self._state.limits, max(1, len(self._state.admission))
+        writes = limits.outstanding if connection.is_own else self._max_writes
+        return writes // connections, limits.outstanding_bytes // connections
 
     def may_watch(self, connection: ClientConnection, paths: Iterable[bytes], are_restored: bool = False) -> bool:
         """Whether a connection may watch these paths too. One that it watches already costs nothing."""
@@ -131,6 +137,8 @@ class Limiter:
         throttled, self._throttled = self._throttled, {}
         for limit, host in throttled.items():
             self.hit(limit, host, "its requests are read more slowly")
+        if "outstanding" not in throttled:
+            self._report_window()
         tree = self._state.tree
         refusals = tree.refusals + Counter(keyspace_bytes=tree.keyspace_refusals)
         for limit, count in refusals.items():
@@ -142,6 +150,16 @@ class Limiter:
                         f"has {tree.memory_limit_bytes} bytes for the tree"
                     )
                 self.hit(limit, "a client", effect, count - self.hits[limit])
+
+    def _report_window(self) -> None:
+        """Count a window that is full at two reports in a row. Any burst fills it briefly, until it has grown."""
+        host, self._host_at_window = self._host_at_window, ""
+        is_full = bool(host) and self._backend.outstanding >= self._max_writes and not self._availability.has_storm
+        if is_full and self._was_window_full:
+            self.hit(
+                "outstanding", host, f"lowered to {self._max_writes}, since writes come faster than they are applied"
+            )
+        self._was_window_full = is_full
 
     def cut_off(self, connection: ClientConnection, why: str, limit: str = "") -> None:
         """Close a connection that broke a rule, or met the limit with this key."""

@@ -13,7 +13,7 @@ from tests.net.sockets import connected
 from tests.server.harness import House, create, ping, set_data
 from znoded.jute.ops import Op
 from znoded.metrics.metric import monitor_values
-from znoded.server.limiter import STORM_OUTSTANDING
+from znoded.server.limiter import MIN_WINDOW_WRITES
 from znoded.server.sessions import new_sessions
 from znoded.server.sessions.expiry_log import ADDRESSES, addresses_in
 from znoded.server.sessions.reports import read_report
@@ -240,14 +240,16 @@ def test_a_storm_at_another_member_holds_back_bulk_writes_here(house):
     house.replica.commit()
     for writer in writers:
         writer.send(*[set_data(xid, b"/") for xid in range(500)])
-    assert house.replica.outstanding <= 2 * STORM_OUTSTANDING
+    assert house.replica.outstanding <= 2 * MIN_WINDOW_WRITES
     while house.replica.collected:
         house.replica.commit()
     assert all(writer.replies() == [(xid, 0) for xid in range(500)] for writer in writers)
     run(house, 1.5)
     for writer in writers:
         writer.send(*[set_data(xid, b"/") for xid in range(500)])
-    assert house.replica.outstanding == 5000
+    for _ in range(3):
+        house.replica.commit()
+    assert all(len(writer.replies()) == 500 for writer in writers)
 
 
 def test_pings_overtake_a_flood_of_set_watches_whose_sessions_stay_alive(house, monkeypatch):

@@ -50,7 +50,7 @@ class WriteBatch:
             return False
         if room > 0 and room_bytes > 0:
             return True
-        share, share_bytes = self._limiter.share_of_writes()
+        share, share_bytes = self._limiter.share_of_writes(connection)
         return (room > 0 or len(pending) < share) and (room_bytes > 0 or waiting_bytes < share_bytes)
 
     def propose(self) -> None:

@@ -242,6 +242,11 @@ class Replica:
         return self._running.proposals.size_bytes if self._running else 0
 
     @property
+    def applied_count(self) -> int:
+        """How many of the proposals made here were applied since the start."""
+        return self._running.proposals.own.applied_count if self._running else 0
+
+    @property
     def has_unapplied(self) -> bool:
         """Something is on its way through the log. What waits under backpressure is not."""
         return self._running is not None and (bool(self._running.proposals.own) or self.applied_index < self.last_index)

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+from twisted.internet.task import Clock
+
 from znoded.fair_queue import MAX_TURN_COST, FairQueue
 from znoded.zab_raft.replica.loop.backpressure import UNLIMITED, write_rate
 from znoded.zab_raft.replica.loop.own_proposals import OwnProposals
-from znoded.zab_raft.replica.loop.throttle import UNQUEUED_COST_BYTES, WINDOW_COST_BYTES, Throttle
+from znoded.zab_raft.replica.loop.throttle import MIN_WINDOW_COST_BYTES, UNQUEUED_SHARE, WINDOW_COST_BYTES, Throttle
 from znoded.zab_raft.replica.machine import Costs, Flow
 from znoded.zab_raft.replica.options import WAITING_BYTES
 
 LIMIT_BYTES = 80_000
+UNQUEUED_COST_BYTES = int(UNQUEUED_SHARE * WINDOW_COST_BYTES)
 
 
 def flow_of(command):
@@ -26,9 +29,19 @@ def weight_of(commands):
 COSTS = Costs(len, len, lambda commands: not weight_of(commands))
 
 
+def at_full_speed(own, costs, waiting_bytes=WAITING_BYTES, clock_s=lambda: 0):
+    """A throttle that has just seen so much applied that its window is at the maximum."""
+    throttle = Throttle(own, flow_of, costs, LIMIT_BYTES, waiting_bytes, clock_s)
+    command = b"aWM" + bytes(1 << 20)
+    for _ in range(2 * WINDOW_COST_BYTES // costs.of(command) + 1):
+        throttle.add([command])
+        own.applied(own.take())
+    return throttle
+
+
 def limited(allowed_bytes=0, waiting_bytes=WAITING_BYTES):
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, COSTS, LIMIT_BYTES, waiting_bytes)
+    throttle = at_full_speed(own, COSTS, waiting_bytes)
     throttle.tick(allowed_bytes, is_limited=True)
     return throttle, own
 
@@ -90,7 +103,7 @@ def test_what_waited_leaves_no_faster_than_the_log_takes_it():
 
 def test_a_flood_of_multis_is_under_way_a_window_at_a_time_and_others_pass_it():
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, COSTS, LIMIT_BYTES, WAITING_BYTES)
+    throttle = at_full_speed(own, COSTS)
     flood = [b"aWM%03d" % number + bytes(100_000) for number in range(100)]
     throttle.add([*flood, b"aW"])
     throttle.tick(LIMIT_BYTES / 10, is_limited=False)
@@ -108,7 +121,7 @@ def test_a_flood_of_multis_is_under_way_a_window_at_a_time_and_others_pass_it():
 
 def test_multis_that_are_applied_in_time_never_wait():
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, COSTS, LIMIT_BYTES, WAITING_BYTES)
+    throttle = at_full_speed(own, COSTS)
     for _ in range(100):
         batch = [b"aWM" + bytes(100_000), b"bWM" + bytes(100_000)]
         throttle.add(batch)
@@ -117,11 +130,19 @@ def test_multis_that_are_applied_in_time_never_wait():
         throttle.release()
 
 
+def test_after_a_quiet_time_a_flood_of_multis_starts_with_the_smallest_window():
+    own, clock = OwnProposals(bytes), Clock()
+    throttle = at_full_speed(own, COSTS, clock_s=clock.seconds)
+    clock.advance(10)
+    throttle.add([b"aWM" + bytes(10_000)] * 1000)
+    assert 0 < weight_of(own.take()) < MIN_WINDOW_COST_BYTES + 10_003
+
+
 def costly(cost_bytes):
     """Each command with an M costs so much, however short it is."""
     own = OwnProposals(bytes)
     costs = COSTS._replace(of=lambda command: cost_bytes if weight_of([command]) else len(command))
-    return Throttle(own, flow_of, costs, LIMIT_BYTES, WAITING_BYTES), own
+    return at_full_speed(own, costs), own
 
 
 def test_the_window_counts_what_commands_cost_and_not_their_length():

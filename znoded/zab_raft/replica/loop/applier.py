@@ -104,9 +104,9 @@ class Applier:
     def _apply_commands(self, node: Node, first_index: int, commands: list[bytes]) -> None:
         if commands:
             self._members.note_command(first_index, commands[0])
+            self._proposals.own.applied(commands)  # first: clients that are answered go on writing, and need the room
             self._machine.apply_batch(first_index, commands)
             node.applied(first_index + len(commands) - 1)
-            self._proposals.own.applied(commands)
 
     def _apply_change(self, node: Node, entry: Entry) -> None:
         change = ConfChange.decode(entry.data)

@@ -53,7 +53,7 @@ class OwnProposals:
         #: How many the leader was not given yet.
         self.to_give = 0
         self._given_bytes = 0
-        self.size_bytes = 0
+        self.size_bytes = self.applied_count = 0
 
     def __len__(self) -> int:
         return len(self._proposals) + len(self._ahead)
@@ -122,6 +122,7 @@ class OwnProposals:
             self._given_bytes = 0
             self.to_give -= count - given
         del proposals[:count]
+        self.applied_count += count
 
     def _is_made_of(self, command: bytes, proposal: Proposal) -> bool:
         if type(proposal) is ChangeRequest:

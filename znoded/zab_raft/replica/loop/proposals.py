@@ -45,7 +45,7 @@ class Proposals:
     ) -> None:
         self.own = OwnProposals(application.planner.original, application.leader.stamp_bytes)
         limits = options.storage.backlog_limit_bytes, options.waiting_bytes
-        self.throttle = Throttle(self.own, application.flow_of, application.costs, *limits)
+        self.throttle = Throttle(self.own, application.flow_of, application.costs, *limits, driver.reactor.seconds)
         self.notices = CommitNotices(node, driver, options.batch_delays)
         self.removal_notice = RemovalNotice(node, driver, peers.connected)
         #: For the core, in order.

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 
 from znoded.fair_queue import FairQueue
+from znoded.write_window import WriteWindow
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES
 from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposals, Proposal
 from znoded.zab_raft.replica.machine import Costs, Flow
@@ -19,10 +20,11 @@ from znoded.zab_raft.replica.machine import Costs, Flow
 #: Parts of the backlog's limit: what session commands may add once writes have stopped, and what may be under way.
 RESERVE_PARTS = 4
 WINDOW_PARTS = 8
-#: The cost of the commands that may be under way from one member.
+#: The cost of the commands that may be under way from one member follows the throughput, between these bounds.
+MIN_WINDOW_COST_BYTES = 128 << 10
 WINDOW_COST_BYTES = 4 << 20
-#: With less under way, and nothing waiting, heavy commands need no fair order: they pass as they come.
-UNQUEUED_COST_BYTES = WINDOW_COST_BYTES // 4
+#: With less of that window in use, and nothing waiting, heavy commands need no fair order: they pass as they come.
+UNQUEUED_SHARE = 1 / 4
 
 
 class Throttle:
@@ -38,6 +40,7 @@ class Throttle:
         costs: Costs,
         limit_bytes: int,
         waiting_limit_bytes: int,
+        clock_s: Callable[[], float],
     ) -> None:
         #: What waits.
         self.count = self.size_bytes = 0
@@ -49,6 +52,8 @@ class Throttle:
         self._full_reserve_bytes = self._reserve_bytes = limit_bytes // RESERVE_PARTS
         self._passed = self._paced_until = self._heavy_bytes = 0
         self._heavy: deque[tuple[int, int]] = deque()  # under way: `_passed` behind them, and their cost
+        self._heavy_window = WriteWindow(MIN_WINDOW_COST_BYTES, clock_s)
+        self._applied_heavy_bytes = self._max_heavy_bytes = 0
         self._is_paced = False
         self._credit_bytes = 0.0
         self._max_charge_bytes = inf  # without backpressure, no command waits for more than one tick's credit
@@ -58,7 +63,7 @@ class Throttle:
         if not self._is_paced and not self.count and self._costs.are_light(commands):
             self._pass(commands)
             return
-        self._forget_applied()
+        self._update_window()
         for command in commands:
             self._admit(command, command)
         self.release()
@@ -87,7 +92,8 @@ class Throttle:
 
     def release(self) -> bool:
         """Pass on what there is room for, as after something was applied. True if there was any."""
-        count = self.count
+        if count := self.count:
+            self._update_window()
         while self.count and self._has_window():
             cost_bytes = self._queue.next_cost()
             if self._is_paced:
@@ -102,7 +108,10 @@ class Throttle:
 
     def _admit(self, proposal: Proposal, command: bytes) -> None:
         is_light = self._costs.are_light([command])
-        if not (is_light or self._is_paced or self.count) and self._heavy_bytes < UNQUEUED_COST_BYTES:
+        if (
+            not (is_light or self._is_paced or self.count)
+            and self._heavy_bytes < UNQUEUED_SHARE * self._max_heavy_bytes
+        ):
             self._pass_heavy(proposal, self._cost_of(proposal))
             return
         flow = self._flow_of(command)
@@ -128,15 +137,17 @@ class Throttle:
         self._heavy.append((self._passed, cost_bytes))
         self._heavy_bytes += cost_bytes
 
-    def _forget_applied(self) -> None:
+    def _update_window(self) -> None:
         applied = self._passed - len(self._own)
         while self._heavy and self._heavy[0][0] <= applied:
-            self._heavy_bytes -= self._heavy.popleft()[1]
+            _, cost_bytes = self._heavy.popleft()
+            self._heavy_bytes -= cost_bytes
+            self._applied_heavy_bytes += cost_bytes
+        self._max_heavy_bytes = min(self._heavy_window.update(self._applied_heavy_bytes), WINDOW_COST_BYTES)
 
     def _has_window(self) -> bool:
-        self._forget_applied()
         is_log_behind = self._is_paced and self._own.size_bytes >= self._window_bytes
-        return self._heavy_bytes < WINDOW_COST_BYTES and not is_log_behind
+        return self._heavy_bytes < self._max_heavy_bytes and not is_log_behind
 
     def _cost_of(self, proposal: Proposal) -> int:
         return self._costs.of(proposal if isinstance(proposal, bytes) else proposal.command) + ENTRY_OVERHEAD_BYTES
