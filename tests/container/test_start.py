@@ -186,6 +186,17 @@ def test_it_does_not_start_empty_beside_another_images_data(root):
     assert configured(ZOO_DATA_DIR=f"{root}/other/data", ZOO_DATA_LOG_DIR=f"{root}/other/log")
 
 
+def test_a_trial_start_does_not_hide_another_images_data(root):
+    for name in ("data", "other/trial"):
+        DataDirectory(str(root / name), 1, standalone=True).close()
+    assert configured()
+    (root / "conf/zoo.cfg").unlink()  # as in a new container
+    put_zookeeper_data(root, "other/data", "other/log")
+    with pytest.raises(ContainerError, match="would start empty"):
+        configured()
+    assert configured(ZOO_DATA_DIR=f"{root}/other/data", ZOO_DATA_LOG_DIR=f"{root}/other/log")
+
+
 def test_a_mounted_zoo_cfg_does_not_pass_over_the_volumes_silently(root, capsys):
     put_zookeeper_data(root, "data", "datalog")
     (root / "conf/zoo.cfg").write_text(f"dataDir={root}/elsewhere\nclientPort=2181\n")

@@ -19,3 +19,4 @@ MUTANTS = [
     ),
 ]
 TESTS = ["tests/member/test_offline_tree.py", "tests/zab_raft/replica/startup/test_seeds.py"]
+TRIAL_STARTS = [Mutant("empty-tree-hides-data", "daemon/member.py", "await self.guard.check()", "pass")]

@@ -132,6 +132,11 @@ TARGETS += [
     ),
     *(Target("znoded", mutants, [fitness.SCRIPTS + name]) for name, mutants in fitness.SIMULATED.items()),
     Target("znoded", restores.MUTANTS, restores.TESTS),
+    Target(
+        "znoded",
+        restores.TRIAL_STARTS,
+        ["tests/member/test_trial_start.py::test_a_trial_that_imported_no_writes_hides_nothing"],
+    ),
     Target("znoded", costs.MUTANTS, ["tests/tree/test_cost_estimate.py", "tests/tree/test_cost_bytes.py"]),
     Target("znoded", costs.OVERLOAD, ["tests/server/test_overload.py", "tests/zab_raft/replica/loop/test_throttle.py"]),
     Target("znoded/server", receipts.MUTANTS, ["tests/server/delivery/test_receipts.py"]),

@@ -97,6 +97,10 @@ class Journal(StandaloneMachine):
     def is_unused(self) -> bool:
         return all(each.endswith(b" 1 begins") for each in self.commands)  # what a leader of `CellJournal` writes
 
+    @property
+    def has_writes(self) -> bool:
+        return not self.is_unused
+
     history = b"one long history"
 
     def bootstrap(self, membership: object) -> None:

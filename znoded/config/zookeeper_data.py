@@ -69,6 +69,6 @@ def data_warnings(config: Config) -> list[str]:
         return []
     return [
         f"{path}: ZooKeeper's files are ignored, because znoded already has its own data in {config.data_dir}; "
-        "they are imported only if it ran alone and no client has written to it"
+        "if no client has written to it, a server that ran alone imports them, and a cluster member stops"
         for path in found.directories
     ]

@@ -17,7 +17,8 @@ from znoded.container import ContainerError, probes, user, volumes, warn
 from znoded.container.environment import Line
 from znoded.container.variables import FOR_ZOO_CFG, Variables
 from znoded.input_files import read_text
-from znoded.member.offline_tree import OfflineTree
+from znoded.member.offline_tree import OfflineTree, may_have_writes
+from znoded.migrate.files.importer import zookeeper_may_have_writes
 from znoded.volume import KEEP_LOG_FILE
 from znoded.zab_raft.replica.startup.unused import is_unused_at
 from znoded.zab_raft.storage.log_location import LOCATION_FILE
@@ -188,8 +189,9 @@ def _check_volumes(config: Config, variables: Variables) -> None:
     used = [path for path in (config.data_dir, config.log.dir) if path]
     unused = volumes.passed_over(used, variables.own_dirs)
     if others := " and ".join(unused):
-        is_empty = not any(map(volumes.has_data, used))
-        if is_empty or (any(map(is_znoded_directory, unused)) and not is_znoded_directory(config.data_dir)):
+        is_empty = not any(map(volumes.has_data, used)) or _hides_writes(config, unused)
+        of_znoded = filter(is_znoded_directory, unused)
+        if is_empty or (not is_znoded_directory(config.data_dir) and any(map(may_have_writes, of_znoded))):
             start = "start empty" if is_empty else "import ZooKeeper's files, which may be older,"
             raise ContainerError(
                 f"there is data in {others}, but the server would {start} in {config.data_dir}: mount that volume "
@@ -213,6 +215,19 @@ def _check_volumes(config: Config, variables: Variables) -> None:
         else:
             with suppress(FileExistsError):
                 _create(os.path.join(config.data_dir, KEEP_LOG_FILE), "", ExitStack())
+
+
+def _hides_writes(config: Config, others: list[str]) -> bool:
+    """Whether no client ever wrote to the server's own data, as after a trial start, but may have to the others."""
+    if config.migrate is not None or _may_have_writes(config.data_dir, config.log.dir):
+        return False
+    return any(map(_may_have_writes, others))
+
+
+def _may_have_writes(data_dir: str, log_dir: str | None = None) -> bool:
+    if is_znoded_directory(data_dir) and may_have_writes(data_dir):
+        return True
+    return find_zookeeper_data(data_dir, log_dir) is not None and zookeeper_may_have_writes(data_dir, log_dir)
 
 
 def _listeners(config: Config) -> probes.Listeners:

@@ -30,9 +30,11 @@ from znoded.daemon.common_features import (
 )
 from znoded.daemon.features import Feature, metrics_of, routes_of
 from znoded.daemon.front_end import FrontEnd, Role
+from znoded.daemon.other_data import other_data, unimported_metric
 from znoded.daemon.server import Hosting, Server, reads_of
 from znoded.daemon.service import Process
 from znoded.member.application import Leadership, costs_of, flow_of
+from znoded.member.empty_tree_guard import EmptyTreeGuard
 from znoded.member.file_membership import FileMembership
 from znoded.member.health import MemberHealth, RolloutReadiness, survey
 from znoded.member.membership import ReconfigPlanner, members_report, membership_command
@@ -80,9 +82,14 @@ class Member:
     server: Server[Replica]
     application: Application
     health: MemberHealth
+    guard: EmptyTreeGuard
 
     def start(self) -> Deferred[None]:
-        return self.server.start(partial(self.server.front_end.backend.start, self.application))
+        return self.server.start(lambda: Deferred.fromCoroutine(self._start_backend()))
+
+    async def _start_backend(self) -> None:
+        await self.server.front_end.backend.start(self.application)
+        await self.guard.check()
 
 
 def assemble_member(
@@ -133,7 +140,8 @@ def assemble_member(
         state.admission.abort(lambda _connection: True)
         reactor.callLater(0, then, why)
 
-    health = MemberHealth(config.member, availability, replica, reactor)
+    guard = EmptyTreeGuard(state.tree, replica, reactor, partial(other_data, config, state.tree, replica))
+    health = MemberHealth(config.member, availability, replica, reactor, guard)
     status = ReplicaStatus(
         replica,
         state,
@@ -171,7 +179,7 @@ def assemble_member(
         flow_of=flow_of,
         costs=costs_of(state.tree),
     )
-    return Member(server, application, health)
+    return Member(server, application, health, guard)
 
 
 def _log_start(state: ServerState) -> None:
@@ -199,7 +207,7 @@ def member_features(
     replica, access = member.backend, OperatorAccess(config.data_dir, config.auth)
     api, api_connections = http_api(server)
     moves = Moves(reads_of(member), server.moves, replica.propose, lambda: replica.cluster_id)
-    member.words.server.register(partial(disk_metrics, replica))
+    member.words.server.register(partial(disk_metrics, replica), partial(unimported_metric, config, member.tree))
     memory = memory_monitor(process, [member])
     voter_memory = VoterMemory(member.tree, replica, reactor, lambda: memory.room_bytes)
     features = [
@@ -217,7 +225,7 @@ def member_features(
     ]
     first = [
         *process_features(process, memory),
-        *([*_while_starting(process, replica, assembled.health), *beside(replica)] if config.cell.members else []),
+        *([*_while_starting(process, assembled), *beside(replica)] if config.cell.members else []),
     ]
     operators = OperatorListeners(member.words.server, reactor, *metrics_of(first), *metrics_of(features))
     readiness = workers.readiness(member)
@@ -234,10 +242,11 @@ def member_features(
     ]
 
 
-def _while_starting(process: Process, replica: Replica, health: MemberHealth) -> list[Feature]:
+def _while_starting(process: Process, member: Member) -> list[Feature]:
     """What runs already while a member of a cluster waits for the others."""
+    replica, health, guard = member.server.front_end.backend, member.health, member.guard
     on_waiting = partial(process.supervisor.started, "waiting for the other members of the cluster")
-    marker = StartMarker(process.config.data_dir, replica, process.reactor, on_waiting)
+    marker = StartMarker(process.config.data_dir, replica, process.reactor, guard, on_waiting)
     volume = VolumeWatch(replica, process.reactor)
 
     def check_peer_port() -> None:
@@ -247,7 +256,7 @@ def _while_starting(process: Process, replica: Replica, health: MemberHealth) ->
 
     return [
         Feature(check_peer_port),
-        Feature(marker.start, marker.stop, may_wait=lambda: not replica.has_entered),
+        Feature(marker.start, marker.stop, may_wait=lambda: not replica.has_entered or bool(guard.why_waiting)),
         Feature(volume.start, volume.stop),
     ]
 

@@ -21,6 +21,7 @@ from znoded.admin.status import LookAtReadiness, readiness_reply
 from znoded.config import Config
 from znoded.http.errors import bad_request
 from znoded.http.route import Call, Reply
+from znoded.member.empty_tree_guard import EmptyTreeGuard
 from znoded.net.http.remote_readiness import REVISION_HEADER, State, readiness_at
 from znoded.net.http.remote_readiness import Readiness as RemoteReadiness
 from znoded.net.reactor.interface import Reactor
@@ -121,7 +122,10 @@ class RolloutReadiness:
 class MemberHealth:
     """Says why the member is not ready."""
 
-    def __init__(self, number: int, availability: Availability, replica: Replica, reactor: Reactor) -> None:
+    def __init__(
+        self, number: int, availability: Availability, replica: Replica, reactor: Reactor, guard: EmptyTreeGuard
+    ) -> None:
+        self._guard = guard
         self._number = number
         self._availability = availability
         self._replica = replica
@@ -147,7 +151,7 @@ class MemberHealth:
         if replica.reaches_leader:
             return "; ".join(filter(None, (self._own_fault(), replica.sync_fault))) or self._why_unconfirmed()
         causes = [self._own_fault() or replica.lacks_role]
-        if self._availability.serving:
+        if self._availability.serving or self._guard.why_waiting:
             causes.append(self._why_leaderless())
         return "; ".join(filter(None, (*causes, self._loopback_warning, *replica.obstacles)))
 
@@ -159,6 +163,8 @@ class MemberHealth:
 
     def _own_fault(self) -> str:
         availability, replica = self._availability, self._replica
+        if self._guard.why_waiting:
+            return replica.stall or replica.disk_fault or self._guard.why_waiting
         if not availability.serving:
             return WAITING if not replica.standalone and replica.waits_for_peers else NOT_SERVING
         if availability.was_founded_apart and replica.has_leader:

@@ -9,6 +9,7 @@ from typing import Any
 
 from twisted.internet.threads import deferToThreadPool
 
+from znoded.member.empty_tree_guard import EmptyTreeGuard
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.volume import CATCHING_UP_FILE
@@ -60,9 +61,12 @@ class StartMarker:
     restart the member.
     """
 
-    def __init__(self, data_dir: str, replica: Replica, reactor: Reactor, on_waiting: Callable[[], None]) -> None:
+    def __init__(
+        self, data_dir: str, replica: Replica, reactor: Reactor, guard: EmptyTreeGuard, on_waiting: Callable[[], None]
+    ) -> None:
         """`on_waiting` is called once if a new member lacks only its peers, which may start after it, or never."""
         self._on_waiting = on_waiting
+        self._guard = guard
         self._path = os.path.join(data_dir, CATCHING_UP_FILE)
         self._replica = replica
         self._reactor = reactor
@@ -84,7 +88,7 @@ class StartMarker:
         replica, now_s = self._replica, self._reactor.seconds()
         if not (replica.has_entered or replica.waits_for_peers):
             return
-        if not self._search_end_s and replica.waits_for_peers:
+        if not self._search_end_s and (replica.waits_for_peers or self._guard.why_waiting):
             self._on_waiting()
         if not self._search_end_s or replica.has_leader or (replica.lacks_role and not replica.has_entered):
             self._search_end_s = now_s + SEARCH_S

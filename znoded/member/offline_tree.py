@@ -14,7 +14,7 @@ from contextlib import closing
 
 from twisted.logger import Logger
 
-from znoded.feature_level import Level
+from znoded.feature_level import Level, UpgradeNeeded
 from znoded.tree import memory
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.migration.apply import apply_unheard
@@ -23,12 +23,13 @@ from znoded.tree.proposals import new_roster
 from znoded.tree.reconfig import clear_membership
 from znoded.tree.tables import COMPARED, META, take_everything
 from znoded.tree.tree import Tree
-from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, FileDamaged, LogDamaged
+from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, FileDamaged, LogDamaged, StorageError
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.standing import has_been_member
 from znoded.zab_raft.peers.bootstrap import HISTORY_BYTES
 from znoded.zab_raft.replica.members.cluster_state import ClusterState
 from znoded.zab_raft.replica.startup.from_seed import StoredState
+from znoded.zab_raft.replica.startup.unused import has_large_checkpoint
 from znoded.zab_raft.storage.checkpoint import SCRATCH, Checkpoint, ReadTable
 from znoded.zab_raft.storage.crash_probe import probe
 from znoded.zab_raft.storage.directory import DataDirectory, Origin
@@ -69,6 +70,10 @@ class OfflineTree:
     @property
     def is_unused(self) -> bool:
         return self.tree.is_unused
+
+    @property
+    def has_writes(self) -> bool:
+        return self.tree.has_writes
 
     @property
     def history(self) -> bytes:
@@ -143,6 +148,14 @@ def read_stopped(path: str) -> Tree:
     if not state.last_index and has_been_member(path):
         raise DirectoryError(f"{path} lacks its cluster's data; {way_out}")
     return machine.tree
+
+
+def may_have_writes(path: str) -> bool:
+    """False only if the data directory can be read, and no client ever wrote to its tree. Blocks."""
+    try:
+        return has_large_checkpoint(path) or read_stopped(path).has_writes
+    except (StorageError, UpgradeNeeded, OSError):
+        return True
 
 
 def read_copy(path: str, *, stores_log: bool = False) -> OfflineTree:

@@ -48,6 +48,10 @@ class TreeMachine:
     def is_unused(self) -> bool:
         return self._tree.is_unused
 
+    @property
+    def has_writes(self) -> bool:
+        return self._tree.has_writes
+
     def work_ahead(self) -> None:
         """Pack the history, which is a fifth of the cost of applying a write."""
         if not self._standalone:  # which has no moment to spare: it applies one batch while the next is synced

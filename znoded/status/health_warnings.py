@@ -79,6 +79,7 @@ def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[Heal
         "memory": _memory(newest, servers),
         "keyspace": _keyspace(newest),
         "backpressure": _backpressure(servers),
+        "import": _unimported(servers),
         "unchecked": [f"{each.name} {each.error}" for each in servers if each.error],
     }
     return [HealthWarning(kind, message) for kind, found in messages.items() for message in found]
@@ -189,6 +190,14 @@ def _backpressure(servers: Sequence[ServerMetrics]) -> Iterator[str]:
     )
     if any(each.number("backpressure") for each in servers):
         yield "writes are slowed down because a checkpoint is behind" + (behind and f" at {behind}")
+
+
+def _unimported(servers: Sequence[ServerMetrics]) -> Iterator[str]:
+    if names := ", ".join(each.name for each in servers if each.number("unimported_zookeeper_data")):
+        yield (
+            f"ZooKeeper's files in version-2 at {names} were never imported and are ignored; "
+            "move them away if they are not needed, or see docs/migrate/offline.md"
+        )
 
 
 def _time(since_1970_s: int) -> str:

@@ -194,8 +194,13 @@ class Tree:
     @property
     def is_unused(self) -> bool:
         """Whether no client has ever written, and nothing was restored, imported or migrated."""
-        if self.base or self.jumps.gaps or self.migration is not None:
-            return False
+        return not (self.base or self.jumps.gaps or self.has_writes)
+
+    @property
+    def has_writes(self) -> bool:
+        """Whether a client has ever written, also before a restore or an import. A migration counts as a write."""
+        if self.migration is not None:
+            return True
         for path, node in self.nodes.items():  # a deleted znode has left its zxid in its parent
             stat = parsed_stat(node)
             if path != CONFIG:
@@ -203,8 +208,8 @@ class Tree:
             else:  # the server's own writes leave the version at -1
                 is_written = (stat.mzxid and stat.version != -1) or stat.aversion != -1
             if is_written or stat.pzxid:
-                return False
-        return True
+                return True
+        return False
 
     # ---- commands
 

@@ -188,6 +188,10 @@ class CellJournal:
     def is_unused(self) -> bool:
         return all(each.startswith((b"term", b"level")) or each.endswith(b" 1 standalone") for each in self.effects)
 
+    @property
+    def has_writes(self) -> bool:
+        return not self.is_unused
+
     history = b"one long history"
 
     def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:

@@ -11,7 +11,7 @@ from tests.zab_raft.replica.changes import change, voters, with_learner
 from tests.zab_raft.replica.faults import exclude, flip_in_checkpoint, refusal, wipe
 from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.startup.seeds import Backups, seeded, stop_waiting
-from znoded.feature_level import Level
+from znoded.feature_level import CURRENT, Level
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.membership.members import Membership
 
@@ -165,3 +165,15 @@ def test_a_late_voter_joins_beside_a_member_under_repair_only_if_it_is_bound(qui
     cell.network.heal()
     if not joins:
         stop_waiting(cell[2])
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+def test_a_seed_yields_only_to_a_cluster_with_a_write(quick_path: Path, is_written: bool) -> None:
+    cell = Cell(quick_path / "cell", level=CURRENT, heals=True).start()
+    if is_written:
+        cell.write(1)
+    wipe(cell[3])
+    shutil.copytree(Backups(quick_path).new, cell[3].directory, dirs_exist_ok=True)
+    cell[3].start()
+    cell.run(10)
+    assert cell[3].started.called == (cell[3].directory / "unused-seed-1").exists() == is_written

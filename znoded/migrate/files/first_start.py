@@ -50,6 +50,15 @@ def needs_import(config: Config) -> bool:
     return found is not None and not found.superseded
 
 
+def steps_to_import(config: Config) -> str:
+    """How a cluster that has been started comes to import ZooKeeper's files."""
+    own_log = f", and the folder znoded out of {config.log.dir}" if config.log.dir else ""
+    return (
+        f"stop all members; at each, move everything but myid and a {FOLDER} with that data out of "
+        f"{config.data_dir}{own_log}; then start all"
+    )
+
+
 async def _check_zookeeper_is_stopped(config: Config, reactor: Reactor) -> None:
     """It holds no lock on its files, but it does hold the client port."""
     for endpoint in (*config.client.listen, *config.client.tls_listen):
@@ -86,8 +95,8 @@ def _check_source_is_unchanged(config: Config) -> None:
         raise MigrationError(
             f"ZooKeeper wrote to {' and '.join(found.directories)} after the import (up to zxid {last_zxid:#x}; "
             f"{imported_zxid:#x} was imported), so its data and znoded's differ. Stop ZooKeeper. To keep znoded's "
-            f"data, move {FOLDER} away. To import ZooKeeper's again and lose what was written to znoded, move all "
-            "other files but myid away, at every member"
+            f"data, move {FOLDER} away. To import ZooKeeper's again and lose what was written to znoded, "
+            f"{steps_to_import(config)}"
         )
 
 

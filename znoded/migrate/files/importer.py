@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 from znoded.member.offline_tree import seed_from_import
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_tree
-from znoded.migrate.files.data_dir import Loaded, Progress, ZooKeeperDirectory
+from znoded.migrate.files.data_dir import FOLDER, Loaded, Progress, ZooKeeperDirectory
 from znoded.tree.create import CONTAINER
 from znoded.tree.tenants.state import ROOT as POLICIES
 from znoded.tree.tree import Tree
+
+#: Sessions alone make no snapshot this large, so a large tree is not loaded just to see that it has znodes.
+MAX_EMPTY_SNAPSHOT_BYTES = 1 << 20
 
 
 class Source(NamedTuple):
@@ -65,6 +69,16 @@ class Import:
     def write(self, data_dir: str, member: int | None = None, beside: Collection[str] = ()) -> None:
         """Make the seed, whole or not at all. Raises StorageError or OSError."""
         seed_from_import(data_dir, self.tree, member=member, beside=beside)
+
+
+def zookeeper_may_have_writes(data_dir: str, log_dir: str | None = None) -> bool:
+    """False only if ZooKeeper's files can be imported, and no client ever wrote to their tree. Blocks."""
+    try:
+        if any(each.stat().st_size > MAX_EMPTY_SNAPSHOT_BYTES for each in Path(data_dir, FOLDER).glob("snapshot.*")):
+            return True
+        return Import(Source(data_dir, log_dir or data_dir)).tree.has_writes
+    except (MigrationError, OSError):
+        return True
 
 
 def is_within(path: str, directory: str) -> bool:

@@ -59,6 +59,7 @@ class Table(NamedTuple):
     `given_up` is a cluster that the member must not join: a recovery has taken its place. `reached` is member
     number -> incarnation, of this member and of those that answered in its last round. `obstacle` says that there is
     data one level away from its directory: it may join a cluster, but keeps all from bootstrapping one.
+    `is_seed_empty`: no client ever wrote to the seed, so nothing is lost if it yields to a cluster.
     """
 
     digest: bytes
@@ -71,6 +72,7 @@ class Table(NamedTuple):
     given_up: bytes = NO_CLUSTER
     reached: Mapping[int, bytes] = NO_INCARNATIONS
     obstacle: str = ""
+    is_seed_empty: bool = False
 
     @property
     def has_data(self) -> bool:
@@ -108,7 +110,9 @@ class Table(NamedTuple):
     @property
     def question(self) -> bytes:
         """What this member asks the others with; see `seed_in`."""
-        return self.digest + _MARK.pack(*self.seed) if self.seed and self.has_data else self.digest
+        if self.seed and self.has_data and not self.is_seed_empty:
+            return self.digest + _MARK.pack(*self.seed)
+        return self.digest
 
 
 class Blank(NamedTuple):
@@ -289,9 +293,12 @@ class Wait(NamedTuple):
 
 Decision = Found | Join | Wait
 
+EMPTY_THE_OTHERS = (
+    "empty the other data directories (keep myid; with a log.dir or dataLogDir, remove the folder znoded there too)"
+)
 _CLUSTER_EXISTS = (
     ". The data in this member's directory does not replace that of an existing cluster; to start a cluster from it, "
-    "stop all members and empty the other data directories"
+    f"stop all members and {EMPTY_THE_OTHERS}"
 )
 
 

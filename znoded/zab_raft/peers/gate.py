@@ -197,7 +197,11 @@ class Gate:
                 f"{cells}, {Cause.GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
                 "cluster with `znoded members add`, and start it again"
             )
-        return cells
+            return cells
+        return (
+            f"{cells}. If the peer addresses are right, choose the data to keep: stop all members, `znoded restore` "
+            "its directory into a new one for that member, and start the others with empty directories"
+        )
 
 
 def why_not_expected(other: Identity, raft_id: int) -> str:

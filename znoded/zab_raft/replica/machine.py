@@ -69,6 +69,9 @@ class OfflineMachine(Protocol):
     def is_unused(self) -> bool: ...
 
     @property
+    def has_writes(self) -> bool: ...
+
+    @property
     def history(self) -> bytes:
         """The same for two states if and only if their zxids tell which is newer; see `SeedMark`."""
 
@@ -101,6 +104,10 @@ class StateMachine(CheckpointedMachine, Protocol):
     @property
     def is_unused(self) -> bool:
         """Whether the state began empty, and no client has ever written to it. A session is no write."""
+
+    @property
+    def has_writes(self) -> bool:
+        """Whether a client has ever written to the state, also before a restore or an import."""
 
     def digest_input(self) -> tuple[Changes, bytes]:
         """The tables that all members have in common, each with a copy of its unstored changes; and all other state."""

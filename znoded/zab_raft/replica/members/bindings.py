@@ -9,6 +9,7 @@ Below feature level 4 there are no bindings, and each member goes by the first i
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from struct import Struct
 
 from znoded.feature_level import Level
@@ -30,7 +31,8 @@ _APPLICANT = Struct(">Q16s")
 class Binder:
     """Judges blank members by the bindings, and at the leader says which bindings to commit."""
 
-    def __init__(self, peers: Peers, replacer: Replacer) -> None:
+    def __init__(self, peers: Peers, replacer: Replacer, has_writes: Callable[[], bool]) -> None:
+        self._has_writes = has_writes
         self._peers = peers
         self._replacer = replacer
         self._applicants: dict[int, bytes] = {}
@@ -47,6 +49,11 @@ class Binder:
             return (
                 f"the data of member {other.number} (zxid {seed.zxid:#x}) is not in the cluster, which was "
                 "bootstrapped while that member was away; if it is not needed, empty its data directory"
+            )
+        if seed and not self._has_writes():  # if this member only lags, another one asks the leader
+            return (
+                f"no client has written to the cluster, so member {other.number} keeps its data (zxid {seed.zxid:#x}) "
+                "and does not join; if that is not needed, empty its data directory"
             )
         applicant = _APPLICANT.pack(raft_id, other.incarnation)
         if node.role is Role.LEADER:

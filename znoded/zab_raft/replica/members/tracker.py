@@ -50,7 +50,7 @@ class MembershipTracker:
         self.cluster = cluster
         peers.placement.load(cluster.left_behind)
         self._replacer = Replacer(node, peers, options.core.election_ticks, application.membership_command)
-        self._binder = Binder(peers, self._replacer)
+        self._binder = Binder(peers, self._replacer, lambda: self._machine.has_writes)
         self._standing = StandingRecorder(directory)
         self._file_reports: dict[int, bytes] = {}
         self._moved_in_term = 0  # in which a change gave this member another peer address

@@ -128,7 +128,9 @@ class Seed(StoredState):
 
     def listed_in(self, table: Table) -> Table:
         """The table of a member that has this seed."""
-        return table._replace(seed=self.mark, was_standalone=self._origin is Origin.STANDALONE)
+        return table._replace(
+            seed=self.mark, was_standalone=self._origin is Origin.STANDALONE, is_seed_empty=not self.machine.has_writes
+        )
 
     def bootstrap_cluster(self, membership: Membership, found: Found) -> None:
         """Make this member the first of a new cluster with these members; without any, a standalone one."""

@@ -82,12 +82,16 @@ def erase_if_unused(path: str, machine: OfflineMachine, log_dir: str | None = No
             _remove(directory, path, {"meta"})  # last: any of the others without it is damage
 
 
+def has_large_checkpoint(path: str) -> bool:
+    """Whether the size of a data directory's checkpoint shows that it has znodes. Raises OSError."""
+    checkpoint = os.path.join(path, "state", DATA_FILE)
+    return os.path.exists(checkpoint) and os.path.getsize(checkpoint) > MAX_CHECKPOINT_BYTES
+
+
 def _may_be_unused(path: str) -> bool:
     """What can be told without the lock. Raises DirectoryError or OSError."""
-    meta, checkpoint = read_meta(path), os.path.join(path, "state", DATA_FILE)
-    if meta.seed in (Origin.RESTORE, Origin.IMPORT):
-        return False
-    if os.path.exists(checkpoint) and os.path.getsize(checkpoint) > MAX_CHECKPOINT_BYTES:
+    meta = read_meta(path)
+    if meta.seed in (Origin.RESTORE, Origin.IMPORT) or has_large_checkpoint(path):
         return False
     record = standing.read_standing(path, meta.cell)
     return bool(record.cell and not record.other_voters) if record else not standing.has_been_member(path)

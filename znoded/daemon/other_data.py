@@ -1,0 +1,67 @@
+"""Finds the data in and beside a member's directory that its cluster does not serve."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from glob import escape, glob
+
+from znoded.config import Config
+from znoded.config.zookeeper_data import IMPORT_RECORD, find_zookeeper_data
+from znoded.member.empty_tree_guard import OtherData
+from znoded.member.offline_tree import may_have_writes
+from znoded.metrics.metric import PARENT, Metric, gauge
+from znoded.migrate.files.first_start import steps_to_import
+from znoded.migrate.files.importer import zookeeper_may_have_writes
+from znoded.process.threads import ask_disk
+from znoded.tree.tree import Tree
+from znoded.zab_raft.errors import StorageError
+from znoded.zab_raft.peers.bootstrap import EMPTY_THE_OTHERS
+from znoded.zab_raft.replica.recovery import rejoin
+from znoded.zab_raft.replica.replica import Replica
+from znoded.zab_raft.replica.startup.neighbours import neighbours
+from znoded.zab_raft.storage.directory import read_meta
+
+
+def other_data(config: Config, tree: Tree, replica: Replica) -> Iterator[OtherData]:
+    """List what an empty tree could hide: ZooKeeper's files, and the data directories of other clusters."""
+    if config.migrate is not None:
+        return  # see `Availability.was_founded_apart`
+    if found := find_zookeeper_data(config.data_dir, config.log.dir):
+        has_writes = partial(zookeeper_may_have_writes, config.data_dir, config.log.dir)
+        yield OtherData(" and ".join(found.directories), has_writes, steps_to_import(config))
+    if replica.standalone or tree.jumps.gaps:
+        return  # it has joined nobody, or the operator chose this tree by a restore or a recovery
+    data_dir = os.path.abspath(config.data_dir)
+    for path in _of_other_clusters(data_dir, replica):
+        restore = shlex.join(["znoded", "restore", path, "--data-dir", data_dir, "--replace"])
+        steps = f"stop all members, run `{restore}`, {EMPTY_THE_OTHERS}, and start all"
+        yield OtherData(path, partial(may_have_writes, path), steps)
+
+
+def _of_other_clusters(data_dir: str, replica: Replica) -> Iterator[str]:
+    """The directories one level away, and those that the member set aside when it joined."""
+    set_aside = (
+        path for each in ("unused-seed-*", f"{rejoin.FOLDER}/*") for path in glob(f"{escape(data_dir)}/{each}")
+    )
+    for path in (*neighbours(data_dir), *sorted(set_aside)):
+        with suppress(StorageError, OSError):  # without `meta` they may be its own, and it has to heal
+            if read_meta(path).cell != replica.cluster_id:
+                yield path
+
+
+def unimported_metric(config: Config, tree: Tree) -> Iterator[Metric]:
+    """Report ZooKeeper files that are ignored, for the warning of `znoded status`.
+
+    An import raises the zxid base. Without one, the cluster did not take what this member may have imported.
+    """
+    try:
+        is_there = ask_disk(find_zookeeper_data, config.data_dir, config.log.dir or config.data_dir)
+        is_ignored = is_there and not (tree.base and ask_disk(os.path.exists, f"{config.data_dir}/{IMPORT_RECORD}"))
+    except OSError:
+        return
+    text = "1 while its directories hold ZooKeeper files that were never imported"
+    yield gauge("unimported_zookeeper_data", int(bool(is_ignored)), "", text, PARENT)
