@@ -24,6 +24,7 @@ HISTORIES = {
     "check": "seen",
     "ping begin savepoint check check savepoint check": "seen",
     "read check commit check check": "seen",
+    "check same-token check": "seen",
     "stale check": "seen",
     "check lock": "seen",
     "check write insert check subquery": "seen",
@@ -68,6 +69,8 @@ def assert_verdicts(rival, late, key, snapshot_isolation, token, strict):
         for number, step in enumerate(history.split(), 10):
             if step in STEPS:
                 late.run(STEPS[step])
+            elif step == "same-token":
+                assert late.check("fencing_tokens", False, 2, 7) == "ok"
             elif step == "stale":
                 assert late.check("fencing_tokens", False, 2, 1) == "stale"
             else:

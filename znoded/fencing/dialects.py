@@ -235,15 +235,17 @@ class _MariaDB:
                 f" ALTER TABLE {self._table} ENGINE=InnoDB"
             )
         highest = await self._read_latest(name)
+        counts = None
         if highest is not None and highest <= token:
             counter = await self._lock_counter(name, layout)
-            await self._notice_triggers(at_start)
+            counts = await self._notice_triggers(at_start)
             if counter:
                 await self._advance_with_counter(name, token, highest, counter)
             else:
                 await self._advance_without_counter(name, token, highest, can_ask=isolation is not None)
-            highest = highest if highest == token else await self._read_latest(name)
-        counts = await self._notice_triggers(at_start)
+            if highest < token:
+                highest, counts = await self._read_latest(name), None  # the next check must not take it for a read
+        counts = counts or await self._notice_triggers(at_start)
         note = Note(self._table, counts.boundaries, counts.reads, self._read_first, self._may_have_snapshot, *layout)
         await note.store(self._sql)
         return highest
