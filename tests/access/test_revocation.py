@@ -9,6 +9,7 @@ from twisted.internet.task import Clock
 
 from tests.access.handshakes import handshake, server
 from tests.support.pki import Pki
+from tests.support.server_process import ServerProcess
 from znoded.access.certificate_warnings import certificate_warnings
 from znoded.access.revocation_files import follow_lists, read_list_files, start_revocations
 from znoded.command import main
@@ -69,6 +70,15 @@ def test_a_trusted_ca_without_a_list_is_named_until_it_has_one(pki, tmp_path, tm
     assert warnings() == warnings(crl=crl, crl_distribution_points=True) == warnings(crl=crl, client_auth="none") == []
     pki.crl.write_bytes(pki.crl.read_bytes() + other.crl.read_bytes())
     assert warnings(crl=crl) == []
+
+
+def test_status_names_a_ca_without_a_list_and_exits_with_0(pki, tmp_path, capsys):
+    (tmp_path / "both").write_bytes(pki.ca.read_bytes() + Pki(tmp_path, "Second CA").ca.read_bytes())
+    files = f'certificate = "{pki.issue("server").pem}"\nclient_ca = "{tmp_path}/both"\ncrl = "{pki.crl}"'
+    with ServerProcess(tmp_path, f"[client.tls]\nlisten = []\nport_unification = true\n{files}") as member:
+        for option in f"--hosts={member.address}", f"--admin=http://127.0.0.1:{member.admin_port}":
+            assert not main(["status", "--strict", option])
+            assert "no revocation list of the trusted CA 'CN=Second CA'" in capsys.readouterr().out
 
 
 def test_no_older_damaged_or_missing_file_brings_a_key_back_even_at_a_new_worker(pki, tmp_path):

@@ -149,7 +149,7 @@ def test_the_list_of_a_replaced_ca_warns_of_nothing_whether_it_stays_or_goes(tmp
     server.connect(pair("app", old), old)
     assert server.due()
     server.trust(CA)
-    for content, of_new_ca in (crl(old, -1), ["missing_revocation_list"]), (crl(CA, 300), []):
+    for content, of_new_ca in (crl(old, -1), ["certificate_list_missing"]), (crl(CA, 300), []):
         file.write_bytes(content)
         assert server.due() == []
         assert [each.name for each in server.expiry.revocation_metrics(server.revocations) if each.value] == of_new_ca

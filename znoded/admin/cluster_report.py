@@ -69,7 +69,7 @@ class ClusterReport:
 
     def _is_reported(self, metric: Metric) -> bool:
         """Keep the answers small: there may be hundreds of proxies, and of namespaces."""
-        if metric.name.startswith(("certificate_", "memory_")):
+        if metric.name.startswith(("certificate_", "memory_", "unstored_revocation_")):
             return True
         return not (self._server.backend.is_proxy or metric.labels or metric.zookeeper_name)
 

@@ -85,7 +85,7 @@ class CertificateExpiry:
             yield gauge("certificate_revocations", count, "certificates", "Entries in a CA's lists", PARENT, key=name)
         for name in sorted(set(self._cas_without_list(revocations)))[:MAX_REPORTED_CAS]:
             key = re.sub(rb"[^A-Za-z0-9]", lambda byte: b"_%02x" % ord(byte[0]), name.encode()).decode()  # for `mntr`
-            yield gauge("missing_revocation_list", 1, "lists", "A trusted CA has no list in `crl`", PARENT, key=key)
+            yield gauge("certificate_list_missing", 1, "lists", "A trusted CA has no list in `crl`", PARENT, key=key)
 
     def _cas_without_list(self, revocations: Revocations) -> Iterator[str]:
         in_force, stored = revocations.by_file(), revocations.stored()

@@ -24,7 +24,7 @@ CERTIFICATE_LEFT_S = 14 * DAY_S
 BACKUP_MIN_S, BACKUP_MAX_S = 10, 3_600
 _EXPIRY = "_certificate_expiry_timestamp_seconds"
 _REVOKED = "_certificate_revocations"
-_NO_LIST = "_missing_revocation_list"
+_NO_LIST = "_certificate_list_missing"
 
 
 class HealthWarning(NamedTuple):
