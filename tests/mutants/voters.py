@@ -37,6 +37,7 @@ MUTANTS = [
         "if False:",
     ),
     Mutant("seed-yields-to-an-empty-tree", "replica/members/bindings.py", "seed and not self._has_writes()", "False"),
+    Mutant("log-of-a-copy-is-a-leftover", "storage/recovery.py", "self._check_leftovers()", "pass"),
     Mutant("histories-are-ranked", "peers/bootstrap.py", "len(histories) > 1 or ", ""),
     Mutant("copies-that-ran-are-ranked", "peers/bootstrap.py", " if seed.was_standalone}", " if False}"),
     Mutant("removed-member-founds", "peers/bootstrap.py", "        if self.was_member:", "        if False:"),

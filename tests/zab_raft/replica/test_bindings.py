@@ -177,3 +177,16 @@ def test_a_seed_yields_only_to_a_cluster_with_a_write(quick_path: Path, is_writt
     cell[3].start()
     cell.run(10)
     assert cell[3].started.called == (cell[3].directory / "unused-seed-1").exists() == is_written
+
+
+def test_a_directory_that_is_copied_over_another_keeps_its_log(quick_path: Path) -> None:
+    source, trial = Cell(quick_path / "source").start(), Cell(quick_path / "trial").start()
+    source.write(1)
+    trial.write(2)
+    for cell in (source, trial):
+        cell.settle()
+        cell[3].kill()
+    trial[3].start().kill()  # its log is now in a later segment than the source's
+    shutil.copytree(source[3].directory, trial[3].directory, dirs_exist_ok=True)
+    for _ in range(2):
+        assert "copied over another" in str(trial[3].start().errors.pop())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from operator import attrgetter
 
 from twisted.logger import Logger
@@ -13,7 +13,7 @@ from twisted.logger import Logger
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import Entry, HardState, Snapshot, changes_among, size_bytes
 from znoded.zab_raft.core.stored import StoredLog, Unread
-from znoded.zab_raft.errors import LogDamaged
+from znoded.zab_raft.errors import DirectoryError, LogDamaged
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.log import Sealed
@@ -65,7 +65,7 @@ class Recovery:
         return not self._sequences
 
     def read(self) -> None:
-        """Raises `LogDamaged` when something that was durable is not there or not whole."""
+        """Raises `LogDamaged` when something that was durable is not there or not whole, or `DirectoryError`."""
         previous_path = ""
         noted_commit = 0
         for reader in self._chain():
@@ -92,6 +92,7 @@ class Recovery:
                 f"{self._path} ends with index {self._next_index - 1}, but entries up to index "
                 f"{self.hard_state.commit} were committed"
             )
+        self._check_leftovers()
         self._fit_checkpoint()
         self.learn_commit(noted_commit)
 
@@ -164,6 +165,26 @@ class Recovery:
         for closed in chain:
             with closing(SegmentReader(closed.path)) as reader:
                 yield reader
+
+    def _check_leftovers(self) -> None:
+        """Raise DirectoryError if a segment that the start would remove is of another log.
+
+        Within one cluster, entries with the same index and term are equal.
+        """
+        for sequence in self._sequences[: len(self._sequences) - len(self.segments)]:
+            path = os.path.join(self._path, segment_name(sequence))
+            with suppress(LogDamaged, OSError), closing(SegmentReader(path)) as reader:
+                if any(self._contradicts(entry) for record in reader.records() for entry in record.entries()):
+                    raise DirectoryError(
+                        f"{path} and {self.segments[0].path} are of different clusters, as when one data directory is "
+                        "copied over another: move this data directory and its log away, and copy again"
+                    )
+
+    def _contradicts(self, entry: Entry) -> bool:
+        if not self.first_index <= entry.index < self._next_index:
+            return False
+        own = self.entries[entry.index - self.first_index]
+        return own.term == entry.term and own.data != entry.data
 
     def _read_segment(self, reader: SegmentReader) -> None:
         self.hard_state = reader.header.hard_state
