@@ -54,6 +54,7 @@ CHECKS = {
     "volume_returns": Check("N=3 HEALS MOUNTS=2 WIPES=1"),
     "twin_elsewhere": Check(TWIN),
     "twin_at_one_address": Check(f"{TWIN} SHARED_ADDRESS"),
+    "new_machine": Check(f"{TWIN} NEW_ADDRESS"),
     # A rule is taken out, within the bounds of a search above.
     "wiped_member_meets_newcomers": Check(f"{GROW_TO_FIVE} WIPED=4 NO_BINDINGS", LOST_WRITE),
     "given_up_members_forget": Check("N=3 RECOVERIES=1 GIVEN_UP_IS_FORGOTTEN", TWO_CLUSTERS),
@@ -71,6 +72,7 @@ CHECKS = {
         "N=3 HEALS WIPES=3 MEETING_IS_FORGOTTEN", "known_cluster_is_not_bootstrapped_again"
     ),
     "twin_evicts_from_elsewhere": Check(f"{TWIN} ANY_ADDRESS", TURNS),
+    "old_machine_evicts_the_new_one": Check(f"{TWIN} NEW_ADDRESS OLD_ADDRESS_RETURNS", TURNS),
     "twin_evicts_a_connected_member": Check(f"{TWIN} SHARED_ADDRESS EVICTS_CONNECTED", TURNS),
     # An assumption is taken out: these are limits of the product.
     "all_founders_wiped": Check(f"{ONE_TO_THREE} FOUNDERS_ALL_WIPED", TWO_CLUSTERS),

@@ -46,7 +46,8 @@
 
 /* With HEALS the leader replaces members by itself. With TWIN a second process has the number of the last machine; with
  * SHARED_ADDRESS both answer at its address, and neither is ever cut off from the leader. With DEMOTES a voter may
- * become a learner first, as before its removal, and is promoted again if that does not follow. */
+ * become a learner first, as before its removal, and is promoted again if that does not follow. With
+ * NEW_ADDRESS the leader may take the second process at its own address, whenever the first may be cut off. */
 
 /* ---- Switches: each takes one rule out, and a check must then fail. ----
  *
@@ -61,6 +62,7 @@
  * LATE_SEED_JOINS        a seed that missed the founding is set aside unseen
  * NO_JUMP                zxids just continue after a restore or a recovery
  * ANY_ADDRESS            the leader takes a process that does not answer at the member's address
+ * OLD_ADDRESS_RETURNS    the leader takes a process at the address that the member has left
  * EVICTS_CONNECTED       the leader replaces a member that is connected
  * SET_ASIDE_AT_ONCE      a member sets its files aside before a cluster has welcomed it
  * MEETING_IS_FORGOTTEN   an empty member that has met a cluster takes part in a bootstrap
@@ -554,8 +556,10 @@ inline add(added) {
 #define APPLIES(a, d) (IN(log[head].members, a) && !log[head].outgoing && a != m && !dir[d].cluster && \
     log[head].binding[a] && log[head].binding[a] != dir[d].incarnation)
 
-#if defined(SHARED_ADDRESS) || defined(ANY_ADDRESS)
+#if defined(SHARED_ADDRESS) || defined(ANY_ADDRESS) || defined(OLD_ADDRESS_RETURNS)
 #define ANSWERS(is_twin) true
+#elif defined(NEW_ADDRESS)
+#define ANSWERS(is_twin) ((is_twin) || !twin_holds_the_id)
 #else
 #define ANSWERS(is_twin) (!(is_twin))
 #endif
@@ -570,7 +574,11 @@ inline add(added) {
 /* One entry removes the old raft id, and adds a learner that is bound to the new directory. */
 inline replace_by_leader() {
     replacements++;
+#ifdef NEW_ADDRESS
+    CHECK(processes_do_not_take_turns, replacements <= wipes + losses + mounts + twin_holds_the_id);
+#else
     CHECK(processes_do_not_take_turns, replacements <= wipes + losses + mounts);
+#endif
     append();
     ok = IN(log[head].voters | log[head].joining, p);
     remove(BIT(p)); add(BIT(p));

@@ -26,6 +26,14 @@ MUTANTS = [
     Mutant("given-up-member-is-not-called", "peers/dialler.py", " or gate.gives_up(identity)", ""),
     Mutant("voters-id-is-free", "replica/members/bindings.py", "raft_id in node.configuration.deciders if", "False if"),
 ]
+NEW_MACHINES = [
+    Mutant("new-address-needs-no-silence", REPLACER, "elif self._is_silent(raft_id):", "else:"),
+    Mutant("refusal-is-no-answer", REPLACER, " or member.number in peers.failed_handshakes", ""),
+    Mutant("old-machine-is-taken-back", REPLACER, "if has_left(member", "if False and has_left(member"),
+    Mutant("only-the-leader-listens", "peers/join.py", " or Cause.STILL_ANSWERS in causes", ""),
+    Mutant("damaged-copy-takes-over", "peers/join.py", " or self.table.has_old_files", ""),
+    Mutant("other-lines-may-differ", "membership/new_address.py", "if each != number]", "if False]"),
+]
 #: The simulator has to notice these.
 SIMULATED = [
     Mutant("nobody-is-replaced", "replica/members/bindings.py", "self._replacer.asked(raft_id, incarnation)", "pass"),

@@ -90,6 +90,11 @@ HEALING = Target(
     healing.MUTANTS,
     ["tests/zab_raft/replica/recovery/test_replacement.py", "tests/zab_raft/peers/test_peers.py"],
 )
+NEW_MACHINES = Target(
+    "znoded/zab_raft",
+    healing.NEW_MACHINES,
+    ["tests/zab_raft/membership/test_new_address.py", "tests/simulation/test_new_machines.py"],
+)
 COPIES = Target(
     "znoded/zab_raft",
     copies.MUTANTS,
@@ -122,6 +127,7 @@ TARGETS = [
     DIGESTS,
     VOTERS,
     HEALING,
+    NEW_MACHINES,
     SIMULATED_HEALING,
     TIMEOUTS,
     COPIES,

@@ -73,6 +73,12 @@ class Addresses:
             yield chance.uniform(0.0, 0.5)
             yield from simulation.machine(number).restart()
 
+    def relocate(self, number: int) -> None:
+        """Give a machine that is off a new address. The other files have it from their members' next start."""
+        self._simulation.operator.expect_change_by_files()
+        self.sites[number] = next(self._free_sites)
+        self._simulation.network.assign(self.of(number), number)
+
     def are_recorded(self) -> bool:
         """Whether the leader's membership has every member where it is."""
         leader = self._simulation.leader()

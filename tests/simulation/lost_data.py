@@ -56,12 +56,19 @@ class LostData:
         machine = self._unmounted[0] if self._unmounted else self._chance.choice(others)
         others.remove(machine)
         if all(map(has_role, others)):
-            faults = (self.wipe, self.wipe, self.unmount, self.lose_log, self.damage_meta)
+            faults = (self.wipe, self.replace_machine, self.unmount, self.lose_log, self.damage_meta)
             (self.mount if self._unmounted else self._chance.choice(faults))(machine)
 
     def wipe(self, machine: Machine) -> None:
         self._end(machine, "wipe without an operator")
         machine.wipe()
+        machine.start()
+
+    def replace_machine(self, machine: Machine) -> None:
+        """An empty machine with its number starts at a new address."""
+        self._end(machine, "dead machine")
+        machine.wipe()
+        self._simulation.features.addresses.relocate(machine.number)
         machine.start()
 
     def unmount(self, machine: Machine) -> None:

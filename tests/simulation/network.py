@@ -281,8 +281,6 @@ class Link:
 class WorldPeers:
     """The `Peers` of one process."""
 
-    why_waiting = ""
-    failed_handshakes: Mapping[int, str] = {}
     streams: SnapshotStreams
     #: Called with the raft id when a link has opened.
     on_opened: Callable[[int], None]

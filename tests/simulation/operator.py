@@ -19,10 +19,13 @@ from tests.simulation.config import server_line
 from tests.simulation.disasters import Disasters
 from tests.simulation.machine import Machine
 from tests.simulation.reference import Step
+from znoded.feature_level import Level
+from znoded.member.membership import configured_membership
 from znoded.member.operator_changes import ChangeFailed
 from znoded.tree.commands import Command
 from znoded.tree.reconfig import BY_FILES
 from znoded.tree.tree import Tree
+from znoded.zab_raft.membership.file_changes import differences
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Role
 from znoded.zab_raft.peers.identity import is_successor
@@ -314,7 +317,7 @@ class Operator:
         return all(listed[each].peer != addresses.of(each) for each in listed if each != machine.number)
 
     def replace_moved(self) -> None:
-        """Replace a member without data whose new address the membership lacks: the leader does not do that."""
+        """Replace a member without data whose new address the membership lacks, where the leader does not do that."""
         leader, addresses = self._simulation.leader(), self._simulation.features.addresses
         if leader is None or self._world.now_s - self._replaced_s < PATIENCE_S:
             return
@@ -322,9 +325,18 @@ class Operator:
         for number, role in self.members().items():
             machine, recorded = self._simulation.machine(number), leader.replica.membership.by_number.get(number)
             has_moved = recorded is not None and recorded.peer != addresses.of(number)
-            if has_moved and (machine.cluster is None or machine.is_former_member or machine.has_lost_log):
+            lacks_data = machine.cluster is None or machine.is_former_member or machine.has_lost_log
+            if has_moved and lacks_data and not self._is_left_to(leader, machine):
                 line = server_line(number, role, addresses.sites[number])
                 self.command("replacement at a new address", replace=[number], add=[line])
+
+    def _is_left_to(self, leader: Machine, machine: Machine) -> bool:
+        """Whether the machine is empty, and its file differs from the membership only in its own line."""
+        entering = machine.runs and machine.replica.waits_for_peers and machine.peers._entering
+        if not entering or entering.table.has_data or entering.table.has_old_files or leader.tree.level < Level.SAFETY:
+            return False
+        file = configured_membership(machine.member.config).by_number
+        return differences(file, leader.replica.membership.by_number) == [machine.number]
 
     def _is_overdue(self, number: int, is_in: bool) -> bool:
         now_s = self._world.now_s

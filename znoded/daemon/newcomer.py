@@ -13,11 +13,12 @@ from znoded.daemon.proxy import proxy_features
 from znoded.daemon.service import Process
 from znoded.proxy.newcomer import Guest, Unlisted, as_proxy
 from znoded.proxy.upstream import Upstream
+from znoded.zab_raft.peers.peers import INSTEAD_OF_DEAD
 from znoded.zab_raft.replica.replica import Replica
 
 _UNLISTED = (
     "this server is not in the cluster's membership, and serves as a proxy, without a vote, until it is added: "
-    "restart the members with the new list, or use `znoded members add` or reconfig"
+    f"restart the members with the new list, or use `znoded members add` or reconfig. {INSTEAD_OF_DEAD}"
 )
 
 

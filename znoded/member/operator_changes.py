@@ -23,6 +23,7 @@ from znoded.tree.commands import encode_identities
 from znoded.tree.reconfig import BY_FILES, BY_TOKEN
 from znoded.zab_raft.membership import server_lines
 from znoded.zab_raft.membership.file_changes import Members
+from znoded.zab_raft.membership.new_address import was_replaced_by
 from znoded.zab_raft.membership.server_lines import BadServers, parse_operator_line
 from znoded.zab_raft.replica.replica import Replica
 
@@ -73,20 +74,24 @@ class OperatorChanges:
         """Make one change, and return the server lines after it.
 
         `add` are server lines, new or changed. A member in `replace` joins again as a new one with an empty data
-        directory, under its line in `add` or else its present one.
+        directory, under its line in `add` or else its present one. If the leader has already replaced it at that
+        new address, only its line is set.
         """
         replica = self._replica
         if not self._availability.serving or not replica.reaches_leader:
             raise ChangeFailed(Cause.NO_LEADER, "this member reaches no leader; a change needs a quorum of the voters")
         membership = replica.membership
-        members, leaving = membership.by_number, sorted({*remove, *replace})
-        if unknown := [number for number in leaving if number not in members]:
+        members = membership.by_number
+        if unknown := sorted({*remove, *replace} - members.keys()):
             raise ChangeFailed(Cause.INVALID, f"there is no member {unknown[0]}")
-        for status in replica.members():
-            if status.number in replace and status.connected:
-                raise ChangeFailed(Cause.CONFLICT, f"member {status.number} is running with its data; stop it first")
+        running = {status.number for status in replica.members() if status.number in replace and status.connected}
         try:
-            joining = {number: members[number] for number in replace} | _parsed(add)
+            lines = _parsed(add)
+            for number in sorted(running):
+                if number not in lines or not was_replaced_by(lines[number], membership):
+                    raise ChangeFailed(Cause.CONFLICT, f"member {number} is running with its data; stop it first")
+            leaving = sorted({*remove, *replace} - running)
+            joining = {number: members[number] for number in replace} | lines
             after = membership.joined_by(joining.values(), leaving, replica.configuration.highest_id)
             check_members(after, self._state.tree.level)
         except BadServers as error:

@@ -20,6 +20,7 @@ class Cause(StrEnum):
     REMOVED = "was removed from the cluster; add it again"
     HELD = "is already connected from another process"
     HELD_ELSEWHERE = "is already connected, and has another address in the membership"
+    STILL_ANSWERS = "The member still answers"
     UNUSED = "runs alone and has no data yet"
     GIVEN_UP = "which was given up: `znoded recover`"
     CONFLICT = "conflicts with the leader's at index"

@@ -83,7 +83,7 @@ class Handler:
     def unreachable(self, raft_id: int) -> None:
         self.events.append(("unreachable", raft_id))
 
-    def welcome(self, other: Identity, seed: object) -> Welcome | None:
+    def welcome(self, other: Identity, seed: object, address: str) -> Welcome | None:
         return self.membership.get(other.number)
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:

@@ -243,4 +243,4 @@ class SimulatedPeers:
     def answer(self, other: Identity, table: Table) -> Answer:
         if self.identity.blank:
             return self._table.answer if self._table else Blank(b"")
-        return self.handler.welcome(other, table.seed) or Denied(0, f"there is no member {other.number}")
+        return self.handler.welcome(other, table.seed, "") or Denied(0, f"there is no member {other.number}")

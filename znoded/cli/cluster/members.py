@@ -112,8 +112,11 @@ def replace(admin: AdminClient, number: int, line: str | None, force: bool, as_j
 
 def _change(admin: AdminClient, change: dict[str, Any], next_step: str, as_json: bool, force: bool = False) -> None:
     if change.get("add") and not force and (report := admin.json_if_found("GET", "/cluster")) and report.get("members"):
+        published = Published.from_report(report)
+        for number in change.get("replace", []):  # the line is fitted alike if the leader has replaced it already
+            published.listeners.pop(number, None)
         with suppress(BadServers):  # the server says what is wrong with a line
-            change["add"] = fitted_lines(Published.from_report(report), change["add"], change.get("remove", []))
+            change["add"] = fitted_lines(published, change["add"], change.get("remove", []))
     answer = _ask(admin, "POST", change, CHANGE_TIMEOUT_S)
     try:
         servers = "\n".join(answer["servers"])

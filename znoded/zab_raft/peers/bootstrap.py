@@ -60,6 +60,7 @@ class Table(NamedTuple):
     number -> incarnation, of this member and of those that answered in its last round. `obstacle` says that there is
     data one level away from its directory: it may join a cluster, but keeps all from bootstrapping one.
     `is_seed_empty`: no client ever wrote to the seed, so nothing is lost if it yields to a cluster.
+    `has_old_files`: the member rejoins, and still has the files of a raft id.
     """
 
     digest: bytes
@@ -73,6 +74,7 @@ class Table(NamedTuple):
     reached: Mapping[int, bytes] = NO_INCARNATIONS
     obstacle: str = ""
     is_seed_empty: bool = False
+    has_old_files: bool = False
 
     @property
     def has_data(self) -> bool:

@@ -14,10 +14,11 @@ from twisted.internet.protocol import Factory
 from twisted.python.failure import Failure
 
 from znoded.addresses import Address
+from znoded.jute.frames import frame
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory
 from znoded.zab_raft.causes import HANDSHAKE_FAILS, Cause
-from znoded.zab_raft.peers.connection import PeerConnection
+from znoded.zab_raft.peers.connection import SILENCE_S, PeerConnection
 from znoded.zab_raft.peers.gate import Gate, why_not_expected
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Dialling, Hello, Mistrusted, Purpose, Refused
 from znoded.zab_raft.peers.host_names import ResolvingEndpoint, remember_addresses
@@ -115,6 +116,20 @@ class Dialled(PeerConnection):
     def versions(self) -> Versions:
         """The acceptor's feature levels, once the connection is open."""
         return self._handshake.versions
+
+    def ask(self, question: bytes, limit_bytes: int) -> Deferred[bytes]:
+        """Send one payload, and close after the answer. That is empty if the other end closes; a timeout fails."""
+        answer: Deferred[bytes] = Deferred(lambda _: self.close())
+
+        def end(payload: bytes) -> None:
+            if not answer.called:
+                answer.callback(payload)
+            self.close()
+
+        self.open(limit_bytes, limit_bytes, end)
+        self.on_ended = lambda _by_other: end(b"")
+        self.send(frame(question))
+        return answer.addTimeout(SILENCE_S, self._reactor)
 
     def connectionMade(self) -> None:
         super().connectionMade()

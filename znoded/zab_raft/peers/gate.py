@@ -75,7 +75,10 @@ class Gate:
         is_outsider = other.raft_id not in self.members and other.raft_id <= self.highest_id
         if not self.pinning.knows(other.number) and (purpose is Purpose.ENTER or is_outsider):
             return ""
-        return self.pinning.why_not(self.identity, other, transport, incoming=incoming)
+        why = self.pinning.why_not(self.identity, other, transport, incoming=incoming)
+        if why and other.blank and not self.identity.blank:
+            return f"{why}; for a new machine, first run `znoded members replace {other.number} NEW_SERVER_LINE`"
+        return why
 
     def why_not_proxy(self, transport: Any) -> str:
         """Why a proxy that has proven its secret is not accepted; empty if it is."""
@@ -175,8 +178,16 @@ class Gate:
             if other.number != number:
                 return f"raft id {other.raft_id} belongs to member {number}, not to member {other.number}"
         elif other.raft_id <= self.highest_id:
-            return f"{_name(other)} {Cause.REMOVED} with reconfig, `znoded members add` or the configuration files"
+            return self._why_removed(other)
         return self.why_not_incarnation(other, other.raft_id)
+
+    def _why_removed(self, other: Identity) -> str:
+        if address := dict(self.members.values()).get(other.number):
+            return (
+                f"{_name(other)} was replaced by the machine at {address}, and {Cause.REMOVED} only empty and under "
+                "another number, or stop it"
+            )
+        return f"{_name(other)} {Cause.REMOVED} with reconfig, `znoded members add` or the configuration files"
 
     def _why_not_of_another_cluster(self, other: Identity) -> str:
         """Finds out whether this cluster was given up for the other's. Only that side does: the one to end.

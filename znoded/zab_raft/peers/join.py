@@ -66,6 +66,8 @@ class Entering:
         self._call: DelayedCall | None = None
         #: What it waits for, as of the last round.
         self.why = ""
+        #: It may replace its member at a new address: it is empty, and in the last round nobody still heard that one.
+        self.may_take_over = False
         self._round = Backoff(ROUND_S, MAX_ROUND_S)
         self._learners_due_s: float | None = None
         self._told: set[tuple[int, str]] = set()
@@ -174,6 +176,8 @@ class Entering:
             return
         if has_met:
             self._on_met()
+        causes = {Cause.of(each.reason) for each in self._answers.values() if isinstance(each, Denied)}
+        self.may_take_over = not (self.table.has_data or self.table.has_old_files or Cause.STILL_ANSWERS in causes)
         if decision.why != self.why:
             self.why = decision.why
             log.info("waiting to bootstrap or join the cluster: {why}", why=decision.why)

@@ -9,13 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from znoded.feature_level import Level
-from znoded.jute.frames import frame
-from znoded.zab_raft.peers.connection import SILENCE_S
 from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Purpose
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
@@ -55,7 +53,7 @@ class OwnLineQuery:
         number, address = self._others[self._asked % len(self._others)]
         self._asked += 1
         self._step = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)
-        self._step.addCallback(lambda connection: _ask(connection).addTimeout(SILENCE_S, self._dialler.reactor))
+        self._step.addCallback(_ask)
         self._step.addBoth(self._ended)
 
     def _ended(self, result: object) -> None:
@@ -73,28 +71,8 @@ class OwnLineQuery:
 
 
 def _ask(connection: Dialled) -> Deferred[str | None]:
-    answer: Deferred[str | None] = Deferred()
-
-    def end(line: str | None) -> None:
-        if not answer.called:
-            answer.callback(line)
-
-    answer.addBoth(_close, connection)
-    if not connection.other.blank:
-        end("")
-    elif connection.versions.supported < Level.ONE_ENGINE:
-        end(None)
-    else:
-        connection.open(HANDSHAKE_BYTES_LIMIT, HANDSHAKE_BYTES_LIMIT, lambda line: end(_text(line) or None))
-        connection.on_ended = lambda _by_other: end(None)
-        connection.send(frame(QUESTION))
-    return answer
-
-
-def _text(payload: bytes) -> str:
-    return payload.decode(errors="replace")
-
-
-def _close(result: Any, connection: Dialled) -> Any:
+    if connection.other.blank and connection.versions.supported >= Level.ONE_ENGINE:
+        answer = connection.ask(QUESTION, HANDSHAKE_BYTES_LIMIT)
+        return answer.addCallback(lambda line: line.decode(errors="replace") or None)
     connection.close()
-    return result
+    return succeed(None if connection.other.blank else "")

@@ -79,7 +79,16 @@ LOG_LINES_PER_MINUTE = 10
 #: Members that dialled here and are not known yet, to which there is a link.
 NEWCOMERS_LIMIT = 16
 SENDING_THREADS = 2
-HOW_TO_ADD = "add it with reconfig or `znoded members add`, or list it in the other members' files and restart them"
+INSTEAD_OF_DEAD = (
+    "If it takes the place of a dead member, first run `znoded members replace DEAD_NUMBER NEW_SERVER_LINE`: until "
+    "then it has no vote, and a restart of another member can cost the quorum"
+)
+HOW_TO_ADD = (
+    "add it with reconfig or `znoded members add`, or list it in the other members' files and restart them. "
+    + INSTEAD_OF_DEAD
+)
+#: Sent to a blank member in place of the digest. The answer repeats it, unlike that of a version before 0.8.
+FILE_QUESTION = b"server lines?"
 
 
 class Tls(NamedTuple):
@@ -112,8 +121,8 @@ class PeerHandler(SnapshotTaker, StreamEvents, Protocol):
     def unreachable(self, raft_id: int) -> None:
         """The connection to the member is lost, and what was sent last may be."""
 
-    def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
-        """What a blank member with this seed is to be told; None if its number is not in the membership.
+    def welcome(self, other: Identity, seed: SeedMark | None, address: str) -> Welcome | Denied | None:
+        """What a blank member with this seed and peer address is told; None if the membership lacks its number.
 
         Only asked of a member that is in a cluster.
         """
@@ -338,6 +347,10 @@ class Peers:
     def identify(self, raft_id: int) -> Deferred[Identity]:
         """Who answers, and proves it, at the address that the membership has for this member. Fails if nobody does."""
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, *self._gate.members[raft_id]).addCallback(_identity_at)
+
+    def ask_file(self, number: int, address: str) -> Deferred[tuple[Identity, str]]:
+        """Return who answers at an address, and the server lines in its file if it may take over a member's number."""
+        return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address).addCallback(_file_at)
 
     def probe_own_address(self) -> None:
         """Find out who answers at this member's address in the membership, unless that is under way."""
@@ -583,6 +596,11 @@ class Peers:
             listing = self._configured.get(other.number)
             connection.send(frame(listing.line.encode() if listing else b""))
             return
+        if question == FILE_QUESTION:
+            may_take_over = self.identity.blank and self._entering is not None and self._entering.may_take_over
+            lines = "\n".join(each.line for each in self._configured.values()) if may_take_over else ""
+            connection.send(frame(FILE_QUESTION + lines.encode()))
+            return
         answer = self._answer_to(connection, other, seed_in(question))
         needed = Level.SAFETY if isinstance(answer, Seeded) and answer.zxid < 0 else self.levels.supported  # if unused
         if isinstance(answer, Seeded) and connection.hello.versions.supported < needed:
@@ -603,7 +621,7 @@ class Peers:
         is_listed = any(number == other.number for number, _ in self._gate.members.values())
         if is_listed and (why := self._why_not_pinned(connection)):  # it may have been added since its handshake
             return Denied(NO_RAFT_ID, why)
-        welcome = self._handler.welcome(other, seed)
+        welcome = self._handler.welcome(other, seed, _announced(connection))
         if not isinstance(welcome, Welcome):
             return welcome or Denied(NO_RAFT_ID, f"member {other.number} is not in the cluster; {HOW_TO_ADD}")
         why = self._gate.why_not_incarnation(other, welcome.raft_id)
@@ -657,6 +675,11 @@ class Peers:
 def _identity_at(connection: Dialled) -> Identity:
     connection.close()
     return connection.other
+
+
+def _file_at(connection: Dialled) -> Deferred[tuple[Identity, str]]:
+    answer = connection.ask(FILE_QUESTION, ANSWER_BYTES_LIMIT)
+    return answer.addCallback(lambda it: (connection.other, it.partition(FILE_QUESTION)[2].decode(errors="replace")))
 
 
 def _announced(connection: Incoming) -> str:

@@ -74,8 +74,8 @@ class PeerEvents:
             to.node.unreachable(raft_id)
             to.fitness.alert()
 
-    def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
-        return to.members.welcome(other, seed) if (to := self.running) else None
+    def welcome(self, other: Identity, seed: SeedMark | None, address: str) -> Welcome | Denied | None:
+        return to.members.welcome(other, seed, address) if (to := self.running) else None
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:
         return (to := self.running) is not None and to.snapshots.wants(message)

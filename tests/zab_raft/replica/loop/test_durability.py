@@ -395,7 +395,7 @@ def test_configuration_and_founding_members_are_in_the_checkpoint(quick_path: Pa
     cell.checkpoint(2)
     restart(cell, 2)
     assert cell[2].replica.configuration.voters == {1, 2, 3}
-    assert cell[2].replica._peer_events.welcome(cell[3].replica.directory.identity, None) is not None
+    assert cell[2].replica._peer_events.welcome(cell[3].replica.directory.identity, None, "") is not None
     assert cell[2].journal.applied == []
     cell.check()
 

@@ -170,7 +170,7 @@ def test_a_second_process_with_the_same_number_evicts_nobody(cell, monkeypatch, 
     if obstacle != "the member is connected":
         cell[3].kill()
     for _ in range(5 * LONG_S):
-        cell[2].replica._peer_events.welcome(twin, None)
+        cell[2].replica._peer_events.welcome(twin, None, "")
         cell.run(0.2)
     assert raft_id(cell, 3) == 3
 

@@ -114,9 +114,9 @@ def test_a_member_that_met_a_cluster_remembers_that_under_another_number(quick_p
 def test_a_sole_member_says_that_it_is_unused_until_the_first_write(quick_path):
     cell, other = Cell(quick_path, 1).start(), Identity(NO_CLUSTER, 2, 0, bytes(16))
     welcome = cell[1].replica._running.members.welcome
-    assert Cause.of(welcome(other, None).reason) is Cause.UNUSED
+    assert Cause.of(welcome(other, None, "").reason) is Cause.UNUSED
     cell.write(1)
-    assert welcome(other, None) is None
+    assert welcome(other, None, "") is None
 
 
 def test_a_log_directory_without_a_log_serves_the_next_data_directory(quick_path):

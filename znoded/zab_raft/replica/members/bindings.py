@@ -37,8 +37,13 @@ class Binder:
         self._replacer = replacer
         self._applicants: dict[int, bytes] = {}
 
-    def why_not(self, node: Node, cluster: ClusterState, other: Identity, raft_id: int, seed: SeedMark | None) -> str:
-        """Why a blank member does not get this id now; empty if it does. The leader is asked to make way for it."""
+    def why_not(
+        self, node: Node, cluster: ClusterState, other: Identity, raft_id: int, seed: SeedMark | None, advice: str
+    ) -> str:
+        """Why a blank member does not get this id now; empty if it does. The leader is asked to make way for it.
+
+        `advice` is appended if the id belongs to another directory.
+        """
         owner = self._owner(cluster, raft_id)
         has_bindings = raft_id in cluster.bindings or self._peers.levels.required >= Level.SAFETY
         if cluster.bindings.get(raft_id) == other.incarnation or (
@@ -61,7 +66,7 @@ class Binder:
         else:
             self._peers.send(node.leader, FrameKind.APPLICANT, applicant)
         if self._is_taken(node, cluster, raft_id, other.incarnation):
-            return why_replaced(other.number, raft_id)
+            return f"{why_replaced(other.number, raft_id)}{advice}"
         return f"{Cause.NOT_RECORDED_YET} {other.number} yet"
 
     def take_applicant(self, node: Node, cluster: ClusterState, applicant: bytes) -> None:

@@ -2,24 +2,32 @@
 
 One entry removes the old raft id, and adds a learner that is bound to the new data directory. The process has to answer
 at the member's address, and the old one must be gone: so two processes with one number never evict each other in turn.
+An empty process may answer at a new address instead, if the old one has been silent for longer: see `new_address`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
+from math import ceil
+from typing import NamedTuple
 
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from znoded.feature_level import Level
+from znoded.net.rate_limited_log import printable
+from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.errors import Refused
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.membership.changes import change, keeps_quorum
 from znoded.zab_raft.membership.members import Membership
+from znoded.zab_raft.membership.new_address import has_left, successor
+from znoded.zab_raft.membership.server_lines import BadServers
 from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.peers import Peers
 from znoded.zab_raft.replica.machine import MembershipCommand
+from znoded.zab_raft.replica.options import ReplicaOptions
 
 _log = Logger()
 
@@ -29,15 +37,27 @@ ABSENT_ELECTIONS = 2
 MAX_ABSENT_ELECTIONS = 32
 #: The next replacement waits while another member joins, but no longer than this: it may never get there.
 CATCH_UP_ELECTIONS = 30
+#: So long nothing may have answered for a member before a process at another address replaces it.
+SILENT_S = 10
+MAX_WARNINGS = 64
+
+
+class _Applicant(NamedTuple):
+    """A blank process that has answered the leader. One at a new address also has the server lines of its file."""
+
+    incarnation: bytes
+    new_address: str = ""
+    server_lines: str = ""
 
 
 class Replacer:
     """Without a `command`, nobody is replaced."""
 
-    def __init__(self, node: Node, peers: Peers, election_ticks: int, command: MembershipCommand | None) -> None:
+    def __init__(self, node: Node, peers: Peers, options: ReplicaOptions, command: MembershipCommand | None) -> None:
         self._node = node
         self._peers = peers
-        self._election_ticks = election_ticks
+        self._election_ticks = options.core.election_ticks
+        self._needed_silent_ticks = ceil(SILENT_S * 1000 / options.heartbeat_ms)
         self._command = command
         self._term = 0
         self._absent_ticks: dict[int, int] = {}
@@ -45,9 +65,46 @@ class Replacer:
         self._backoff_elections: dict[int, int] = {}
         self._ticks_since_last = 0
         self._identifying: set[int] = set()
-        #: Raft id -> the incarnation that has answered at its address since the last tick.
-        self._identified: dict[int, bytes] = {}
-        self._warned: set[int] = set()
+        #: Raft id -> who has answered for it since the last tick.
+        self._identified: dict[int, _Applicant] = {}
+        #: Raft id -> the latest other address from which a blank process has asked for it.
+        self._new_addresses: dict[int, str] = {}
+        #: Raft id -> the ticks since anything answered for it, or since this process learned of it.
+        self._silent_ticks: dict[int, int] = {}
+        #: Those that have answered within `SILENT_S`.
+        self._heard: set[int] = set()
+        self._warned: set[tuple[int, str]] = set()
+
+    def count_silence(self, membership: Membership) -> None:
+        """Call this every heartbeat at every member, so that an election does not begin the count again."""
+        peers = self._peers
+        self._silent_ticks = {each: self._silent_ticks.get(each, 0) + 1 for each in membership.members}
+        for raft_id, member in membership.members.items():
+            if raft_id == self._node.id or peers.is_in_contact(raft_id) or member.number in peers.failed_handshakes:
+                self._note_answer(raft_id)
+        self._heard = {each for each in self._heard & membership.members.keys() if not self._is_silent(each)}
+
+    def called_from(self, address: str, raft_id: int, membership: Membership, founding: Membership) -> str:
+        """Note the peer address of a blank member. If the membership has another, return what to tell it of that."""
+        member = membership.members[raft_id]
+        if address.lower() in ("", member.peer.lower()):
+            return ""
+        if has_left(member.number, address, membership, founding):
+            why = "The member has left this address, so the leader does not take this machine back: stop it"
+        elif not self._command or self._peers.levels.required < Level.SAFETY:
+            why = f"A new address needs cluster.auto_replace and feature level {Level.SAFETY:d}"
+        else:
+            self._new_addresses[raft_id] = address
+            why = (
+                f"An empty process takes over after {SILENT_S} s of silence at the old address, if its file has all "
+                "other members as the cluster does; restart none of them until then, and see the leader's log"
+            )
+        if raft_id in self._heard:
+            why = f"{Cause.STILL_ANSWERS}, or did within {SILENT_S} s. {why}"
+        return (
+            f". The membership has member {member.number} at {member.peer}, and this process is at {address}. {why}. "
+            f"To move the member here by hand, run `znoded members replace {member.number} NEW_SERVER_LINE`"
+        )
 
     def asked(self, raft_id: int, incarnation: bytes) -> None:
         """A blank member asks for an id that belongs to another data directory. It asks again until it is let in."""
@@ -63,7 +120,8 @@ class Replacer:
         self._ticks_since_last += 1
         absent = [each for each in membership.members if each != node.id and not self._peers.is_in_contact(each)]
         self._absent_ticks = {each: self._absent_ticks.get(each, 0) + 1 for each in absent}
-        self._warned.intersection_update(absent)
+        self._warned = {(each, why) for each, why in self._warned if each in absent}
+        self._new_addresses = {each: address for each, address in self._new_addresses.items() if each in absent}
         for each in list(self._backoff_elections):
             if each in synced or node.configuration.has_left(each):
                 del self._backoff_elections[each]
@@ -77,18 +135,49 @@ class Replacer:
         is_current = self._term == self._node.term and raft_id in self._node.configuration.members
         return is_current and self._absent_ticks.get(raft_id, 0) >= needed_ticks
 
+    def _is_silent(self, raft_id: int) -> bool:
+        return self._silent_ticks.get(raft_id, 0) >= self._needed_silent_ticks
+
+    def _note_answer(self, raft_id: int) -> None:
+        self._silent_ticks[raft_id] = 0
+        self._heard.add(raft_id)
+
     def _answered(self, found: Identity | Failure, raft_id: int, incarnation: bytes) -> None:
+        """Take the result of dialling the membership's address. Only if nobody is there, try the new one."""
         self._identifying.discard(raft_id)
-        if isinstance(found, Identity) and found.blank and found.incarnation == incarnation:
-            self._identified[raft_id] = incarnation
-        elif raft_id not in self._warned:
-            self._warned.add(raft_id)
+        if isinstance(found, Identity):
+            self._note_answer(raft_id)
+            if found.blank and found.incarnation == incarnation:
+                self._identified[raft_id] = _Applicant(incarnation)
+            else:
+                self._warn(raft_id, "another process does")
+        elif not (address := self._new_addresses.get(raft_id)):
+            self._warn(raft_id, found.getErrorMessage())
+        elif refusal := self._peers.failed_handshakes.get(self._peers.number_of(raft_id)):
+            self._note_answer(raft_id)
+            self._warn(raft_id, f"another process is there: {refusal}")
+        elif self._is_silent(raft_id):
+            self._identifying.add(raft_id)
+            answer = self._peers.ask_file(self._peers.number_of(raft_id), address)
+            answer.addBoth(self._answered_elsewhere, raft_id, address)
+
+    def _answered_elsewhere(self, found: tuple[Identity, str] | Failure, raft_id: int, address: str) -> None:
+        self._identifying.discard(raft_id)
+        if isinstance(found, Failure):
+            self._warn(raft_id, f"nor at {address}: {found.getErrorMessage()}")
+        else:
+            identity, server_lines = found
+            self._identified[raft_id] = _Applicant(identity.incarnation, address, server_lines)
+
+    def _warn(self, raft_id: int, why: str) -> None:
+        if (raft_id, why) not in self._warned and len(self._warned) < MAX_WARNINGS:
+            self._warned.add((raft_id, why))
             _log.warn(
                 "an empty process asks to replace raft id {raft_id}, but does not answer at that member's peer address "
                 "({why}); if the member has moved, run `znoded members replace` with its new server line",
                 event="replacement_refused",
                 raft_id=raft_id,
-                why=found.getErrorMessage() if isinstance(found, Failure) else "another process does",
+                why=printable(why),
             )
 
     def _may_replace(self, membership: Membership, synced: Collection[int]) -> bool:
@@ -100,9 +189,15 @@ class Replacer:
             return False
         return not configuration.joint and keeps_quorum(configuration, synced, membership, membership)
 
-    def _replace(self, membership: Membership, raft_id: int, incarnation: bytes) -> None:
+    def _replace(self, membership: Membership, raft_id: int, applicant: _Applicant) -> None:
         configuration, member = self._node.configuration, membership.members[raft_id]
-        after = membership.joined_by([member], [member.number], configuration.highest_id)
+        incarnation, address, server_lines = applicant
+        try:
+            member = successor(membership.by_number, member.number, address, server_lines) if address else member
+            after = membership.joined_by([member], [member.number], configuration.highest_id)
+        except BadServers as error:
+            self._warn(raft_id, f"it is at {address}, but {error}")
+            return
         new_id = configuration.highest_id + 1
         if not (command := self._command and self._command(after, self._node.term)):
             return
@@ -116,9 +211,10 @@ class Replacer:
         self._ticks_since_last = 0
         _log.warn(
             "member {member} came back without its data: replacing raft id {old} by {new}, a learner until it has "
-            "caught up",
+            "caught up{where}",
             event="member_replaced",
             member=member.number,
             old=raft_id,
             new=new_id,
+            where=address and f", at the new address {address}",
         )

@@ -49,7 +49,7 @@ class MembershipTracker:
         self.had_leader = False
         self.cluster = cluster
         peers.placement.load(cluster.left_behind)
-        self._replacer = Replacer(node, peers, options.core.election_ticks, application.membership_command)
+        self._replacer = Replacer(node, peers, options, application.membership_command)
         self._binder = Binder(peers, self._replacer, lambda: self._machine.has_writes)
         self._standing = StandingRecorder(directory)
         self._file_reports: dict[int, bytes] = {}
@@ -165,7 +165,10 @@ class MembershipTracker:
 
     def admit(self, node: Node) -> None:
         """Bind members to their data directories, replace those that lost them, and promote those that caught up."""
-        if not self.leads or self._options.standalone:
+        if self._options.standalone:
+            return
+        self._replacer.count_silence(self.membership)
+        if not self.leads:
             return
         up_to_date = self.synced()
         self._replacer.tick(self.membership, up_to_date)
@@ -178,7 +181,7 @@ class MembershipTracker:
             except Refused:
                 return  # the next tick tries again
 
-    def welcome(self, other: Identity, seed: SeedMark | None) -> Welcome | Denied | None:
+    def welcome(self, other: Identity, seed: SeedMark | None, address: str) -> Welcome | Denied | None:
         """What a blank member is told; None if its number is none of the cluster, as far as is known here."""
         if not self.membership.members:
             number = self._directory.meta.member
@@ -191,9 +194,10 @@ class MembershipTracker:
                     f"member {other.number} is not in the cluster, whose member {Cause.UNUSED}; {HOW_TO_ADD}",
                 )
             return None
-        if why := self._binder.why_not(self._node, self.cluster, other, raft_id, seed):
-            return Denied(raft_id, why)
         founding = self.cluster.founding_membership
+        elsewhere = self._replacer.called_from(address, raft_id, self.membership, founding)
+        if why := self._binder.why_not(self._node, self.cluster, other, raft_id, seed, elsewhere):
+            return Denied(raft_id, why)
         hidden = self._peers.placement.left_behind
         return Welcome(
             bytes.fromhex(self._directory.meta.cell),

@@ -157,6 +157,8 @@ class Startup:
         table = self.options.table._replace(
             was_member=self.facts.has_standing, given_up=self._given_up, obstacle=self._obstacle
         )
+        if self.facts.phase is Phase.REJOINING:
+            table = table._replace(has_old_files=True)
         if self.facts.phase is Phase.SEEDED:
             table = self._seed.listed_in(table)
         self._decision = yield self.peers.enter_cluster(table, self._met_cluster)
