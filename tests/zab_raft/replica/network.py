@@ -150,7 +150,7 @@ class SimulatedPeers:
         other = self.network.end_of(raft_id)
         return self._knows(raft_id) and other is not None and self.network.reaches(self, other)
 
-    is_in_contact = connected
+    is_in_contact = hears = connected
 
     def identify(self, raft_id: int) -> Deferred[Identity]:
         other = self.network.ends.get(self.members[raft_id][0])

@@ -32,6 +32,12 @@ class Holders:
         """Whether another process has this raft id, and still answers."""
         return any(self._seconds() - each.heard_s < SILENT_S for each in self._of_others(raft_id, process))
 
+    def answers(self, raft_id: int) -> bool:
+        """Return whether any process with this raft id still answers."""
+        since_s = self._seconds() - SILENT_S
+        held = self._connections.items()
+        return any(its_id == raft_id and not each.closing and each.heard_s > since_s for each, (its_id, _) in held)
+
     def add(self, raft_id: int, process: bytes, connection: Connection) -> None:
         """Record a connection to or from a member, and close those of its earlier process."""
         for each in self._of_others(raft_id, process):

@@ -344,6 +344,10 @@ class Peers:
         """Whether there is a connection to or from the member."""
         return self.connected(raft_id) or raft_id in self._incoming
 
+    def hears(self, raft_id: int) -> bool:
+        """Return whether bytes have come from the member lately. A dead machine's connections stay open for longer."""
+        return self._gate.holders.answers(raft_id)
+
     def identify(self, raft_id: int) -> Deferred[Identity]:
         """Who answers, and proves it, at the address that the membership has for this member. Fails if nobody does."""
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, *self._gate.members[raft_id]).addCallback(_identity_at)

@@ -80,7 +80,7 @@ class Replacer:
         peers = self._peers
         self._silent_ticks = {each: self._silent_ticks.get(each, 0) + 1 for each in membership.members}
         for raft_id, member in membership.members.items():
-            if raft_id == self._node.id or peers.is_in_contact(raft_id) or member.number in peers.failed_handshakes:
+            if raft_id == self._node.id or peers.hears(raft_id) or member.number in peers.failed_handshakes:
                 self._note_answer(raft_id)
         self._heard = {each for each in self._heard & membership.members.keys() if not self._is_silent(each)}
 
