@@ -388,6 +388,7 @@ class WorldPeers:
         """The process at this address, if a connection to it can be made now and both ends accept it."""
         other = self.network.ends.get(self.network.host_at(address))
         if other is None or not self.network.can_dial(self.host, other.host) or other.process.is_paused:
+            self.admission._dialler.note_handshake(number, "")  # as after a real dial that nobody answers
             return None
         # An old member checks no versions, so the refusal must come before it looks.
         if self.process.is_paused or other.is_too_new_for(self) or self.is_too_new_for(other):
