@@ -172,7 +172,7 @@ class ClientConnection(Protocol):
         "is_reading", "is_serializable", "kept", "largest_write_bytes", "last_op", "last_received", "last_xid",
         "last_zxid", "listener", "live", "server", "out", "out_bytes", "pending", "port", "read_only_byte", "sasl",
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
-        "writes_answered", "is_logged_in", "_is_draining", "tenant", "confirming_ms", "has_backlog",
+        "writes_answered", "is_logged_in", "_is_draining", "tenant", "confirming_ms", "has_backlog", "was_notified",
     )  # fmt: skip
     #: Whether it is the member's own, and no limit of those who connect counts for it.
     is_own = False
@@ -216,6 +216,7 @@ class ClientConnection(Protocol):
         self._reading_until_ms = 0  # until then it counts as a client that reads
         #: Set once it has a persistent watch.
         self.listener: Listener | None = None
+        self.was_notified = False  # of a watch event, since the last ping that its listener saw
         self.touched = False  # in the delivery's list of connections to flush
         #: Received and not served yet; None if there is nothing, and nothing to skip.
         self.kept: bytearray | None = None
@@ -551,6 +552,7 @@ class ClientConnection(Protocol):
         if self.state is ENDED:
             return  # it lingers until the last answer is taken
         self.put(frame)
+        self.was_notified = True
         if self._sender.blocked:
             self._check_output_limit()
 
@@ -562,6 +564,7 @@ class ClientConnection(Protocol):
             sender = watcher._sender
             if type(sender) is DirectSender and not sender.blocked and not watcher.out and watcher.state is OPEN:
                 watcher.stats.packets_sent += 1
+                watcher.was_notified = True
                 senders.append(sender)
             else:
                 others.append(watcher)

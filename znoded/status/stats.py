@@ -12,17 +12,15 @@ class RequestStats:
 
     __slots__ = (
         "latency_count", "latency_last_ms", "latency_max_ms", "latency_min_ms", "latency_sum_ms", "packets_received",
-        "packets_sent", "packets_sent_before_reset",
+        "packets_sent",
     )  # fmt: skip
 
     def __init__(self) -> None:
-        self.packets_sent = self.packets_sent_before_reset = 0
         self.reset()
 
     def reset(self) -> None:
         """Forget everything, as the word `srst` asks."""
         self.packets_received = 0
-        self.packets_sent_before_reset += self.packets_sent
         self.packets_sent = 0
         self.latency_count = 0
         self.latency_last_ms = 0.0
@@ -50,11 +48,6 @@ class RequestStats:
         self.latency_max_ms = max(self.latency_max_ms, other.latency_max_ms)
         self.latency_count += other.latency_count
         self.latency_sum_ms += other.latency_sum_ms
-
-    @property
-    def packets_ever_sent(self) -> int:
-        """The count of packets sent, which no reset lowers."""
-        return self.packets_sent_before_reset + self.packets_sent
 
     @property
     def latency_avg_ms(self) -> float:

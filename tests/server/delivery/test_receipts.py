@@ -3,7 +3,7 @@
 import pytest
 
 from tests.jute.factory import i4, i8, request, string, strings
-from tests.server.harness import House, create, ping, set_data
+from tests.server.harness import House, create, exists, ping, set_data
 from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.net.reactor.interface import wall_ms
@@ -34,9 +34,10 @@ class Scene:
             self.house.replica.commit()
 
     def replayed(self):
-        self.listener.drop()
-        again = self.house.connect()
-        again.resume(self.listener.session_id, self.listener.password)
+        old = self.listener
+        old.drop()
+        again = self.listener = self.house.connect()
+        again.resume(old.session_id, old.password)
         again.established()
         again.send(request(2, Op.SET_WATCHES2, i8(self.seen_zxid), *[strings()] * 4, strings(self.watched)))
         return len(again.replies()) - 1
@@ -89,7 +90,7 @@ def test_an_idle_listener_causes_no_writes():
 
 
 class QuietScene(Scene):
-    """The listener watches /quiet, and has received all its frames. Others write to /busy."""
+    """The listener watches /quiet, and has received all its events. Others write to /busy."""
 
     watched = b"/quiet"
 
@@ -115,10 +116,26 @@ class QuietScene(Scene):
 def test_a_quiet_listener_catches_up_from_the_history_that_has_dropped_its_last_event(monkeypatch, keys):
     scene = QuietScene(monkeypatch, keys)
     last_event_zxid = scene.house.member.state.zxid
+    scene.listener.send(*[exists(1, b"/quiet")] * 3000)  # as a cache that loads
     scene.run(20, bytes(100_000))
     assert scene.house.member.tree.history.oldest > last_event_zxid
     scene.write(b"/quiet/a")
     assert scene.replayed() == 1  # events derived from the state would name the parent too
+
+
+@pytest.mark.parametrize(("missed", "pings"), [([], 0), ([b"/quiet/a"], 1)])
+def test_after_a_reconnect_renewals_wait_for_all_watches_and_replayed_events(monkeypatch, missed, pings):
+    scene = QuietScene(monkeypatch)
+    tree = scene.house.member.tree
+    zxid = tree.zxid
+    scene.write(b"/busy/a", *missed)
+    assert scene.replayed() == len(missed)
+    scene.pings(pings)
+    scene.run(5, b"x")
+    assert tree.receipts[scene.listener.session_id] <= zxid
+    scene.pings(6)
+    scene.run(5, b"x")
+    assert tree.receipts[scene.listener.session_id] >= tree.history.oldest > zxid
 
 
 def test_renewals_end_with_the_last_change(monkeypatch):

@@ -8,7 +8,7 @@ pings that long after an event was sent has read past the event, unless it reads
 - Count: so many pings came that it has passed at the client too. Pings that were held up on the way prove no more.
 - Backlog: the time starts when a slow client would have read all frames sent so far, and nothing is queued here.
 
-A client that has received all its frames has missed nothing, however far the tree has moved on. Its receipt is renewed
+A client that has received all its events has missed nothing, however far the tree has moved on. Its receipt is renewed
 before the history drops that zxid, or a reconnect could not be served from the history.
 """
 
@@ -48,6 +48,8 @@ class Mark(NamedTuple):
     zxid: int
     due_ms: int
     due_pings: int
+    #: The number of the ping at which it was made.
+    ping: int
 
 
 def pings_in_read_timeout(timeout_ms: int) -> int:
@@ -60,12 +62,23 @@ def pings_in_read_timeout(timeout_ms: int) -> int:
 class Listener:
     """The events on their way to one connection that has persistent watches."""
 
-    __slots__ = ("_drained_ms", "_frames", "_is_marked", "_marks", "_pings", "extra_frames")
+    __slots__ = (
+        "_drained_ms",
+        "_event_ping",
+        "_frames",
+        "_is_marked",
+        "_marks",
+        "_pings",
+        "_proved_ping",
+        "extra_frames",
+    )
 
     def __init__(self) -> None:
         #: Frames that were queued in one piece, and so are missing in the connection's count.
         self.extra_frames = 0
         self._frames = self._pings = self._drained_ms = 0
+        #: The number of the first ping after the last event, and the `ping` of the last mark that was received.
+        self._event_ping = self._proved_ping = 0
         self._is_marked = True
         self._marks: deque[Mark] = deque()
 
@@ -87,16 +100,23 @@ class Listener:
             return 0
         received = 0
         while marks and marks[0].due_ms <= now_ms and marks[0].due_pings <= self._pings:
-            received = marks.popleft().zxid
+            mark = marks.popleft()
+            received, self._proved_ping = mark.zxid, mark.ping
         if not self._is_marked and len(marks) < MAX_MARKS:
             self._is_marked = True
             due_ms = max(self._drained_ms, now_ms) + timeout_ms * 2 // 3 + max(timeout_ms // 12, MIN_MARGIN_MS)
-            marks.append(Mark(sent_zxid, due_ms, self._pings + pings_in_read_timeout(timeout_ms)))
+            marks.append(Mark(sent_zxid, due_ms, self._pings + pings_in_read_timeout(timeout_ms), self._pings))
         return received
 
-    def has_received_all(self, frames: int) -> bool:
-        """Whether pings have proved the arrival of all `frames` that were made so far, apart from their own answers."""
-        return self._is_marked and not self._marks and frames + self.extra_frames == self._frames
+    def notified(self) -> None:
+        """Events were queued since the last ping. The next mark covers them."""
+        self._is_marked = False
+        self._event_ping = self._pings + 1
+
+    @property
+    def has_received_all(self) -> bool:
+        """Whether all events up to the last ping have arrived. Before the first one, more setWatches may follow."""
+        return self._pings > 0 and self._proved_ping >= self._event_ping
 
 
 class Receipts:
@@ -125,9 +145,12 @@ class Receipts:
         live = connection.live
         if live is None or not connection.owns_session:
             return
+        if connection.was_notified:
+            connection.was_notified = False
+            listener.notified()
         sent_zxid = None if connection.is_blocked or self._tree.migration is not None else self._tree.zxid
         now_ms = self._state.monotonic_ms()
-        if zxid := listener.pinged(now_ms, live.timeout_ms, connection.stats.packets_ever_sent, sent_zxid):
+        if zxid := listener.pinged(now_ms, live.timeout_ms, connection.stats.packets_sent, sent_zxid):
             if not self._collected:
                 self._reactor.callLater(BATCH_S, self._propose)
             self._collected[live.session_id] = zxid
@@ -149,7 +172,7 @@ class Receipts:
             if connection.listener is None or connection.has_ended or not connection.owns_session:
                 continue
             is_outdated = tree.receipts.get(connection.session_id, 0) < changed_zxid
-            if is_outdated and connection.listener.has_received_all(connection.stats.packets_ever_sent):
+            if is_outdated and not connection.was_notified and connection.listener.has_received_all:
                 self._collected[connection.session_id] = tree.zxid
         self._propose()
 

@@ -120,6 +120,7 @@ def set_watches(
         connection.listener = connection.listener or Listener()
         connection.listener.extra_frames += len(missed)
     if missed:
+        connection.was_notified = True
         # One piece, however long: it is an answer, and its client is not slow before it could read it.
         connection.put(b"".join([notification_frame(*event) for event in paced(missed, tree.pulse)]))
     return ErrorCode.OK
