@@ -139,6 +139,17 @@ def test_a_link_between_servers_stays_until_the_own_certificate_is_trusted(tmp_p
     assert not port.serves(link)
 
 
+def test_a_wrong_file_at_the_end_of_a_change_of_ca_closes_no_link_between_servers(tmp_path):
+    port = Port(tmp_path, pem(OLD), peers=True)
+    link = port.connect(OLD)
+    port.renew(NEW)
+    port.trust(pem(OLD, NEW))
+    port.trust(pem(issued("unrelated", is_ca=True)))
+    assert port.serves(link)
+    port.trust(pem(NEW))
+    assert not port.serves(link)
+
+
 def test_a_tls_session_cannot_be_resumed_after_its_ca_has_gone(tmp_path):
     port = Port(tmp_path, pem(OLD))
     first = port.connect(OLD)

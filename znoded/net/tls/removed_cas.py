@@ -52,7 +52,8 @@ class RemovedCas:
         if old.file_digest == new.file_digest or new.has_ca_of(shown, sent):
             return False
         own = SSL.Connection(context).get_certificate() if is_between_servers else None
-        if own is None or new.has_ca_of(own, sent) or not old.has_ca_of(own, sent):
+        own_before = connection.get_certificate()
+        if own is None or own_before is None or new.has_ca_of(own, sent) or not old.has_ca_of(own_before, sent):
             return True
         if self._warned_of is not context:
             self._warned_of = context
