@@ -281,7 +281,7 @@ class State(NamedTuple):
     lacks_quorum: bool = False
 
 
-WAITS_TO_JOIN = "runs without its data, and waits to join"
+WAITS_TO_JOIN = "runs without this cluster's data, and waits to join"
 STATES = [
     State(empty, "member 1 has not bootstrapped"),
     State(empty_with_workers, "member 1 has not bootstrapped"),

@@ -95,7 +95,7 @@ def test_without_auto_replace_a_wiped_member_waits_unhealthy_and_never_bootstrap
                 assert (member.data_dir / CATCHING_UP_FILE).exists()
                 wait_until(
                     lambda: (
-                        "it runs without its data"
+                        "it runs without this cluster's data"
                         in Znoded(cell[0].address)("members", "--admin", cell[0].admin_url).out
                     )
                 )

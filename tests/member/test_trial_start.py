@@ -214,7 +214,7 @@ def test_a_directory_of_another_cluster_is_kept_and_can_be_restored(cluster, tmp
     empty(member)
     shutil.copytree(other[2].data_dir, member.data_dir, dirs_exist_ok=True)
     member.launch()
-    wait_until(lambda: "choose the data to keep" in member.log())
+    wait_until(lambda: "start the others empty" in member.log())
     cluster.stop()
     copy = member.data_dir.rename(tmp_path / "copy")
     assert main(["restore", str(copy), "--data-dir", str(member.data_dir)]) == 0

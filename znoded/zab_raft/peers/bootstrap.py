@@ -296,7 +296,8 @@ class Wait(NamedTuple):
 Decision = Found | Join | Wait
 
 EMPTY_THE_OTHERS = (
-    "empty the other data directories (keep myid; with a log.dir or dataLogDir, remove the folder znoded there too)"
+    "empty the other data directories (keep myid and version-2; with a log.dir or dataLogDir, remove the folder znoded "
+    "there too)"
 )
 _CLUSTER_EXISTS = (
     ". The data in this member's directory does not replace that of an existing cluster; to start a cluster from it, "

@@ -210,8 +210,8 @@ class Gate:
             )
             return cells
         return (
-            f"{cells}. If the peer addresses are right, choose the data to keep: stop all members, `znoded restore` "
-            "its directory into a new one for that member, and start the others with empty directories"
+            f"{cells}. Check the peer addresses, or move the stray member's data away. Only if that is the data to "
+            "keep: stop all, `znoded restore` it, and start the others empty"
         )
 
 

@@ -86,7 +86,7 @@ class Link:
         """What is wrong with the connection, or why there is none; empty if nothing is known to be."""
         if self._connection is not None:
             return self._connection.fault
-        return "it runs without its data, and waits to join" if self._found_blank else ""
+        return "it runs without this cluster's data, and waits to join" if self._found_blank else ""
 
     @property
     def has_severe_loss(self) -> bool:

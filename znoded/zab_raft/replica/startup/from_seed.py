@@ -165,7 +165,7 @@ class Seed(StoredState):
         clear(directory, store)
         log.warn(
             "joining a cluster that has its own data; this member's seed (zxid {zxid:#x}) is not used and was moved to "
-            "{path}, which may be deleted",
+            "{path}, which `znoded restore` can read. Check that the cluster has the right data before you delete it",
             zxid=self.machine.zxid,
             path=path,
         )
