@@ -71,7 +71,7 @@ def fill(client, prefix):
 
 def test_a_full_server_is_killed_after_many_writes_and_goes_on_under_the_same_cap(tmp_path):
     with CappedServer(tmp_path) as server:
-        client = KazooClient(server.address, timeout=40)
+        client = KazooClient(server.address, timeout=40, connection_retry={"max_tries": -1, "max_delay": 1})
         client.start()
         client.create("/owned", ephemeral=True)
         wait_until(lambda: limit_at(client))
