@@ -31,5 +31,6 @@ SIMULATED = [
         "write_rate(unstored_bytes, self._unstored_limit_bytes)",
         "UNLIMITED",
     ),
+    Mutant("idle-backlog-stays", "zab_raft/storage/checkpointer.py", " + self._machine.unstored_bytes > 0", " > 0"),
     Mutant("large-command-is-never-held", "zab_raft/replica/loop/applier.py", "if room_bytes is None:", "if True:"),
 ]

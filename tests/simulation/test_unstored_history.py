@@ -47,6 +47,19 @@ def owner_of_large_znodes(run, number, count):
     return client, paths
 
 
+def test_history_that_is_packed_after_the_last_checkpoint_is_stored_without_a_further_write(play):
+    def steps(run, leader):
+        owner_of_large_znodes(run, 7, 1)
+        checkpointer, replica = leader.replica._running.checkpointer, leader.replica
+        run._await("checkpoint", lambda: checkpointer.store.index == replica.applied_index and checkpointer.idle.called)
+        leader.member.tree.history.log.pack_ahead()
+        assert replica.unstored_bytes
+        assert checkpointer.has_work(replica.applied_index)
+        run._await("empty backlog", lambda: not replica.unstored_bytes)
+
+    play(steps)
+
+
 def test_small_deletes_of_large_values_wait_for_the_checkpoint_and_keep_their_history(play):
     def steps(run, leader):
         (client, paths), tree = owner_of_large_znodes(run, 7, 40), leader.member.tree

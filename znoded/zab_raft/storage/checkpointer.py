@@ -202,8 +202,11 @@ class Checkpointer:
             self.begin()
 
     def has_work(self, index: int) -> bool:
-        """Whether there is anything to store of the state at `index`. A machine may drop old data without a command."""
-        is_changed = index == self.store.index and self._machine.dirty_bytes > 0
+        """Whether there is anything to store of the state at `index`.
+
+        A machine may drop old data without a command, or pack its history, which counts as backlog until it is stored.
+        """
+        is_changed = index == self.store.index and self._machine.dirty_bytes + self._machine.unstored_bytes > 0
         return index > self.store.index or is_changed or bool(self.store.damage)
 
     @property
