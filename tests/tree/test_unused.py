@@ -30,3 +30,10 @@ def test_a_tree_whose_zxids_have_jumped_is_used():
     tree = World().tree
     tree.base = 1 << 32
     assert not tree.is_unused
+
+
+def test_a_migration_counts_as_a_write():
+    tree = World().tree
+    assert not tree.has_writes
+    tree.migration = object()
+    assert tree.has_writes

@@ -1,0 +1,18 @@
+"""The history knows its newest change, wherever that is kept."""
+
+from tests.tree.world import World
+from znoded.tree.acl import SUPER
+
+
+def test_the_last_revision_outlasts_packing_and_dropping_and_ignores_a_refused_write():
+    world = World()
+    client, log = world.session(1 << 56 | 0x100, SUPER), world.tree.history.log
+    client.set(b"/", bytes(100_000))
+    revision = world.tree.zxid
+    client.delete(b"/missing")
+    assert log.last_revision == revision < world.tree.zxid
+    log.pack_ahead()
+    assert log.packed_bytes
+    assert log.last_revision == revision
+    log.drop_all(revision)
+    assert log.last_revision == revision
