@@ -152,7 +152,10 @@ class Limiter:
                 self.hit(limit, "a client", effect, count - self.hits[limit])
 
     def _report_window(self) -> None:
-        """Count a window that is full at two reports in a row. Any burst fills it briefly, until it has grown."""
+        """Log and count a hit of `limits.outstanding` if the write window is full at two reports in a row.
+
+        One report is not enough: any burst fills the window briefly, until it has grown.
+        """
         host, self._host_at_window = self._host_at_window, ""
         is_full = bool(host) and self._backend.outstanding >= self._max_writes and not self._availability.has_storm
         if is_full and self._was_window_full:

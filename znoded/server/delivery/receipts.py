@@ -109,7 +109,7 @@ class Listener:
         return received
 
     def notified(self) -> None:
-        """Events were queued since the last ping. The next mark covers them."""
+        """Note that watch events were queued since the last ping, so that renewals wait until they have arrived."""
         self._is_marked = False
         self._event_ping = self._pings + 1
 
