@@ -10,8 +10,8 @@ PACKAGE = ROOT / "znoded"
 #: A package imports only those of earlier layers.
 LAYERS = [
     {"feature_level", "platforms"},
-    {"addresses", "atomic_file", "backoff", "certificates", "forks", "input_files", "lock_queue", "login_schemes",
-     "multiplex", "tenure", "units", "volume", "word_client"},
+    {"addresses", "atomic_file", "backoff", "bootstrap_marks", "certificates", "forks", "input_files", "lock_queue",
+     "login_schemes", "multiplex", "tenure", "units", "volume", "word_client"},
     {"jute", "net", "config", "metrics", "path_index", "fair_queue", "write_window"},
     {"tree", "watches", "zab_raft", "process"},
     {"access"},
