@@ -1,0 +1,210 @@
+"""Decides what the installer changes on one machine, or refuses. Pure; a roll-out is planned with the same function."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from enum import StrEnum, auto
+
+from znoded.bootstrap_marks import BOOTSTRAP, FIRST_START
+from znoded.installer.facts import Files, InstallError, Machine, members_text
+
+FORCE = "To install it all the same, give --force, or to the playbook -e force=true."
+
+
+class Mode(StrEnum):
+    """How much of the bundle is installed: see `install.sh --help`."""
+
+    KEYS = auto()
+    UPDATE = auto()
+    REPLACE = auto()
+
+
+@dataclass(frozen=True)
+class Options:
+    """The installer's options. With `join`, a roll-out has seen the cluster's data, so a member may start empty."""
+
+    mode: Mode = Mode.UPDATE
+    force: bool = False
+    restore: bool = False
+    bootstrap: bool = False
+    join: bool = False
+
+
+@dataclass(frozen=True)
+class Changes:
+    """What the installer does. In any case it starts a server that does not run."""
+
+    program: bool = False
+    restore: bool = False
+    files: bool = False
+    configuration: bool = False
+    unit: bool = False
+    restart: bool = False
+    #: The file for the data directory that lets this member bootstrap.
+    mark: str = ""
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def names(self) -> list[str]:
+        return [name for name, value in vars(self).items() if value is True]
+
+
+def plan_changes(machine: Machine, options: Options) -> Changes:
+    """Return what installing the bundle changes. Raises InstallError for a refusal."""
+    bundle, installed, record = machine.bundle, machine.installed, machine.record
+    _check_program(machine, options.mode)
+    if options.mode is not Mode.REPLACE:
+        check_identity(machine)
+    restore, mark = _plan_data(machine, options)
+    program = options.mode is Mode.UPDATE and machine.program.changes
+    if installed is None:
+        return Changes(program, restore, files=True, configuration=True, unit=True, restart=True, mark=mark)
+    if not options.force and (objection := _objection(machine, installed, options.mode)):
+        raise InstallError(f"{objection} {FORCE}")
+
+    warnings = []
+    files = bool(machine.new_files) or not record.is_deployed
+    configuration = bundle.configuration.checksum != installed.configuration.checksum
+    if options.restore and machine.data.has_tree:
+        warnings.append(f"{machine.name} was restored from this backup before, and keeps the data that it has now.")
+    if options.mode is Mode.KEYS:
+        if configuration:
+            warnings.append("The installed znoded.toml differs from the bundle's, and stays; --update installs that.")
+        return Changes(restore=restore, files=files, unit=not installed.unit, mark=mark, warnings=tuple(warnings))
+    unit = bundle.unit != installed.unit
+    if unit and options.mode is Mode.UPDATE and installed.unit not in ("", record.unit):
+        unit = False
+        warnings.append("warning: znoded.service was edited by hand, and stays; delete it to get the bundle's.")
+    has_new_settings = bundle.configuration.settings != installed.configuration.settings
+    restart = program or unit or has_new_settings or record.is_restart_due
+    return Changes(program, restore, files, configuration, unit, restart, mark, tuple(warnings))
+
+
+def check_identity(machine: Machine) -> None:
+    """Refuse a machine that has another server, or a member of another cluster than the bundle's."""
+    if machine.has_other_server:
+        raise InstallError(
+            f"The machine has the files of another server than {machine.name}. Remove that server first, in a roll-out "
+            "of its own or with its install.sh --remove; --replace overwrites its files."
+        )
+    if machine.deployment and machine.installed:
+        peers = [each.peer for each in machine.installed.configuration.members]
+        machine.deployment.check(machine.name, machine.cluster_id, peers)
+
+
+def is_older(bundle: Files, installed: Files) -> bool:
+    """Return whether the bundle's history lacks the installed version. One that was made anew may be older or newer."""
+    if not installed.history or installed.history[-1] in bundle.history:
+        return False
+    return not bundle.history or bundle.history[0] in installed.history
+
+
+def takes_back_settings(machine: Machine) -> bool:
+    """Return whether the bundle is older only by the last change, and that was to nothing but settings."""
+    bundle, installed = machine.bundle, machine.installed
+    if installed is None or not is_older(bundle, installed) or set(installed.history[-2:]).isdisjoint(bundle.history):
+        return False
+    has_same_members = bundle.configuration.members == installed.configuration.members
+    return has_same_members and not machine.has_new_keys and not machine.program.changes
+
+
+def _check_program(machine: Machine, mode: Mode) -> None:
+    if mode is Mode.UPDATE and machine.program.changes:
+        return
+    if not machine.program.works:
+        raise InstallError(
+            "The program znoded is missing or broken here: run `znoded init DIR --update --program CHECKOUT`, and "
+            "install its znoded.tar."
+        )
+    if machine.program.config_error:
+        raise InstallError(machine.program.config_error)
+
+
+def _plan_data(machine: Machine, options: Options) -> tuple[bool, str]:
+    """Return whether to restore, and the mark for an empty data directory."""
+    data = machine.installed_data if options.mode is Mode.KEYS else machine.data
+    if data.has_tree and options.restore and not machine.is_restored:
+        raise has_data(machine)
+    if data.has_tree or not machine.is_member or options.join:
+        return False, ""
+    if options.restore:
+        return True, ""
+    if options.bootstrap or not machine.shows_earlier_run:
+        mark = BOOTSTRAP if options.bootstrap else FIRST_START
+        return False, "" if mark in data.marks else mark
+    has_peer = not set(machine.running_peers).isdisjoint(machine.bundle.configuration.other_peers)
+    if not (machine.is_running or has_peer or machine.installed_data.has_tree):
+        raise InstallError(
+            f"{machine.name} has no data, and no other member runs, but the cluster has run before. Start a member "
+            "that has data, or give --restore BACKUP; --bootstrap starts with an empty tree."
+        )
+    return False, ""
+
+
+def has_data(machine: Machine) -> InstallError:
+    """Return the refusal of a restore over a member's data."""
+    return InstallError(
+        f"{machine.name} has data in {machine.bundle.configuration.data_dir}, so nothing was restored. To replace it, "
+        "stop all members and move it away."
+    )
+
+
+def _objection(machine: Machine, installed: Files, mode: Mode) -> str:
+    """Return the first reason for a refusal that --force overrides, or an empty text."""
+    bundle = machine.bundle
+    has_failed = machine.record.is_restart_due and not machine.is_running
+    if is_older(bundle, installed) and not (has_failed and takes_back_settings(machine)):
+        return (
+            f"This bundle of {machine.name} is older than the installed one, or from a stale copy of the cluster's "
+            "directory. Use the current directory."
+        )
+    if mode is not Mode.REPLACE and (objection := _trust_objection(machine, installed, mode)):
+        return objection
+    if mode is not Mode.KEYS and machine.installed_data.exists and not _knows_members(machine, installed):
+        old, new = (members_text(each.configuration.members) for each in (installed, bundle))
+        return (
+            f"This bundle would change the members from {old} to {new}. Correct cluster.toml, or use `znoded members` "
+            "first."
+        )
+    if mode is Mode.UPDATE and (edits := _hand_edits(machine, installed)):
+        return f"The installed znoded.toml was edited by hand:\n{edits}\nPut that into cluster.toml, or undo it."
+    if mode is Mode.UPDATE and machine.installed_data.exists and not machine.data.exists:
+        old, new = (each.configuration.data_dir for each in (installed, bundle))
+        return f"The data is in {old}, and this bundle names {new}. Stop the server, and move it first."
+    return ""
+
+
+def _trust_objection(machine: Machine, installed: Files, mode: Mode) -> str:
+    bundle = machine.bundle
+    if bundle.trusted != installed.trusted and not (bundle.trusts(installed) and installed.trusts(bundle)):
+        return "The machine has another CA than this bundle: it is another cluster's, or has missed a step of a new CA."
+    for name in machine.edited_ca_files:
+        if name == "ca.crt" or mode is Mode.UPDATE:
+            return f"The installed {name} was edited by hand. Append its further CAs to the directory's ca.crt."
+    return ""
+
+
+def _knows_members(machine: Machine, installed: Files) -> bool:
+    """Return whether the bundle's list of members follows from the installed or the live one.
+
+    A changed list changes the membership at the next restart, so a stale one must not be installed.
+    """
+    old, new = (members_text(each.configuration.members) for each in (installed, machine.bundle))
+    if old in ("", new) or new == machine.live_members:
+        return True
+    generated = [line.rpartition(" ")[2] for line in machine.bundle.history]
+    if new.startswith(f"{old},") and not any(new in each for each in (*generated, *machine.record.member_lists)):
+        return True  # members were added to the bundle by hand
+    is_undone_edit = new not in generated and new in machine.record.member_lists
+    is_successor = set(installed.history[-1:]) <= set(machine.bundle.history)
+    return is_successor and not is_undone_edit and (old in generated or machine.live_members in generated)
+
+
+def _hand_edits(machine: Machine, installed: Files) -> str:
+    """Return the settings that were added, changed or deleted on the machine, and that the bundle would undo."""
+    last, now, wanted = (set(each.configuration.settings) for each in (machine.record, installed, machine.bundle))
+    edits = [f"+ {each}" for each in sorted(now - last - wanted)] + [
+        f"- {each}" for each in sorted(wanted & last - now)
+    ]
+    return re.sub("= sha256:.*", "= ...", "\n".join(edits))

@@ -1,0 +1,1 @@
+"""Plans a roll-out from the machines' facts, the live membership and cluster.toml. Pure."""

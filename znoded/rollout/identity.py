@@ -1,0 +1,89 @@
+"""Decides which cluster a roll-out is for, which machines belong to it, and where an empty member's tree comes from."""
+
+from __future__ import annotations
+
+from znoded.installer.changes import Options, has_data
+from znoded.installer.facts import VOTER, InstallError
+from znoded.rollout.state import Server, State
+
+
+def find_cluster(state: State) -> str:
+    """Return the id of the listed members' cluster; empty if they have none. Refuses servers of another one."""
+    ids = {each.name: found for each in state.members if (found := _cluster_of(each))}
+    if len(set(ids.values())) > 1:
+        raise InstallError(
+            f"The members are in different clusters: {', '.join(f'{name} in {each}' for name, each in ids.items())}. "
+            "Correct their hosts in cluster.toml. To take a machine out of a cluster, run `install.sh --remove` there."
+        )
+    cluster_id = max(ids.values(), default="")
+    if state.deployment and cluster_id:
+        state.deployment.check(min(ids), cluster_id, _present_peers(state, cluster_id))
+    for server in state.listed:
+        if _is_used_elsewhere(server, state, cluster_id):
+            raise InstallError(
+                f"{server.name} at {server.hosts[0]} belongs to another cluster, which runs. Correct or delete its "
+                "line in cluster.toml. To take the machine out of that cluster, run `install.sh --remove` there."
+            )
+    return cluster_id
+
+
+def is_in_cluster(server: Server, state: State, cluster_id: str) -> bool:
+    """Return whether an installed server is of this cluster. One that shows no id goes by its CA and its members."""
+    machine = server.machine
+    if machine is None or machine.installed is None or machine.has_other_server:
+        return False
+    if own_id := _cluster_of(server):
+        return own_id == cluster_id
+    peers = {*state.peers, *_present_peers(state, cluster_id)}
+    others = {each.line.peer for key, live in state.clusters.items() if key != cluster_id for each in live.values()}
+    dialled = set(server.installed.other_peers)
+    has_our_ca = machine.bundle.trusts(machine.installed) or bool(state.force)
+    return has_our_ca and bool(dialled & peers) and not dialled & others
+
+
+def start_options(state: State, cluster_id: str) -> Options:
+    """Return how members without data start. Refuses an empty tree that was not asked for."""
+    machines = [each.machine for each in state.members if each.machine]
+    with_tree = [each for each in machines if each.data.has_tree]
+    if state.restore and with_tree and not any(each.is_restored for each in with_tree):
+        raise has_data(with_tree[0])
+    has_old_tree = any(each.installed_data.has_tree for each in machines) and not state.force
+    has_run = state.deployment is not None or any(
+        each.machine.shows_earlier_run for each in state.servers if each.machine and each.is_member
+    )
+    if machines and (has_run or cluster_id) and not (with_tree or has_old_tree or state.restore or state.bootstrap):
+        raise InstallError(
+            "This cluster was deployed before, and none of these members has data. Give -e restore=BACKUP, or "
+            "-e bootstrap=true to start it empty. If the cluster still runs, keep one of its members in cluster.toml "
+            "and in --limit."
+        )
+    if state.restore and cluster_id and machines and not with_tree:
+        raise InstallError("The cluster still has its data, so nothing was restored. Leave out -e restore and --limit.")
+    if cluster_id or not machines or (with_tree and not state.restore):
+        return Options(force=state.force, join=True)
+    if unknown := [each.name for each in state.members if each.line and each.line.role == VOTER and not each.machine]:
+        raise InstallError(f"A new cluster needs every voter, and {unknown[0]} may have data. Leave out --limit.")
+    return Options(force=state.force, restore=state.restore, bootstrap=state.bootstrap and not state.restore)
+
+
+def _cluster_of(server: Server) -> str:
+    return (server.machine.cluster_id if server.machine else "") or server.serves
+
+
+def _present_peers(state: State, cluster_id: str) -> set[str]:
+    """Return the peer addresses that the cluster and its members' installed files list."""
+    own = [each for each in state.servers if cluster_id and _cluster_of(each) == cluster_id]
+    peers = {line.peer for each in own for line in each.installed.members}
+    return peers | {each.line.peer for each in state.clusters.get(cluster_id, {}).values()}
+
+
+def _is_used_elsewhere(server: Server, state: State, cluster_id: str) -> bool:
+    """Return whether a proxy or an empty member is installed for another cluster, and a member of that one runs."""
+    machine = server.machine
+    if machine is None or machine.installed is None or machine.has_other_server:
+        return False
+    if not machine.bundle.trusts(machine.installed) and not state.force:
+        return False  # the installer's refusal says more
+    return not is_in_cluster(server, state, cluster_id) and bool(
+        server.serves or set(machine.running_peers) & set(server.installed.other_peers)
+    )

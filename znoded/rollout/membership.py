@@ -1,0 +1,108 @@
+"""Orders the changes of membership in a roll-out, so that each leaves a quorum."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from znoded.installer.facts import VOTER, InstallError, Member
+from znoded.rollout.state import LiveMember, Membership, Server, State, is_quorum
+from znoded.rollout.steps import Action, Step
+
+
+def has_line(member: LiveMember | None, line: Member) -> bool:
+    """Return whether a member is as cluster.toml lists it. A line without a client address leaves that as it is."""
+    if member is None:
+        return False
+    return (member.line.peer, member.line.role) == (line.peer, line.role) and line.client in ("", member.line.client)
+
+
+def forecast(state: State) -> Membership:
+    """Return the membership to expect of a cluster that does not answer: that of its files."""
+    installed = [each.installed.members for each in state.members if each.machine and each.machine.cluster_id]
+    lines = next(filter(None, installed), [each.line for each in state.members if each.line])
+    return {each.number: LiveMember(each) for each in lines}
+
+
+def check_hand_changes(state: State, live: Membership) -> None:
+    """Refuse to undo what somebody did with `znoded members`."""
+    if unlisted := live.keys() - {each.number for each in state.servers if each.is_member}:
+        number = min(unlisted)
+        raise InstallError(
+            f"The cluster has member-{number} at {live[number].line.peer}, which cluster.toml does not list. Add its "
+            f"line, or run `znoded members remove {number}`."
+        )
+    for server in state.members:
+        if server.line and server.has_tree and server.number not in live and not _was_deleted(server.number, state):
+            raise InstallError(
+                f"{server.name} has data, but is not in the cluster. Delete its line from cluster.toml, or run "
+                f"`znoded members add server.{server.number}={server.line.peer}`."
+            )
+
+
+def _was_deleted(number: int, state: State) -> bool:
+    """Return whether cluster.toml lacked this member in a roll-out that has not finished."""
+    for server in state.members:
+        if server.machine and any(each.number == number for each in server.installed.members):
+            installed = server.machine.installed.history[:-1] if server.machine.installed else ()
+            lists = [line.rpartition(" ")[2] for line in server.machine.bundle.history if line not in installed]
+            if any(f",{number}=" not in f",{each}" for each in lists):
+                return True
+    return False
+
+
+def change_members(
+    state: State, live: Membership, started: Collection[str], moving: Collection[str]
+) -> tuple[list[Step], set[int]]:
+    """Return the steps, and the voters after them. Refuses a change that would leave no quorum.
+
+    `started` are the servers that this plan starts first. The lines of `moving` ones change later, with their restarts.
+    """
+    voters = {number for number, each in live.items() if each.line.role == VOTER and each.has_role}
+    up = {number for number, each in live.items() if each.is_up}
+    steps: list[Step] = []
+
+    def order(change: tuple[Server, Action]) -> tuple[bool, bool, bool]:
+        """Put gains first, then the loss of members that are down, then replacements."""
+        server, action = change
+        return _takes_vote(server, action), server.number in up, action is not Action.REPLACE
+
+    for server, action in sorted(_changes(state, live, started, moving), key=order):
+        if _takes_vote(server, action):
+            voters.discard(server.number)
+            _check_quorum(server, voters, up)
+        steps.append(Step(action, (server.name,)))
+        if action in (Action.ADD, Action.REPLACE):
+            steps.append(Step(Action.WAIT_ROLE, (server.name,)))
+        if server.line and server.line.role == VOTER:
+            voters.add(server.number)
+            up.add(server.number)
+    return steps, voters
+
+
+def _changes(
+    state: State, live: Membership, started: Collection[str], moving: Collection[str]
+) -> Iterator[tuple[Server, Action]]:
+    for server in state.servers:
+        if not server.is_member or not server.is_selected or server.name in moving:
+            continue
+        member = live.get(server.number)
+        if server.line is None:
+            if member:
+                yield server, Action.REMOVE
+        elif member and member.line.peer != server.line.peer and not server.has_tree:
+            yield server, Action.REPLACE
+        elif not has_line(member, server.line):
+            yield server, Action.ADD
+        elif server.name in started or not live[server.number].has_role:
+            yield server, Action.WAIT_ROLE
+
+
+def _takes_vote(server: Server, action: Action) -> bool:
+    return action is Action.REPLACE or server.line is None or server.line.role != VOTER
+
+
+def _check_quorum(leaving: Server, voters: set[int], up: set[int]) -> None:
+    if not is_quorum(len(voters & up), len(voters)):
+        down = ", ".join(f"member-{number}" for number in sorted(voters - up))
+        way = f"First repair or delete {down}" if down else "First add a voter, in a roll-out of its own"
+        raise InstallError(f"The cluster would have no quorum without {leaving.name}. {way}, and leave out --limit.")

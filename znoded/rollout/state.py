@@ -1,0 +1,97 @@
+"""The input of a plan: what the operator asks for, and what is known of each server and cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from znoded.installer.facts import Configuration, Deployment, Machine, Member
+
+
+@dataclass(frozen=True)
+class Server:
+    """A server that cluster.toml lists, or whose line was deleted."""
+
+    name: str
+    #: The hosts in the certificate of its bundle.
+    hosts: tuple[str, ...]
+    #: A listed member's line.
+    line: Member | None = None
+    is_deleted: bool = False
+    #: False if --limit leaves it out.
+    is_selected: bool = True
+    #: None if it is left out or cannot be reached.
+    machine: Machine | None = None
+    #: The id of the cluster whose clients it serves, if it has told the operator's machine so.
+    serves: str = ""
+
+    @property
+    def is_member(self) -> bool:
+        return self.name.startswith("member-")
+
+    @property
+    def number(self) -> int:
+        return int(self.name.partition("-")[2])
+
+    @property
+    def has_tree(self) -> bool:
+        return self.machine is not None and self.machine.data.has_tree
+
+    @property
+    def installed(self) -> Configuration:
+        """The installed configuration; an empty one if none is known."""
+        return self.machine.installed.configuration if self.machine and self.machine.installed else Configuration()
+
+    @property
+    def wanted(self) -> Configuration:
+        """The bundle's configuration; an empty one if the machine has not reported."""
+        return self.machine.bundle.configuration if self.machine else Configuration()
+
+
+@dataclass(frozen=True)
+class LiveMember:
+    """A member as its cluster reports it."""
+
+    line: Member
+    #: It has the role of its line: a new voter votes only once it has caught up.
+    has_role: bool = True
+    #: It is connected, and serves.
+    is_up: bool = True
+
+
+Membership = Mapping[int, LiveMember]
+
+
+@dataclass(frozen=True)
+class State:
+    """`clusters` has the membership of each cluster that answered and has a leader, by its id."""
+
+    servers: tuple[Server, ...]
+    clusters: Mapping[str, Membership]
+    operators: tuple[str, ...] = ("admin",)
+    #: The directory's file `deployed`.
+    deployment: Deployment | None = None
+    #: The directory's files are not generated from this cluster.toml yet, so the machines have seen trial bundles.
+    is_preview: bool = False
+    #: The id of this roll-out, and the playbook's variables.
+    run: str = ""
+    restore: bool = False
+    bootstrap: bool = False
+    force: bool = False
+
+    @property
+    def listed(self) -> list[Server]:
+        return [each for each in self.servers if not each.is_deleted]
+
+    @property
+    def members(self) -> list[Server]:
+        return [each for each in self.listed if each.is_member]
+
+    @property
+    def peers(self) -> tuple[str, ...]:
+        """The peer addresses that cluster.toml lists."""
+        return tuple(each.line.peer for each in self.servers if each.line)
+
+
+def is_quorum(count: int, voters: int) -> bool:
+    return 2 * count > voters

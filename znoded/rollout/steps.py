@@ -1,0 +1,72 @@
+"""The output of a plan: its steps, in order."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from enum import Enum
+
+from znoded.installer.changes import Changes, Options
+
+
+class Action(Enum):
+    """What a step does. The value is its title, in which {} stands for its servers."""
+
+    # The installer runs these, on all machines of the step at once.
+    CLAIM = "claim {} for this roll-out"
+    BUILD = "download and build the program on {}"
+    STOP = "stop {}"
+    KEYS = "install keys and revocations on {}"
+    START = "install and start {}"
+    RESTART = "install and restart {}"
+    INSTALL = "install files on {}, which keep running"
+    UNINSTALL = "stop and uninstall {}"
+
+    # The operator's machine runs these.
+    GENERATE = "generate the bundles"
+    RECORD = "record the cluster in the file deployed"
+    BACKUP = "save before-upgrade.backup"
+    ADD = "add {} to the cluster, or change its line"
+    REPLACE = "replace {} in the cluster by its new machine"
+    REMOVE = "remove {} from the cluster"
+    RETIRE = "retire the bundle of {}"
+    WAIT_LEADER = "wait for a leader"
+    WAIT_ROLE = "wait for {} to catch up"
+    WAIT_SERVING = "wait for {} to serve"
+    WAIT_HEALTHY = "wait until the cluster is healthy"
+
+    #: The steps after this one are a forecast.
+    REPLAN = "collect the facts again"
+
+
+@dataclass(frozen=True)
+class Step:
+    """The servers of WAIT_HEALTHY must also answer the operator's machine."""
+
+    action: Action
+    servers: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return self.action.value.format(", ".join(self.servers))
+
+
+def step_for(action: Action, names: Iterable[str]) -> list[Step]:
+    """Return one step for these servers, or none if there are none."""
+    servers = tuple(names)
+    return [Step(action, servers)] if servers else []
+
+
+@dataclass(frozen=True)
+class Plan:
+    """A roll-out ends at the first step that fails."""
+
+    steps: tuple[Step, ...]
+    #: Commands go only to this cluster. It is empty for one that has yet to form.
+    cluster_id: str
+    #: The operator whose profile the commands use.
+    operator: str
+    #: By server: the installer's options for START, RESTART and INSTALL, and what it changes with them.
+    options: Mapping[str, Options]
+    changes: Mapping[str, Changes]
+    #: What is left alone, and why.
+    notes: tuple[str, ...]
