@@ -9,10 +9,10 @@ import click
 
 from znoded.cli.output import stacked
 from znoded.cli.seconds import Days
-from znoded.cli.server.cluster_directory import read_cluster
+from znoded.cli.server.cluster_directory import check_is_not_a_clone, read_cluster
 from znoded.cli.server.cluster_file import CLUSTER_FILE, with_added
 from znoded.cli.server.generated_files import GeneratedFiles, update_installer
-from znoded.cli.server.pki import ANY_PROXY, CA, CA_DAYS, Pki, client_names, server_names
+from znoded.cli.server.pki import ANY_PROXY, CA, CA_DAYS, DEFAULT_DAYS, Pki, client_names, server_names
 from znoded.net.tls.revocation import LIST_FILE
 
 DEFAULT_CLIENTS = ["client", "admin"]
@@ -28,7 +28,9 @@ certificate_options = stacked(
     ),
     click.option("--proxies", metavar="HOST,...", callback=server_names, help="The same for proxies."),
     click.option("--clients", metavar="NAME,...", callback=client_names, help="The names of client certificates."),
-    click.option("--days", type=Days(1, CA_DAYS), default=365, show_default=True, help="How long certificates last."),
+    click.option(
+        "--days", type=Days(1, CA_DAYS), default=DEFAULT_DAYS, show_default=True, help="How long certificates last."
+    ),
 )
 
 
@@ -69,6 +71,8 @@ def certs(
         raise click.UsageError("--revoke takes no other option; it prints the command that makes a new key")
     if new_ca and (hosts or proxies or clients or renew or revoke or legacy_pkcs12 is not None):
         raise click.UsageError("--new-ca applies to all certificates, and takes only --days")
+    if not pki.has(CA):
+        check_is_not_a_clone(directory)
     if (renew or not hosts) and not pki.has(CA):
         raise click.UsageError(f"{directory} has no {CA}.crt: give the directory of the CA, or --hosts to make one")
     if revoke:
@@ -82,6 +86,7 @@ def certs(
         wanted = _existing(pki, [*(names[0] for names in (*hosts, *proxies)), *(clients or ())])
     else:
         wanted = _to_add(pki, hosts, proxies, DEFAULT_CLIENTS if hosts and clients is None else clients or [])
+        pki.check_can_sign(filter(pki.needs_key, wanted))
         if clients and pki.has_bundles and (directory / CLUSTER_FILE).exists():
             _list_clients(directory, clients)
     if not pki.has(CA):

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import errno
 import hashlib
-import io
 import os
+import re
 import shlex
-import tarfile
 import tomllib
 from collections.abc import Collection, Iterable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 
@@ -21,15 +21,23 @@ from znoded.cli.server.adoption import adopted
 from znoded.cli.server.bundles import CONFIG_FILE, INSTALLER, PROMETHEUS
 from znoded.cli.server.cluster_file import CLUSTER_FILE, Cluster, Server, parse_cluster
 from znoded.cli.server.generated_files import GeneratedFiles, checksum
-from znoded.cli.server.pki import ANY_PROXY, CA, METRICS_CA, Pki, write_file
+from znoded.cli.server.git_repository import IGNORE_FILE, committed_lines, warn_of_exposed_secrets, with_ignore_rules
+from znoded.cli.server.pki import ANY_PROXY, CA, HOW_TO_GET_KEYS, METRICS_CA, Pki, write_file
 from znoded.config import ConfigError, parse
 from znoded.input_files import read_tables
 from znoded.net.tls.revocation import LIST_FILE
 
 PROGRAM, HISTORY, DEPLOYED = "znoded.tar", "history", "deployed"
-#: What pip needs of a checkout, which may also hold data and keys.
-_SOURCES = ("LICENSE", "README.md", "constraints.txt", "pyproject.toml", "setup.cfg", "conf/*.*", "conf/cell/*.toml")
-_PACKAGES = ("twisted/plugins/*.py", "znoded/**/*.py", "znoded/py.typed", "znoded/api/*.json", "znoded/**/files/*")
+_HISTORY_LINE = re.compile(r"[0-9]+ [0-9a-f]{16} .+")
+
+
+class Update(NamedTuple):
+    """What `--update` is to write. `wanted` has the hosts of every listed certificate, and `new` of those to make."""
+
+    cluster: Cluster
+    files: GeneratedFiles
+    wanted: dict[str, list[str]]
+    new: dict[str, list[str]]
 
 
 def read_cluster(directory: Path, text: str = "") -> Cluster:
@@ -49,15 +57,27 @@ def read_cluster(directory: Path, text: str = "") -> Cluster:
     return cluster
 
 
-def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) -> None:
-    """Generate all files from `cluster.toml`, and say what changes."""
+def check_is_not_a_clone(directory: Path) -> None:
+    """Refuse to go on without a CA in a directory that has a cluster's description or bundles."""
+    is_described = re.search(r"^\s*operators\s*=", GeneratedFiles(directory).text(CLUSTER_FILE), re.MULTILINE)
+    if (is_described or any(directory.glob(f"member-*/{INSTALLER}"))) and not Pki(directory).path(CA, "key").exists():
+        raise click.ClickException(
+            f"{directory} has a cluster's files without its certificates and keys. {HOW_TO_GET_KEYS}. For a new "
+            f"cluster, run `znoded init --hosts` in an empty directory, and then copy {CLUSTER_FILE} there"
+        )
+
+
+def plan_update(directory: Path) -> Update:
+    """Compare the directory with its `cluster.toml`, and write nothing."""
     pki, files = Pki(directory), GeneratedFiles(directory)
+    if not (pki.has_bundles and pki.has(CA)):
+        check_is_not_a_clone(directory)
     if not pki.has_bundles:
         raise click.ClickException(f"{directory} is not a directory of `znoded init`; make one with --hosts")
     if not (directory / CLUSTER_FILE).exists():
         configs = [f"{each.name}/{CONFIG_FILE}" for each in pki.bundles]
         files.changes = {f"{name}.adopted": files.text(name) for name in configs}
-        files.changes |= {DEPLOYED: "\n", CLUSTER_FILE: adopted(pki)}
+        files.changes |= {DEPLOYED: files.text(DEPLOYED) or "\n", CLUSTER_FILE: adopted(pki)}
     cluster = read_cluster(directory, files.changes.get(CLUSTER_FILE, ""))
     wanted = wanted_certificates(pki, cluster.servers.values(), [*cluster.operators, *cluster.clients])
     holders = pki.holders()
@@ -67,6 +87,23 @@ def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) 
     for name, text in generate(directory, cluster).items():
         listed = [each for each in hosts if name.startswith(f"{PROMETHEUS}/") or ANY_PROXY not in each]
         files.update(name, text, {host for each in listed for host in each})
+    files.changes[IGNORE_FILE] = with_ignore_rules(files.text(IGNORE_FILE))
+    for name in cluster.servers:
+        _restore_history(directory, f"{name}/{HISTORY}", files)
+    return Update(cluster, files, wanted, new)
+
+
+def _restore_history(directory: Path, name: str, files: GeneratedFiles) -> None:
+    """Put back the lines that `git revert` took from a history. Without them, the installer takes a bundle for old."""
+    lines = files.text(name).splitlines()
+    if lost := [each for each in committed_lines(directory, name) if _HISTORY_LINE.match(each) and each not in lines]:
+        files.changes[name] = "".join(f"{each}\n" for each in lines + lost)
+
+
+def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) -> None:
+    """Generate all files from `cluster.toml`, and say what changes."""
+    pki, planned = Pki(directory), plan_update(directory)
+    cluster, files, _, new = planned
     report = [f"{pki.path(name).name}: a new certificate" for name in new]
     if program and program != _stored_program(directory):
         report.append(f"{PROGRAM}: another program, which the next roll-out installs")
@@ -76,9 +113,19 @@ def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) 
                 is_shown = name == CLUSTER_FILE or (directory / name).exists()
                 report.append(difference.rstrip() if is_shown else f"{name}: a new file")
     else:
+        pki.check_can_sign(new)
         make_keys(directory, new, days)
         report += [f"wrote {name}" for name in write(directory, cluster, cluster.servers, files, program)]
     click.echo("\n".join(report) or f"{directory} is up to date")
+    warn_of_keys(directory, planned)
+
+
+def warn_of_keys(directory: Path, planned: Update) -> None:
+    """Name the keys that are in git, missing, expired, or valid but not listed."""
+    pki, wanted = Pki(directory), planned.wanted
+    warn_of_exposed_secrets(directory)
+    if missing := [name for name in pki.holders() if name in planned.cluster.servers and not pki.has_key(name)]:
+        warn(f"warning: the keys of {', '.join(missing)} are missing or do not fit. {HOW_TO_GET_KEYS}")
     if expired := [name for name in wanted if pki.has(name) and pki.expiry(name) < datetime.now(UTC)]:
         warn(f"warning: the certificates of {', '.join(expired)} have expired; renew them with `znoded certs --renew`")
     if unlisted := [name for name in pki.holders() if name not in wanted and not pki.needs_key(name)]:
@@ -143,7 +190,7 @@ def write(
     revoked = (directory / LIST_FILE).read_bytes().hex() if (directory / LIST_FILE).exists() else ""
     for name in names:
         if (directory / DEPLOYED).exists() or DEPLOYED in files.changes:
-            files.changes[f"{name}/{DEPLOYED}"] = "\n"
+            files.changes[f"{name}/{DEPLOYED}"] = files.text(DEPLOYED) or "\n"
         content = "".join(files.text(f"{name}/{each}") for each in (CONFIG_FILE, f"{name}.crt", f"{CA}.crt"))
         line, history = f"{checksum(source + revoked + content)[:16]} {members}\n", files.text(f"{name}/{HISTORY}")
         if not history.endswith(line):
@@ -153,18 +200,3 @@ def write(
 
 def _stored_program(directory: Path) -> bytes:
     return (directory / PROGRAM).read_bytes() if (directory / PROGRAM).exists() else b""
-
-
-def packed_source(checkout: Path) -> bytes:
-    """An archive of a checkout or an unpacked sdist. The same source gives the same bytes, and so no restart."""
-    if not all((checkout / name).exists() for name in ("znoded/__init__.py", "setup.cfg", "constraints.txt")):
-        raise click.BadParameter(f"{checkout} is not a checkout of znoded 0.6 or later", param_hint="--program")
-    packed = io.BytesIO()
-    with tarfile.open(fileobj=packed, mode="w") as archive:
-        for path in sorted(
-            each for pattern in _SOURCES + _PACKAGES for each in checkout.glob(pattern) if each.is_file()
-        ):
-            header, content = tarfile.TarInfo(path.relative_to(checkout).as_posix()), path.read_bytes()
-            header.size = len(content)
-            archive.addfile(header, io.BytesIO(content))
-    return packed.getvalue()

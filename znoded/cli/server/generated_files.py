@@ -49,7 +49,7 @@ def update_installer(bundle: Path) -> None:
 
 
 class GeneratedFiles:
-    """Collects `changes` by their paths in the directory. Nothing is written before `write`."""
+    """Collects `changes` by their paths in the directory, until `write` stores them."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -57,6 +57,17 @@ class GeneratedFiles:
         self._record: dict[str, str] = {}
         with suppress(ValueError, TypeError):  # without a record, each file that differs counts as edited
             self._record = dict(json.loads(_text(directory / RECORD)))
+
+    @property
+    def names(self) -> set[str]:
+        """The paths of all files that are generated or to be written."""
+        return {*self._record, *self.changes}
+
+    def for_copy(self, directory: Path) -> GeneratedFiles:
+        """Return the same changes, to be written to a copy of the directory."""
+        files = GeneratedFiles(directory)
+        files.changes, files._record = dict(self.changes), self._record
+        return files
 
     def text(self, name: str) -> str:
         """What a file will have; empty if there is none."""
@@ -106,12 +117,17 @@ class GeneratedFiles:
     def write(self) -> list[str]:
         """Write the files that differ, and return their names."""
         changes = self.changes | {RECORD: json.dumps(self._record, indent=2, sort_keys=True) + "\n"}
-        names = [name for name, text in changes.items() if text != _text(self._directory / name)]
-        for name in names:
-            path = (self._directory / name).resolve()
-            mode = path.stat().st_mode & 0o777 if path.exists() else 0o755 if name.endswith(".sh") else PUBLIC
-            write_file(path, changes[name].encode(), mode)
+        names = [name for name, text in changes.items() if self.write_now(name, text)]
         return [name for name in names if name != RECORD]
+
+    def write_now(self, name: str, text: str) -> bool:
+        """Write one file if it differs, and return whether it did."""
+        if text == _text(self._directory / name):
+            return False
+        path = (self._directory / name).resolve()
+        mode = path.stat().st_mode & 0o777 if path.exists() else 0o755 if name.endswith(".sh") else PUBLIC
+        write_file(path, text.encode(), mode)
+        return True
 
 
 def _is_same_toml(old: str, new: str) -> bool:

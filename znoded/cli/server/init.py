@@ -26,7 +26,9 @@ from znoded.cli.server.cluster_file import (
     with_added,
 )
 from znoded.cli.server.generated_files import GeneratedFiles
+from znoded.cli.server.git_repository import IGNORE_FILE, warn_of_exposed_secrets, with_ignore_rules
 from znoded.cli.server.pki import CA, METRICS_CA, Pki
+from znoded.cli.server.program_archive import packed_program
 from znoded.config import values
 from znoded.units import counted
 
@@ -37,7 +39,9 @@ PROFILE = f"{ADMIN}.toml"
 @click.command()
 @certificate_options
 @click.option("--zones", metavar="ZONE,...", help="The zone of each host, and optionally then of each proxy.")
-@click.option("--program", metavar="CHECKOUT", type=Path, help="The source of znoded that the servers are to run.")
+@click.option(
+    "--program", metavar="PATH", type=Path, help="The servers' znoded: a checkout, wheel or folder of wheels."
+)
 @click.option("--update", is_flag=True, help="Generate all files from cluster.toml. Adopts a directory without one.")
 @click.option("--dry-run", is_flag=True, help="Show what --update would change.")
 def init(
@@ -58,7 +62,7 @@ def init(
     --clients. To change the cluster, edit cluster.toml, and run the playbook or --update.
     For a trial on one machine, give --hosts 127.0.0.1,127.0.0.2,127.0.0.3.
     """
-    source = cluster_directory.packed_source(program.expanduser()) if program else None
+    source = packed_program(program.expanduser()) if program else None
     if not (update or dry_run):
         _add(directory, hosts, proxies, _zones(zones, len(hosts), len(proxies)), clients, days, source)
     elif hosts or proxies or clients or zones:
@@ -82,6 +86,8 @@ def _add(
         raise click.ClickException(
             f"{directory} has the members' certificates of `znoded certs`; use another directory"
         )
+    if not (pki.has_bundles and pki.has(CA)):
+        cluster_directory.check_is_not_a_clone(directory)
     text = files.text(CLUSTER_FILE)
     old = cluster_directory.read_cluster(directory).servers if text else {}
     edited = [each for each in pki.bundles if not text or files.is_edited(f"{each.name}/{CONFIG_FILE}")]
@@ -99,11 +105,13 @@ def _add(
     cluster = parse_cluster(tomllib.loads(with_added(described, by_hand)))
     certificates = cluster_directory.wanted_certificates(pki, named, [*cluster.operators, *clients])
     pki.check(certificates)
+    pki.check_can_sign(filter(pki.needs_key, certificates))
     new = [name for name in certificates if is_first_run or pki.needs_key(name)]
     if text or not old:  # only --update adopts a directory
         files.changes[CLUSTER_FILE] = described
 
     directory.mkdir(0o700, parents=True, exist_ok=True)
+    files.write_now(IGNORE_FILE, with_ignore_rules(files.text(IGNORE_FILE)))  # before there is any key
     for ca in (CA, METRICS_CA):
         if not pki.has(ca):
             pki.add_ca(ca)
@@ -113,6 +121,7 @@ def _add(
             files.update(name, content)
     made = [name for name in cluster.servers if f"{name}/{CONFIG_FILE}" in files.changes]
     cluster_directory.write(directory, cluster, made, files, source)
+    warn_of_exposed_secrets(directory)
     for name in new:
         click.echo(_description(pki, name))
     if not new:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 import secrets
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -35,7 +35,11 @@ from znoded.platforms import IS_POSIX, lock_file
 CA = "ca"
 #: Signs Prometheus' certificate. Only the metrics ports trust it, so a monitoring host cannot read or change znodes.
 METRICS_CA = "metrics-ca"
-CA_DAYS = 3650
+CA_DAYS, DEFAULT_DAYS = 3650, 365
+HOW_TO_GET_KEYS = (
+    "Git has no keys: copy them from a colleague's directory or from where you keep them, "
+    'as "Work in a team" in docs/operate/changes.md shows'
+)
 #: In the certificate of every proxy. Members list it in `proxy.hosts`, and so take a new proxy without a restart.
 ANY_PROXY = "proxy.znoded.invalid"
 #: Java's usual one: a trust store holds no secret.
@@ -109,6 +113,22 @@ class Pki:
     def has(self, name: str) -> bool:
         """Whether there is a certificate of this name."""
         return self.path(name).exists()
+
+    def has_key(self, name: str) -> bool:
+        """Whether the key that fits a certificate is here."""
+        try:
+            self._pair(name)
+        except (click.ClickException, OSError):
+            return False
+        return True
+
+    def check_can_sign(self, names: Iterable[str]) -> None:
+        """Refuse, before anything is written, if a CA that is to sign one of these certificates lacks its key."""
+        for name in names:
+            is_for_metrics = name == "prometheus" and self.has_bundles
+            ca = self._issuer_of(name) if self.has(name) else METRICS_CA if is_for_metrics else CA
+            if self.has(ca):
+                self._pair(ca)
 
     @property
     def bundles(self) -> list[Path]:
@@ -206,6 +226,10 @@ class Pki:
         """Make the next CAs, and trust them too. As with the next two steps, a second call completes the first."""
         if self.path(CA, "previous").exists():
             raise click.ClickException("the last change of the CA is not complete; roll out, then use --new-ca finish")
+        keys = [self.path(name, "key") for name in (CA, *(each.name for each in self.bundles))]
+        if self.has_bundles and not any(map(Path.exists, keys)):
+            if_lost = "If all are lost, copy each server's key from its /etc/znoded into its bundle"
+            raise click.ClickException(f"{self._directory} has no key of a CA or server. {HOW_TO_GET_KEYS}. {if_lost}")
         for ca in filter(self.has, (METRICS_CA, CA)):
             if not self.path(ca, "next").exists():
                 pair = _new_ca(ca)
@@ -371,6 +395,8 @@ class Pki:
         raise _foreign(self.path(name, suffix))
 
     def _key(self, name: str) -> ec.EllipticCurvePrivateKey:
+        if not self.path(name, "key").exists():
+            raise click.ClickException(f"{self.path(name, 'key')} is missing. {HOW_TO_GET_KEYS}")
         with suppress(ValueError, TypeError, UnsupportedAlgorithm):
             key = load_pem_private_key(read_pem_or_der(str(self.path(name, "key"))), None)
             if isinstance(key, ec.EllipticCurvePrivateKey):
