@@ -67,5 +67,5 @@ def _hold_level(text: str) -> int:
 
 def makeService(options: Options) -> MultiService:
     """The service that runs one member and its admin listener."""
-    features = MemberOrGuest(options["zoo-cfg"]).features
+    features = MemberOrGuest(options["zoo-cfg"], options["config"]).features
     return process_service(options, partial(ServerService, "member", options.config, features))

@@ -138,6 +138,7 @@ TARGETS += [
     ),
     *(Target("znoded", mutants, [fitness.SCRIPTS + name]) for name, mutants in fitness.SIMULATED.items()),
     Target("znoded", restores.MUTANTS, restores.TESTS),
+    Target("znoded", restores.OBJECTIONS, ["tests/zab_raft/peers/test_bootstrap.py"]),
     Target(
         "znoded",
         restores.TRIAL_STARTS,

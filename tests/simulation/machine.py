@@ -120,6 +120,8 @@ class Machine:
         self.history: History
         #: Its directory is not that of its place in the membership, so it has to be replaced.
         self.has_lost_disk = False
+        #: It has the installer's record, which outlives its data.
+        self.is_installed = False
         #: Somebody left a backup in its directory.
         self.has_rehearsed = False
         #: Its directory is damaged, and no other voter has a copy.
@@ -280,7 +282,7 @@ class Machine:
     def make_replica(self, config: Config, reactor: Any) -> ObservedReplica:
         assert self.process is not None
         make_pool = partial(VerifyingPool, self.process, self.disk, self.simulation.features.catch_up.pace)
-        options = replica_options(config)
+        options = replica_options(config, self.is_installed)
         storage = self.simulation.features.backpressure.scaled(options.storage)
         self.replica = ObservedReplica(
             reactor,

@@ -255,6 +255,20 @@ def _newest_backup_at_a_late_observer(run: Scenario) -> None:
     require(not late.has_entered, "bootstrap keeps the data", "the newest backup is set aside")
 
 
+def _installed_members_lose_all_data(run: Scenario) -> None:
+    """The lowest voter is a rebuilt machine, which has no objection of its own."""
+    for number, machine in run.machines.items():
+        machine.is_installed = number != 1
+        run.operator.empty(machine, dict.fromkeys(run.machines, "voter"))
+    run.let_pass(WHILE_S)
+    for machine in run.machines.values():
+        machine.start()
+    run.let_pass(2 * WHILE_S)
+    has_entered = any(machine.has_entered for machine in run.machines.values())
+    require(not has_entered, "bootstrap keeps the data", "installed members bootstrap an empty cluster")
+    run.carry_out(partial(run.disasters.restore, voters=3))
+
+
 def _rejoin(run: Scenario) -> None:
     run.elect(1)
     run.network.cut((3, 1), (1, 3), (3, 2), (2, 3))
@@ -402,6 +416,7 @@ _SCRIPTS: list[tuple[Script, set[str]]] = [
     (Script(_unused_server_grows, voters=0, is_unused=True), {"standalone", "growth"}),
     (Script(_unused_sole_member_grows, voters=1, is_unused=True), {"growth"}),
     (Script(_newest_backup_at_a_late_observer, voters=1), {"restore"}),
+    (Script(_installed_members_lose_all_data), {"restore"}),
     (Script(_rejoin), {"rejoin"}),
     (Script(_rejoining_member_is_left_alone), {"rejoin", "restore"}),
     (Script(_five_by_files_and_back), {"resize by files"}),

@@ -193,7 +193,10 @@ def _log_start(state: ServerState) -> None:
 
 
 def member_features(
-    process: Process, zoo_cfg: str | None = None, beside: Callable[[Replica], list[Feature]] = lambda _replica: []
+    process: Process,
+    zoo_cfg: str | None = None,
+    beside: Callable[[Replica], list[Feature]] = lambda _replica: [],
+    is_installed: bool = False,
 ) -> list[Feature]:
     """`zoo_cfg` is the path of the configuration, if that is a zoo.cfg. The admin listener is open during recovery.
 
@@ -201,7 +204,7 @@ def member_features(
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)
-    make = partial(make_replica, environment=Environment(cpu_s=workers.cpu_s))
+    make = partial(make_replica, environment=Environment(cpu_s=workers.cpu_s), is_installed=is_installed)
     assembled = assemble_member(config, reactor, make, process.restart, workers.hosting())
     server, member = assembled.server, assembled.server.front_end
     replica, access = member.backend, OperatorAccess(config.data_dir, config.auth)

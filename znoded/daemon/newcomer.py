@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from functools import partial
 
+from znoded.bootstrap_marks import DEPLOYED_RECORD
 from znoded.config.inherited import INHERITED
 from znoded.daemon.features import Feature
 from znoded.daemon.front_end import FrontEnd
@@ -25,8 +27,9 @@ _UNLISTED = (
 class MemberOrGuest:
     """`features` is for `ServerService`, which asks again after each restart within the process."""
 
-    def __init__(self, zoo_cfg: str | None) -> None:
+    def __init__(self, zoo_cfg: str | None, toml: str | None) -> None:
         self._zoo_cfg = zoo_cfg
+        self._record = os.path.join(os.path.dirname(os.path.abspath(toml)), DEPLOYED_RECORD) if toml else None
         self._is_guest = False
 
     def features(self, process: Process) -> list[Feature]:
@@ -34,7 +37,8 @@ class MemberOrGuest:
         if self._is_guest:
             guest = replace(process, config=as_proxy(process.config))
             return proxy_features(guest, INHERITED, partial(self._watch_guest, process))
-        return member_features(process, self._zoo_cfg, partial(self._watch_member, process))
+        is_installed = self._record is not None and os.path.exists(self._record)
+        return member_features(process, self._zoo_cfg, partial(self._watch_member, process), is_installed)
 
     def _watch_member(self, process: Process, replica: Replica) -> list[Feature]:
         had_leader = False

@@ -42,7 +42,7 @@ def storage_options(config: Config) -> StorageOptions:
     )
 
 
-def replica_options(config: Config) -> ReplicaOptions:
+def replica_options(config: Config, is_installed: bool = False) -> ReplicaOptions:
     """The part of the configuration that the replica needs."""
     membership = configured_membership(config)
     cluster = config.cell
@@ -59,6 +59,7 @@ def replica_options(config: Config) -> ReplicaOptions:
         hold_level=config.hold_feature_level,
         priority=config.priority,
         zone=config.zone,
+        is_installed=is_installed,
     )
 
 
@@ -103,6 +104,8 @@ def peer_port_is_open(config: Config) -> bool:
     return bool(config.cell.members) and is_unprotected(config, config.peer_listen)
 
 
-def make_replica(config: Config, reactor: Reactor, environment: Environment | None = None) -> Replica:
+def make_replica(
+    config: Config, reactor: Reactor, environment: Environment | None = None, is_installed: bool = False
+) -> Replica:
     """The replica of this configuration, not started yet."""
-    return Replica(reactor, replica_options(config), partial(make_peers, config, reactor), environment)
+    return Replica(reactor, replica_options(config, is_installed), partial(make_peers, config, reactor), environment)

@@ -250,3 +250,64 @@ def test_an_unused_seed_yields_to_data_and_the_founder_learns_its_zxid(seeds, fo
         answers = {other: decode_answer(encode_answer(tables[other].answer)) for other in tables if other != number}
         waits = Wait(f"member {founder} has not bootstrapped the cluster yet")
         assert decide(number, table, answers) == (Found(unused_zxid=90) if number == founder else waits)
+
+
+EMPTY = TABLE._replace(digest=bytes(32))
+INSTALLED = EMPTY._replace(may_have_lost_data=True)
+REQUESTS = EMPTY._replace(requests_empty=True)
+RESTORED = INSTALLED._replace(seed=SeedMark(b"one long history", 7))
+
+
+def after_two_rounds(*members: Table) -> dict[int, Found | Join | Wait]:
+    """Let members 1, 2 and so on ask each other, and return their decisions."""
+    tables, decisions = dict(enumerate(members, 1)), {}
+    for number in [*tables, *tables]:
+        answers = {}
+        for other in tables.keys() - {number}:
+            tables[other] = tables[other].after_question(number, tables[number].question)
+            answers[other] = decode_answer(encode_answer(tables[other].answer))
+        tables[number] = tables[number].after_round({}, answers.values())
+        decisions[number] = decide(number, tables[number], answers)
+    return decisions
+
+
+@pytest.mark.parametrize(
+    "members",
+    [
+        [INSTALLED._replace(voters=frozenset({1}))],
+        [INSTALLED] * 2,
+        [INSTALLED] * 3,
+        [EMPTY, EMPTY, INSTALLED],
+        [EMPTY, EMPTY, EMPTY, INSTALLED],
+        [INSTALLED, INSTALLED, INSTALLED, REQUESTS],
+        [EMPTY._replace(seed=SeedMark(UNUSED, 7)), INSTALLED, INSTALLED],
+        [INSTALLED, INSTALLED, REQUESTS._replace(was_member=True)],
+    ],
+)
+def test_an_installed_member_prevents_an_empty_cluster_and_all_name_the_ways_on(members):
+    for decision in after_two_rounds(*members).values():
+        assert isinstance(decision, Wait)
+        for way in "-e restore=BACKUP", "install.sh --restore", "-e bootstrap=true", "install.sh --bootstrap":
+            assert way in decision.why
+
+
+@pytest.mark.parametrize(
+    ("members", "founder"),
+    [
+        ([REQUESTS, INSTALLED, INSTALLED], 1),
+        ([INSTALLED, INSTALLED, REQUESTS], 1),
+        ([INSTALLED, RESTORED, INSTALLED], 2),
+        ([INSTALLED, RESTORED._replace(is_seed_empty=True), INSTALLED], 2),
+        ([REQUESTS, INSTALLED, RESTORED], 3),
+        ([INSTALLED._replace(migrates=True)] * 3, 1),
+        ([INSTALLED._replace(seed=SeedMark(UNUSED, 7)), EMPTY, EMPTY], 1),
+    ],
+)
+def test_installed_members_bootstrap_from_a_seed_on_request_or_to_migrate(members, founder):
+    assert [number for number, each in after_two_rounds(*members).items() if isinstance(each, Found)] == [founder]
+
+
+def test_an_installed_member_objects_again_when_the_seed_is_gone():
+    table = INSTALLED.after_round({}, [RESTORED.answer])
+    assert EMPTY.agrees_with(table.answer)
+    assert not EMPTY.agrees_with(table.after_round({}, [EMPTY.answer]).answer)

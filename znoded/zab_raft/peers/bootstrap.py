@@ -16,6 +16,9 @@ no more split a living cluster than an empty one. But the member with the highes
 lowest.
 Zxids say which seed is newer only within one history: between seeds of different ones, the operator has to choose.
 A seed without a client's write yields to any other, and to a cluster.
+
+An installed member without data objects to a bootstrap, until it sees a seed with data or a voter passes on the
+operator's request for an empty tree. The member itself withdraws its objection, so the founder may be of any version.
 """
 
 from __future__ import annotations
@@ -61,6 +64,8 @@ class Table(NamedTuple):
     data one level away from its directory: it may join a cluster, but keeps all from bootstrapping one.
     `is_seed_empty`: no client ever wrote to the seed, so nothing is lost if it yields to a cluster.
     `has_old_files`: the member rejoins, and still has the files of a raft id.
+    `may_have_lost_data`: it was installed, and this is not its first start. `sees_data`: a member answered with a seed
+    that has data in the last round. `requests_empty`: the operator asked this member for an empty tree.
     """
 
     digest: bytes
@@ -75,6 +80,9 @@ class Table(NamedTuple):
     obstacle: str = ""
     is_seed_empty: bool = False
     has_old_files: bool = False
+    may_have_lost_data: bool = False
+    sees_data: bool = False
+    requests_empty: bool = False
 
     @property
     def has_data(self) -> bool:
@@ -87,6 +95,8 @@ class Table(NamedTuple):
             return _WAS_MEMBER
         if self.obstacle:
             return _HAS_NEIGHBOUR
+        if self.may_have_lost_data and not (self.seed or self.sees_data or self.migrates):
+            return _OBJECTS
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
         if self.seed is None:
             return Blank(digest, self._voters_digest)
@@ -114,7 +124,19 @@ class Table(NamedTuple):
         """What this member asks the others with; see `seed_in`."""
         if self.seed and self.has_data and not self.is_seed_empty:
             return self.digest + _MARK.pack(*self.seed)
+        if self.requests_empty and not self.was_member:
+            return self.digest + _EMPTY_REQUEST
         return self.digest
+
+    def after_question(self, number: int, question: bytes) -> Table:
+        """Return the table after a member's question. A voter's request for an empty tree ends the objection."""
+        is_request = number in self.voters and question[_DIGEST_BYTES:] == _EMPTY_REQUEST
+        return self._replace(may_have_lost_data=False) if is_request else self
+
+    def after_round(self, reached: Mapping[int, bytes], answers: Iterable[Answer]) -> Table:
+        """Return the table with what a round of questions has found."""
+        sees_data = any(isinstance(answer, Seeded) and answer.zxid >= 0 for answer in answers)
+        return self._replace(reached=reached, sees_data=sees_data)
 
 
 class Blank(NamedTuple):
@@ -167,6 +189,9 @@ Answer = Blank | Seeded | Welcome | Denied
 #: No table has this digest, so older versions do not found a cluster with such a member either.
 _WAS_MEMBER = Blank(b"was in a cluster")
 _HAS_NEIGHBOUR = Blank(b"is beside a data directory")
+_OBJECTS = Blank(b"may have lost its data")
+#: Follows the digest in a question. Older versions ignore it, since it is shorter than a seed's mark.
+_EMPTY_REQUEST = b"bootstrap"
 
 ANSWER_BYTES_LIMIT = 1 << 20
 DIGEST_BYTES_LIMIT = 64
@@ -299,6 +324,10 @@ EMPTY_THE_OTHERS = (
     "empty the other data directories (keep myid and version-2; with a log.dir or dataLogDir, remove the folder znoded "
     "there too)"
 )
+_WITH_THE_INSTALLER = (
+    ". Or stop all members and move their data directories away; then use `-e restore=BACKUP` or "
+    "`install.sh --restore BACKUP`, or for an empty tree `-e bootstrap=true` or `install.sh --bootstrap`"
+)
 _CLUSTER_EXISTS = (
     ". The data in this member's directory does not replace that of an existing cluster; to start a cluster from it, "
     f"stop all members and {EMPTY_THE_OTHERS}"
@@ -338,6 +367,7 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             f"a cluster was known to {_members(former)}, so no new one is bootstrapped: start a member that has its "
             "data. If none starts, stop all members: `znoded recover DATA_DIR` shows what each has left, and "
             "`znoded restore BACKUP --data-dir DATA_DIR --replace` at each restores a backup"
+            + (_WITH_THE_INSTALLER if table.may_have_lost_data or table.requests_empty else "")
         )
     missing = table.voters - answers.keys() - {own_number}
     if table.obstacle:  # `Found` makes the start refuse. A learner stays, or the voters would go on without it.
@@ -357,6 +387,8 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             "would start an empty cluster beside ZooKeeper: give it to all members, and restart those that lacked it"
         )
     silent = Wait(f"{_members(missing)} did not answer: bootstrap needs every voter to be reachable")
+    if objectors := [number for number, answer in everybody.items() if answer == _OBJECTS]:
+        return Wait(_why_objected(own_number, table, objectors) + (f". Also, {silent.why}" if missing else ""))
     if others := [number for number, answer in answers.items() if not table.agrees_with(answer)]:
         why = silent.why if missing else "all must list the same voters, and reach them"
         return Wait(f"cluster.members in the configuration of {_members(others)} differs from this member's; {why}")
@@ -374,6 +406,17 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
     if own_number != founder:
         return Wait(f"member {founder} has not bootstrapped the cluster yet")
     return silent if missing else Found(unused_zxid=unused_zxid)
+
+
+def _why_objected(own_number: int, table: Table, objectors: Iterable[int]) -> str:
+    if table.has_data or table.sees_data or (table.requests_empty and own_number in table.voters):
+        return f"the seed or the request for an empty tree has not reached {_members(objectors)} yet"
+    return (
+        f"there is no data at {_members(objectors)}, installed earlier, so no empty cluster is bootstrapped: start a "
+        "member that has the data, or mount its volume. If the data is lost, restore a backup with `-e restore=BACKUP` "
+        "for the playbook or `install.sh --restore BACKUP` at a voter; or start with an empty tree, where fencing "
+        "tokens start over, with `-e bootstrap=true` or `install.sh --bootstrap` at a voter"
+    )
 
 
 def _have_diverged(seeds: Collection[Seeded]) -> bool:

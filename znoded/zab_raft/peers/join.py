@@ -163,7 +163,7 @@ class Entering:
         if self._asking:
             self._round.next()
         self.stop()
-        self.table = self.table._replace(reached=self._incarnations)
+        self.table = self.table.after_round(self._incarnations, self._answers.values())
         callers = self._dialler.gate.callers
         has_met = (self._has_met_cluster or bool(callers)) and not (self.table.was_member or self.table.has_data)
         if has_met:

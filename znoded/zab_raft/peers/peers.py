@@ -605,6 +605,8 @@ class Peers:
             lines = "\n".join(each.line for each in self._configured.values()) if may_take_over else ""
             connection.send(frame(FILE_QUESTION + lines.encode()))
             return
+        if self._entering:
+            self._entering.table = self._entering.table.after_question(other.number, question)
         answer = self._answer_to(connection, other, seed_in(question))
         needed = Level.SAFETY if isinstance(answer, Seeded) and answer.zxid < 0 else self.levels.supported  # if unused
         if isinstance(answer, Seeded) and connection.hello.versions.supported < needed:

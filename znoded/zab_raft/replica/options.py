@@ -62,6 +62,8 @@ class ReplicaOptions:
     hold_level: int = 0
     priority: int = 0
     zone: str = ""
+    #: The installer has left its record: see `znoded.bootstrap_marks`.
+    is_installed: bool = False
 
     @property
     def time_scale(self) -> float:

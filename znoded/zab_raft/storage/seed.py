@@ -17,6 +17,7 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import UNFINISHED_SEED, DataDirectory, Meta, Origin, take_lock
 from znoded.zab_raft.storage.files import DIRECTORY_MODE, Files
 from znoded.zab_raft.storage.increment import Changes
+from znoded.zab_raft.storage.marks import marks_in
 
 #: What an operator who prepares a directory, or an attempt that was killed, leaves there.
 _HARMLESS = frozenset({"myid", "lock", "operator-token", "meta.new", UNFINISHED_SEED})
@@ -78,7 +79,7 @@ def check_unused(path: str, beside: Collection[str] = ()) -> None:
         return
     if not os.path.isdir(path):
         raise DirectoryError(f"{path} is not a directory; name a new or empty one")
-    names = contents_of(path) - _HARMLESS - set(beside)
+    names = contents_of(path) - _HARMLESS - marks_in(path) - set(beside)
     is_unfinished = os.path.exists(os.path.join(path, UNFINISHED_SEED))
     for part in names.intersection(_PARTS):
         if os.path.isdir(os.path.join(path, part)) and (is_unfinished or not contents_of(os.path.join(path, part))):

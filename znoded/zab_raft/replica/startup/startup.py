@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
+from znoded.bootstrap_marks import BOOTSTRAP
 from znoded.feature_level import Level
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.configuration import Configuration
@@ -50,6 +51,7 @@ from znoded.zab_raft.storage.crash_probe import watching_for_a_crash
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, find_meta
 from znoded.zab_raft.storage.log import Log
 from znoded.zab_raft.storage.log_reader import trim_log
+from znoded.zab_raft.storage.marks import marks_in, remove_marks
 from znoded.zab_raft.storage.recovery import Recovery, read_log
 
 #: Make the connections of a member, given who it is, its data directory, whom to tell and who takes proxies.
@@ -154,8 +156,13 @@ class Startup:
             return recovered
         if self.options.lacks_own_host:
             self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
+        marks = marks_in(self.directory.path)
         table = self.options.table._replace(
-            was_member=self.facts.has_standing, given_up=self._given_up, obstacle=self._obstacle
+            was_member=self.facts.has_standing,
+            given_up=self._given_up,
+            obstacle=self._obstacle,
+            may_have_lost_data=self.options.is_installed and not marks,
+            requests_empty=BOOTSTRAP in marks,
         )
         if self.facts.phase is Phase.REJOINING:
             table = table._replace(has_old_files=True)
@@ -383,6 +390,7 @@ class Startup:
     def _recover(self) -> Recovered:
         """Bring the machine to the checkpoint, and the core to the log. Raises StorageError or OSError."""
         options, directory, store, floor = self.options, self.directory, self.store, self.floor or NO_FLOOR
+        remove_marks(directory)
         if self._renewal:
             log_renewal(self._renewal)
         trim_log(directory.log_path, store.index, options.tail_bytes, directory.files)

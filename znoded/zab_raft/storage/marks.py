@@ -1,0 +1,21 @@
+"""Reads and removes the installer's marks in a data directory; see `znoded.bootstrap_marks`."""
+
+from __future__ import annotations
+
+import os
+
+from znoded.bootstrap_marks import BOOTSTRAP, FIRST_START
+from znoded.zab_raft.storage.directory import DataDirectory
+
+
+def marks_in(path: str) -> set[str]:
+    """Return the names of the marks in a data directory. Only an empty file is a mark. Raises OSError."""
+    files = {name: os.path.join(path, name) for name in (FIRST_START, BOOTSTRAP)}
+    return {name for name, file in files.items() if os.path.isfile(file) and not os.path.getsize(file)}
+
+
+def remove_marks(directory: DataDirectory) -> None:
+    """Remove the marks durably, so that they permit no second bootstrap. Raises OSError."""
+    for name in sorted(marks_in(directory.path)):
+        directory.files.remove(os.path.join(directory.path, name))
+        directory.files.sync_directory(directory.path)
