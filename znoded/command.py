@@ -25,6 +25,7 @@ COMMANDS_BY_TASK = {
         "serve": "znoded.cli.server.serve:serve",
         "proxy": "znoded.cli.server.serve:proxy",
         "init": "znoded.cli.server.init:init",
+        "rollout": "znoded.cli.rollout.rollout:rollout",
         "check-config": "znoded.cli.server.check_config:check_config",
         "certs": "znoded.cli.server.certs:certs",
         "pre-stop": "znoded.cli.cluster.pre_stop:pre_stop",

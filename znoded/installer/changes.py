@@ -204,7 +204,10 @@ def _knows_members(machine: Machine, installed: Files) -> bool:
 def _hand_edits(machine: Machine, installed: Files) -> str:
     """Return the settings that were added, changed or deleted on the machine, and that the bundle would undo."""
     last, now, wanted = (set(each.configuration.settings) for each in (machine.record, installed, machine.bundle))
-    edits = [f"+ {each}" for each in sorted(now - last - wanted)] + [
-        f"- {each}" for each in sorted(wanted & last - now)
-    ]
-    return re.sub("= sha256:.*", "= ...", "\n".join(edits))
+    return "\n".join(shown_settings(now - last - wanted, (wanted & last) - now))
+
+
+def shown_settings(added: set[str], deleted: set[str]) -> list[str]:
+    """Return a difference of settings as lines for the operator, without the checksums of secrets."""
+    lines = [*(f"+ {each}" for each in sorted(added)), *(f"- {each}" for each in sorted(deleted))]
+    return [re.sub("= sha256:.*", "= ...", each) for each in lines]

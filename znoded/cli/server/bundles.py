@@ -1,9 +1,8 @@
-"""The text of the files that `znoded init` generates. All but `packaged` is pure."""
+"""The text of the files that `znoded init` generates. It reads only files of the package."""
 
 from __future__ import annotations
 
 import json
-import re
 import tomllib
 from collections.abc import Callable, Mapping
 from importlib import metadata
@@ -18,6 +17,7 @@ from znoded.cli.server.cluster_file import GROUPS, Cluster, Server, Table
 from znoded.cli.server.pki import ANY_PROXY, CA, METRICS_CA
 from znoded.config import Config
 from znoded.config.fields import OnProxy, declared_as
+from znoded.installer.configuration import ports_of
 
 CLIENT_PORT, ADMIN_PORT, METRICS_PORT, API_PORT = 2281, 8080, 7000, 2380
 ADMIN, PROMETHEUS = "admin", "prometheus"
@@ -63,7 +63,7 @@ def generate(
         files[f"{name}/{METRICS_TRUST_FILE}"] = cas[CA] + cas[METRICS_CA]
     files |= {f"{PROMETHEUS}/prometheus.yml": _prometheus_job(cluster), f"{PROMETHEUS}/{CA}.crt": cas[CA]}
     files |= {f"{PROMETHEUS}/{name}": template(name) for name in ("prometheus-alerts.yml", "grafana-dashboard.json")}
-    files |= {name: template(name) for name in ("ansible.cfg", "deploy.yml")}
+    files |= {name: template(name) for name in ("ansible.cfg", "deploy-plan.yml", "deploy-step.yml", "deploy.yml")}
     files["inventory.yml"] = _inventory(cluster, removed)
     return files | {f"{name}.toml": _profile(cluster, name) for name in cluster.operators}
 
@@ -224,8 +224,17 @@ client_ca = "{METRICS_TRUST_FILE}"
 
 
 def installer(name: str, template: Callable[[str], str]) -> str:
-    """The install.sh of a bundle."""
-    return template("install-bundle.sh").replace("@NAME@", name)
+    """Return the install.sh of a bundle."""
+    return template("install-bundle.sh").replace("@NAME@", name).replace("@MODULES@", _installer_modules())
+
+
+def _installer_modules() -> str:
+    """Return shell commands that write the installer's source into the directory $code."""
+    package, text = Path(__file__).parents[2], ""
+    for path in package / "addresses.py", package / "bootstrap_marks.py", *sorted(package.glob("installer/*.py")):
+        name = path.name if path.stem == "__main__" else path.relative_to(package.parent).as_posix()
+        text += f"\ncat >\"$code/{name}\" <<'END_OF_MODULE'\n{path.read_text(encoding='utf-8')}END_OF_MODULE\n"
+    return text
 
 
 def _listener(host: str, port: int) -> str:
@@ -281,7 +290,6 @@ def _addresses(cluster: Cluster, kind: str, *table: str) -> dict[str, str]:
     """Where the servers of a kind have the first listener of this table, by bundle."""
     addresses = {}
     for server in sorted(getattr(cluster, GROUPS[kind]).values()):
-        listen = keys_of(cluster, server).get((*table, "listen"))
-        if port := re.search(r'(?:"tcp6?:|:(?=[0-9]+"))([0-9]+)', json.dumps(listen)):
-            addresses[server.bundle] = str(Address(server.names[0], int(port[1])))
+        if ports := ports_of(keys_of(cluster, server).get((*table, "listen"), [])):
+            addresses[server.bundle] = str(Address(server.names[0], ports[0]))
     return addresses

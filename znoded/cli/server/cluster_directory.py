@@ -25,9 +25,12 @@ from znoded.cli.server.git_repository import IGNORE_FILE, committed_lines, warn_
 from znoded.cli.server.pki import ANY_PROXY, CA, HOW_TO_GET_KEYS, METRICS_CA, Pki, write_file
 from znoded.config import ConfigError, parse
 from znoded.input_files import read_tables
+from znoded.installer.configuration import parse_configuration
+from znoded.installer.facts import DEPLOYED, HISTORY
+from znoded.installer.system import read
 from znoded.net.tls.revocation import LIST_FILE
 
-PROGRAM, HISTORY, DEPLOYED = "znoded.tar", "history", "deployed"
+PROGRAM = "znoded.tar"
 _HISTORY_LINE = re.compile(r"[0-9]+ [0-9a-f]{16} .+")
 
 
@@ -134,15 +137,27 @@ def warn_of_keys(directory: Path, planned: Update) -> None:
 
 
 def generate(directory: Path, cluster: Cluster) -> dict[str, str]:
-    """The generated files. A deleted server counts as removed until the playbook has taken its installer away."""
+    """Return the generated files by their paths."""
     silent = [n for n, each in cluster.entries.items() if not each.get("client") and each.get("role") != "learner"]
     if silent and any(each.get("client") for each in cluster.entries.values()):
         warn(f"warning: Curator would not use member {silent[0]}: give every member a `client` address, or none")
     pki = Pki(directory)
-    installable = [each.name for each in pki.bundles if (each / HISTORY).exists() and (each / INSTALLER).exists()]
-    removed = {name: pki.hosts_of(name)[0] for name in installable if name not in cluster.servers and pki.has(name)}
+    # The playbook of 0.7 uninstalls all that the inventory calls removed, also if a copy now describes another cluster.
+    peers = {each["peer"] for each in cluster.entries.values()}
+    removed = {
+        name: host
+        for name, host in deleted_servers(directory, cluster).items()
+        if peers.intersection(parse_configuration(read(directory / name / CONFIG_FILE)).other_peers)
+    }
     cas = {name: pki.path(name).read_text() for name in (CA, METRICS_CA)}
     return bundles.generate(cluster, removed, cas, bundles.packaged)
+
+
+def deleted_servers(directory: Path, cluster: Cluster) -> dict[str, str]:
+    """Return the host of each server whose line was deleted, until a roll-out has taken its installer away."""
+    pki = Pki(directory)
+    installable = [each.name for each in pki.bundles if (each / HISTORY).exists() and (each / INSTALLER).exists()]
+    return {name: pki.hosts_of(name)[0] for name in installable if name not in cluster.servers and pki.has(name)}
 
 
 def wanted_certificates(pki: Pki, servers: Iterable[Server], clients: Collection[str]) -> dict[str, list[str]]:

@@ -13,9 +13,10 @@ import click
 
 from znoded.cli.output import warn
 from znoded.cli.server import cluster_directory
-from znoded.cli.server.cluster_directory import DEPLOYED, PROGRAM, Update
+from znoded.cli.server.cluster_directory import PROGRAM, Update
 from znoded.cli.server.generated_files import RECORD
 from znoded.cli.server.pki import CA, DEFAULT_DAYS, LEGACY_MARK, METRICS_CA, Pki
+from znoded.installer.facts import DEPLOYED
 
 _SUFFIXES = (".crt", ".crl", ".previous", ".toml")
 

@@ -1,0 +1,24 @@
+"""Reads back the dataclasses that the playbook carries between commands as JSON."""
+
+from __future__ import annotations
+
+from dataclasses import is_dataclass
+from types import UnionType
+from typing import Any, TypeVar, cast, get_args, get_origin, get_type_hints
+
+T = TypeVar("T")
+
+
+def decode(kind: type[T], fields: Any) -> T:
+    """Reverse `dataclasses.asdict`, for fields that are dataclasses, tuples, optional or plain values."""
+    return cast(T, _decode(kind, fields))
+
+
+def _decode(kind: Any, value: Any) -> Any:
+    if get_origin(kind) is UnionType:
+        return None if value is None else _decode(get_args(kind)[0], value)
+    if get_origin(kind) is tuple:
+        return tuple(_decode(get_args(kind)[0], each) for each in value)
+    if isinstance(kind, type) and is_dataclass(kind):
+        return kind(**{name: _decode(each, value[name]) for name, each in get_type_hints(kind).items()})
+    return kind(value)

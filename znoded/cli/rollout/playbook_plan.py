@@ -1,0 +1,173 @@
+"""Gives the planner what the playbook has collected, and turns its plan into the playbook's commands."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from itertools import takewhile
+from pathlib import Path
+
+import click
+
+from znoded.addresses import with_port
+from znoded.cli.rollout.decoding import decode
+from znoded.cli.rollout.local_steps import LocalStep
+from znoded.cli.rollout.survey import Survey
+from znoded.cli.rollout.targets import Target, Targets
+from znoded.cli.server.pki import Pki
+from znoded.installer.changes import shown_settings
+from znoded.installer.facts import InstallError, Machine
+from znoded.installer.inspection import read_deployment
+from znoded.rollout.planner import plan
+from znoded.rollout.state import Membership, Server, State
+from znoded.rollout.steps import Action, Plan, Step
+
+MAX_ROUNDS = 6
+_WAITS = (Action.WAIT_LEADER, Action.WAIT_ROLE, Action.WAIT_SERVING, Action.WAIT_HEALTHY)
+_INSTALLS = (Action.START, Action.RESTART, Action.INSTALL)
+_ON_MACHINES = (*_INSTALLS, Action.CLAIM, Action.BUILD, Action.STOP, Action.KEYS, Action.UNINSTALL)
+#: Ansible does not count these as changes, and the printed plan leaves them out.
+_BOOKKEEPING = (Action.CLAIM, Action.RECORD, Action.REPLAN)
+
+
+@dataclass(frozen=True)
+class Request:
+    """What the playbook sends. `reports` has a machine's JSON for each of `selected`; empty if it has not answered."""
+
+    run: str
+    round: int
+    targets: Targets
+    selected: tuple[str, ...]
+    reports: tuple[str, ...]
+    #: Empty unless the user has chosen one.
+    profile: str
+    #: The paths of these two as the machines have them; empty for none.
+    program: str
+    restore: str
+    has_identity: bool
+    bootstrap: bool
+    force: bool
+
+
+def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
+    """Return the plan as text, and its steps up to the point where new facts are needed. Raises ClickException."""
+    if request.round > MAX_ROUNDS:
+        raise click.ClickException("The cluster or the directory keeps changing. See `znoded status`, and run again.")
+    reports = zip(request.selected, request.reports, strict=True)
+    machines = {name: decode(Machine, json.loads(text)) for name, text in reports if text}
+    targets = {each.name: _with_installed(each, machines.get(each.name)) for each in request.targets.servers}
+    try:
+        made = plan(_state(directory, request, targets, machines))
+    except InstallError as error:
+        raise click.ClickException(f"{error}{' Nothing was changed.' * (request.round == 1)}") from error
+    listed = tuple(each for each in targets.values() if not each.is_deleted)
+    profile, steps = request.profile or f"{made.operator}.toml", []
+    for number, step in enumerate(takewhile(lambda each: each.action is not Action.REPLAN, made.steps), 1):
+        local = LocalStep(
+            step.action.name, tuple(targets[each] for each in step.servers), listed, made.cluster_id, profile
+        )
+        names = step.servers if step.action in _ON_MACHINES else ()
+        steps.append(
+            {
+                "number": number,
+                "title": str(step),
+                "is_wait": step.action in _WAITS,
+                "changes": step.action not in _BOOKKEEPING + _WAITS,
+                "options": {name: list(_installer_options(step, machines[name], made, request)) for name in names},
+                "input": asdict(local),
+            }
+        )
+    return {
+        "round": request.round,
+        "text": list(_text(made, machines)),
+        "steps": steps,
+        "is_last": len(steps) == len(made.steps),
+    }
+
+
+def _with_installed(target: Target, machine: Machine | None) -> Target:
+    """Add the addresses at which a server takes clients until it gets its new files."""
+    if machine is None or machine.installed is None:
+        return target
+    old = machine.installed.configuration
+    addresses = [
+        with_port(each, port) for each in filter(None, [old.peer, *target.addresses]) for port in old.client_ports
+    ]
+    return replace(target, addresses=tuple(dict.fromkeys([*target.addresses, *addresses])))
+
+
+def _state(directory: Path, request: Request, targets: Mapping[str, Target], machines: Mapping[str, Machine]) -> State:
+    serves, clusters = _ask_servers(directory, request, targets)
+    servers = tuple(
+        Server(
+            name,
+            each.hosts,
+            each.line,
+            each.is_deleted,
+            name in request.selected,
+            machines.get(name),
+            serves.get(name, ""),
+        )
+        for name, each in targets.items()
+    )
+    return State(
+        servers=servers,
+        clusters=clusters,
+        operators=(Path(request.profile).stem,) if request.profile else request.targets.operators,
+        deployment=read_deployment(directory),
+        is_preview=request.targets.is_preview,
+        run=request.run,
+        restore=bool(request.restore),
+        bootstrap=request.bootstrap,
+        force=request.force,
+    )
+
+
+def _ask_servers(
+    directory: Path, request: Request, targets: Mapping[str, Target]
+) -> tuple[dict[str, str], dict[str, Membership]]:
+    """Return the cluster that each server serves, and their members. A new operator has no profile yet."""
+    names = [request.profile, *(f"{name}.toml" for name in (*request.targets.operators, *Pki(directory).holders()))]
+    if (profile := next(filter(Path.is_file, map(directory.joinpath, names)), None)) is None:
+        return {}, {}
+    survey, clusters = Survey(profile, targets.values()), {}
+    for cluster_id in survey.cluster_ids:
+        with suppress(click.ClickException):  # the plan then waits for a leader, and that step says why
+            clusters[cluster_id] = survey.membership(cluster_id)
+    return {name: survey.cluster_of(each) for name, each in targets.items()}, clusters
+
+
+def _installer_options(step: Step, machine: Machine, made: Plan, request: Request) -> Iterator[str]:
+    yield {
+        Action.CLAIM: f"--claim={machine.claim.run}",
+        Action.BUILD: "--build",
+        Action.STOP: "--stop",
+        Action.KEYS: "--join",
+        Action.UNINSTALL: "--remove",
+    }.get(step.action, "--update")
+    if request.program and step.action in (*_INSTALLS, Action.BUILD):
+        yield f"--program={request.program}"
+    if request.force and step.action is Action.KEYS:
+        yield "--force"
+    if step.action in _INSTALLS:
+        options = made.options[machine.name]
+        yield from (f"--{name}" for name in ("force", "bootstrap", "join") if getattr(options, name))
+        if options.restore and machine.is_member:
+            yield f"--restore={request.restore}"
+            yield from ["--identity=/dev/stdin"] * request.has_identity
+
+
+def _text(made: Plan, machines: Mapping[str, Machine]) -> Iterator[str]:
+    for name, changes in made.changes.items():
+        yield f"{name} gets {', '.join(changes.names)}" if changes.names else f"{name} is up to date"
+        if installed := machines[name].installed:
+            old, new = (set(each.configuration.settings) for each in (installed, machines[name].bundle))
+            yield from (f"{name} {each}" for each in shown_settings(new - old, old - new))
+        if changes.mark:
+            yield f"{name} starts with an empty tree"
+        yield from (f"{name}: {each}" for each in changes.warnings)
+    yield from made.notes
+    steps = (each for each in made.steps if each.action not in _BOOKKEEPING)
+    yield from (f"{number}. {step}" for number, step in enumerate(steps, 1))

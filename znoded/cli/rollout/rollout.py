@@ -1,0 +1,99 @@
+"""`znoded rollout`: the commands that the playbook runs. They read and print JSON."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from dataclasses import asdict
+from pathlib import Path
+from typing import TypeVar
+
+import click
+
+from znoded.cli.output import print_json
+from znoded.cli.rollout.decoding import decode
+from znoded.cli.rollout.local_steps import LocalStep, carry_out
+from znoded.cli.rollout.playbook_plan import Request, playbook_plan
+from znoded.cli.rollout.targets import packed_bundle, read_targets
+from znoded.cli.server.cluster_directory import PROGRAM, deleted_servers, read_cluster
+from znoded.cli.server.cluster_file import CLUSTER_FILE, GROUPS
+from znoded.cli.server.preview import preview
+from znoded.installer.system import checksum, read
+
+T = TypeVar("T")
+_directory = click.argument(
+    "directory", type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
+)
+
+
+@click.group()
+def rollout() -> None:
+    """Plan a roll-out for the playbook deploy.yml. To see a plan: ansible-playbook deploy.yml --check
+
+    Only the playbook of the same release runs these commands.
+    """
+
+
+@rollout.command()
+@_directory
+@click.argument("inventory_directory", type=Path)
+@click.argument("profile")
+def begin(directory: Path, inventory_directory: Path, profile: str) -> None:
+    """Print the id of a new run and its servers. Hosts and a profile are left out if inventory.yml has them."""
+    if (inventory_directory / CLUSTER_FILE).exists() and not inventory_directory.samefile(directory):
+        raise click.ClickException(f"the inventory is that of {inventory_directory}; run the playbook in {directory}")
+    version, cluster = _version(directory), read_cluster(directory)
+    inventory = read(directory / "inventory.yml").decode(errors="replace")
+    servers = [
+        {"name": name, "host": each.names[0], "group": GROUPS[each.kind]} for name, each in cluster.servers.items()
+    ]
+    servers += [
+        {"name": name, "host": host, "group": "removed"} for name, host in deleted_servers(directory, cluster).items()
+    ]
+    for server in servers:
+        if f'{server["name"]}: {{"ansible_host": "{server["host"]}"' in inventory:
+            del server["host"]  # a further inventory may name another way to it
+    program = PROGRAM if (directory / PROGRAM).exists() else ""
+    chosen = "" if f'profile: "{profile}"' in inventory else profile
+    print_json(
+        {"id": os.urandom(8).hex(), "version": version, "servers": servers, "program": program, "profile": chosen}
+    )
+
+
+@rollout.command()
+@_directory
+@click.argument("version")
+def pack(directory: Path, version: str) -> None:
+    """Print the bundles for the present cluster.toml, with their keys. The directory stays as it is."""
+    with preview(directory) as copy:
+        targets = read_targets(copy or directory, is_preview=copy is not None)
+        bundles = {each.name: packed_bundle(copy or directory, each) for each in targets.servers}
+    if version != _version(directory):
+        raise click.ClickException(f"{CLUSTER_FILE} or {PROGRAM} has changed since this roll-out began; run it again")
+    print_json({"targets": asdict(targets), "bundles": bundles})
+
+
+@rollout.command()
+@_directory
+def plan(directory: Path) -> None:
+    """Print the steps for the facts on standard input, or refuse."""
+    print_json(playbook_plan(directory, _read_input(Request)))
+
+
+@rollout.command()
+@_directory
+def step(directory: Path) -> None:
+    """Take the step on standard input."""
+    carry_out(directory, _read_input(LocalStep))
+
+
+def _version(directory: Path) -> str:
+    return checksum(read(directory / CLUSTER_FILE) + read(directory / PROGRAM))
+
+
+def _read_input(kind: type[T]) -> T:
+    try:
+        return decode(kind, json.load(sys.stdin))
+    except (ValueError, TypeError, KeyError) as error:
+        raise click.ClickException(f"the input is not from the playbook of this release: {error!r}") from error

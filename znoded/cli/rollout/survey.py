@@ -1,0 +1,87 @@
+"""Asks the servers of a roll-out, from the operator's machine, which cluster they serve and who its members are."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from znoded.addresses import Address
+from znoded.cli.connection.options import connection_of
+from znoded.cli.connection.servers import Server, ask_server
+from znoded.cli.connection.zk_client import WORD_TIMEOUT_S
+from znoded.cli.rollout.targets import Target
+from znoded.installer.facts import Member
+from znoded.process.threads import in_background
+from znoded.rollout.state import LiveMember, Membership
+from znoded.word_client import ASK_IDENTITY, connect
+
+
+class Survey:
+    """One round of questions, at the servers' addresses and at the profile's, which may be those of a tunnel."""
+
+    def __init__(self, profile: Path, servers: Iterable[Target]) -> None:
+        self._profile = str(profile)
+        connection = connection_of({"profile": self._profile})
+        addresses = [*connection.addresses, *(Address.parse(each) for server in servers for each in server.addresses)]
+        dials = {each: partial(connect, each, WORD_TIMEOUT_S, connection.tls_context, each.host) for each in addresses}
+        answers = {
+            str(address): in_background(partial(ask_server, dial, address.host, ASK_IDENTITY))
+            for address, dial in dials.items()
+        }
+        self._serving: dict[str, Server] = {}
+        self._faults: dict[str, str] = {}
+        for address, answer in answers.items():
+            if error := answer.exception():
+                self._faults[address] = str(error)
+            elif (server := answer.result()).has_leader and server.cluster_id and not server.not_serving:
+                self._serving[address] = server
+            else:
+                self._faults[address] = server.not_serving or "it has no leader"
+
+    @property
+    def cluster_ids(self) -> set[str]:
+        return {each.cluster_id for each in self._serving.values()}
+
+    def cluster_of(self, server: Target) -> str:
+        """Return the id of the cluster that a server serves at one of its own addresses; empty if it does not."""
+        answers = (self._serving[each] for each in server.addresses if each in self._serving)
+        return next((each.cluster_id for each in answers if each.member == server.number), "")
+
+    def fault(self, server: Target) -> str:
+        reasons = (f"{each}: {self._faults.get(each, 'another server answers')}" for each in server.addresses)
+        return f"{server.name} does not serve ({'; '.join(reasons)})"
+
+    def serving_members(self, cluster_id: str) -> dict[int, str]:
+        """Return an address of each member that serves this cluster, by its number."""
+        own = {address: each.member for address, each in self._serving.items() if each.cluster_id == cluster_id}
+        return {number: address for address, number in reversed(own.items()) if number is not None}
+
+    def flags(self, cluster_id: str) -> dict[str, str]:
+        """Return the connection flags that reach this cluster and no other. Raises ClickException if none serves."""
+        if not (hosts := ",".join(self.serving_members(cluster_id).values())):
+            reasons = "".join(f"\n{address}: {why}" for address, why in self._faults.items())
+            raise click.ClickException(f"no member serves{reasons}")
+        return {"profile": self._profile, "hosts": hosts, "cluster_id": cluster_id}
+
+    def members(self, cluster_id: str) -> dict[int, dict[str, Any]]:
+        """Return the rows of `znoded members --json` by number. Raises ClickException unless there is a leader."""
+        rows = connection_of(self.flags(cluster_id)).admin.json("GET", "/cluster").get("members", ())
+        if not any(each["leads"] for each in rows):
+            raise click.ClickException("the cluster has no leader")
+        return {each["number"]: each for each in rows if each["phase"] != "leaving"}
+
+    def membership(self, cluster_id: str) -> Membership:
+        """Return `members` as the planner takes them."""
+        serving = self.serving_members(cluster_id)
+        return {
+            number: LiveMember(
+                Member(number, row["peer"], row["role"], row["client"]),
+                has_role=row["phase"] == row["role"],
+                is_up=number in serving or (row["connected"] and not row.get("not_serving")),
+            )
+            for number, row in self.members(cluster_id).items()
+        }

@@ -1,0 +1,76 @@
+"""Reads from the cluster's directory what a roll-out is to install. Later edits do not disturb the run."""
+
+from __future__ import annotations
+
+import base64
+import io
+import tarfile
+from dataclasses import dataclass
+from pathlib import Path
+
+import click
+
+from znoded.addresses import Address
+from znoded.cli.server import bundles
+from znoded.cli.server.bundles import ADMIN, CONFIG_FILE, INSTALLER
+from znoded.cli.server.cluster_directory import deleted_servers, read_cluster
+from znoded.cli.server.pki import Pki
+from znoded.installer.configuration import parse_configuration
+from znoded.installer.facts import Member
+from znoded.installer.system import read
+
+
+@dataclass(frozen=True)
+class Target:
+    """A listed or deleted server. `hosts` are those of its certificate, and `addresses` where it may take clients."""
+
+    name: str
+    hosts: tuple[str, ...]
+    addresses: tuple[str, ...]
+    line: Member | None
+    is_deleted: bool
+
+    @property
+    def number(self) -> int | None:
+        """A member's number; None for a proxy."""
+        kind, _, number = self.name.partition("-")
+        return int(number) if kind == "member" else None
+
+
+@dataclass(frozen=True)
+class Targets:
+    """`is_preview` says that they are from a trial copy, since the directory's files are out of date."""
+
+    servers: tuple[Target, ...]
+    operators: tuple[str, ...]
+    is_preview: bool
+
+
+def read_targets(directory: Path, is_preview: bool) -> Targets:
+    """Read the servers of a directory whose generated files are up to date."""
+    cluster, pki, servers = read_cluster(directory), Pki(directory), []
+    deleted = deleted_servers(directory, cluster)
+    for name, host in ({name: each.names[0] for name, each in cluster.servers.items()} | deleted).items():
+        configuration = parse_configuration(read(directory / name / CONFIG_FILE))
+        hosts = tuple(dict.fromkeys([host, *pki.hosts_of(name)]))
+        addresses = tuple(str(Address(host, port)) for port in configuration.client_ports)
+        lines = [each for each in configuration.members if f"member-{each.number}" == name and name not in deleted]
+        servers.append(Target(name, hosts, addresses, lines[0] if lines else None, name in deleted))
+    return Targets(tuple(servers), tuple(cluster.operators) or (ADMIN,), is_preview)
+
+
+def packed_bundle(directory: Path, server: Target) -> str:
+    """Return a bundle's files as a tar archive in base64. That of a deleted server gets today's installer."""
+    files = {each.name: each.read_bytes() for each in (directory / server.name).iterdir() if each.is_file()}
+    if server.is_deleted:
+        files[INSTALLER] = bundles.installer(server.name, bundles.packaged).encode()
+    elif b"znoded.installer" not in files[INSTALLER]:
+        path = f"{server.name}/{INSTALLER}"
+        raise click.ClickException(f"{path} is an edited one of an earlier release; delete it, or merge {path}.new")
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w:gz") as archive:
+        for name, content in files.items():
+            header = tarfile.TarInfo(f"{server.name}/{name}")
+            header.size, header.mode = len(content), 0o600
+            archive.addfile(header, io.BytesIO(content))
+    return base64.b64encode(packed.getvalue()).decode()

@@ -1,0 +1,175 @@
+"""The command line of install.sh, which passes the server's name and the paths before the user's options."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import sys
+from dataclasses import asdict, replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NoReturn
+
+from znoded.installer import actions
+from znoded.installer.changes import Mode, Options, check_identity, plan_changes
+from znoded.installer.claims import Claims
+from znoded.installer.facts import Claim, Deployment, InstallError, Machine, Program
+from znoded.installer.inspection import inspect
+from znoded.installer.program import build, install_program, read_program
+from znoded.installer.system import CONFIG_FILE, Paths, attempt, succeeds
+
+INTERRUPTED = 130
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        self.exit(1, f"{self.format_help()}\n{message}\n")
+
+
+def _parse(arguments: list[str]) -> argparse.Namespace:
+    summary = "Without an option, a second run installs only keys, certificates and revocations, and restarts nothing."
+    parser = _Parser(usage="sh install.sh [OPTION...]", description=summary, allow_abbrev=False)
+    playbook = parser.add_argument_group("options for the playbook")
+    for group, task, text in (
+        (parser, "update", "also install the configuration and the unit, and restart the server if it needs that"),
+        (parser, "replace", "overwrite them even if they are edited or another server's, and restart nothing"),
+        (parser, "remove", "stop the server, and set its files aside"),
+        (playbook, "report", "print the machine's facts as JSON"),
+        (playbook, "build", "only download and build --program"),
+        (playbook, "stop", "stop the server"),
+        (playbook, "release", "end the claim of --run"),
+    ):
+        group.add_argument(f"--{task}", dest="task", action="store_const", const=task, default=Mode.KEYS, help=text)
+    parser.add_argument("--program", type=_path, metavar="TAR", help="with --update: znoded.tar, a wheel or a folder")
+    parser.add_argument("--restore", type=_backup, metavar="BACKUP", help="restore before the first start")
+    parser.add_argument("--identity", metavar="FILE", help="the key that decrypts the backup")
+    parser.add_argument("--bootstrap", action="store_true", help="start empty, although the cluster has run before")
+    parser.add_argument("--dry-run", action="store_true", help="only check, and say what would change")
+    parser.add_argument("--force", action="store_true", help="install over a newer bundle, other members or an edit")
+    playbook.add_argument("--run", default="", metavar="ID", help="the roll-out that this is a step of")
+    playbook.add_argument("--claim", metavar="ID", help="claim the machine for --run, if its last claim was this one")
+    playbook.add_argument("--join", action="store_true", help="start empty, since other members have the data")
+    given = parser.parse_args(arguments)
+    if given.program and given.task not in (Mode.UPDATE, "report", "build"):
+        raise InstallError("--program needs --update, since it restarts the server")
+    if given.task == "build" and not given.program:
+        raise InstallError("--build needs --program")
+    return given
+
+
+def _path(text: str) -> Path:
+    return Path(text).resolve(strict=True)
+
+
+def _backup(text: str) -> str:
+    return text if "://" in text else str(_path(text))
+
+
+class _Command:
+    """One run of install.sh. `scratch` is a private temporary directory."""
+
+    def __init__(self, name: str, paths: Paths, given: argparse.Namespace, scratch: Path) -> None:
+        self._name, self._paths, self._given, self._scratch = name, paths, given, scratch
+        self._claims = Claims(paths, given.run)
+        self._wheels = (paths.bundle.parent if given.run else scratch) / "wheels"  # a roll-out builds them beforehand
+
+    def run(self) -> None:
+        given = self._given
+        if given.task == "report":
+            claim = Claim() if given.dry_run else self._claims.wait()
+            print(json.dumps(asdict(replace(self._facts(), claim=claim))))
+        elif given.dry_run:
+            self._describe()
+        elif given.claim is not None:
+            self._claims.take(given.claim)
+        elif given.task == "release":
+            self._claims.release()
+        else:
+            with self._claims.step():
+                self._change()
+
+    def _facts(self) -> Machine:
+        given = self._given
+        program = Program() if given.task == "remove" else read_program(self._paths, given.program, self._wheels)
+        machine = inspect(self._name, self._paths, program, given.restore or "")
+        if given.run and machine.deployment:  # the plan goes by the directory's file, which a restore changes
+            return replace(machine, deployment=Deployment())
+        return machine
+
+    @property
+    def _options(self) -> Options:
+        given = self._given
+        return Options(Mode(given.task), given.force, bool(given.restore), given.bootstrap, given.join)
+
+    def _describe(self) -> None:
+        """Print the state and the changes. The playbook of release 0.7 reads these words."""
+        if self._given.task in list(Mode):
+            machine = self._facts()
+            changes = plan_changes(machine, self._options)
+            sys.stderr.writelines(f"{each}\n" for each in changes.warnings)
+            state = ("running" if machine.is_running else "stopped") + ", has data" * machine.data.has_tree
+            print(f"{self._name}: {state}; changes: {' '.join(changes.names) or 'none'}")
+
+    def _change(self) -> None:
+        given, paths = self._given, self._paths
+        if given.task == "build":
+            build(paths, given.program, self._wheels)
+        elif given.task == "stop":
+            actions.stop(paths)
+        elif given.task != "remove":
+            self._install()
+        elif (paths.etc / f"{self._name}.crt").exists():
+            if not given.force:
+                check_identity(self._facts())
+            actions.remove(self._name, paths)
+
+    def _install(self) -> None:
+        given, paths, machine = self._given, self._paths, self._facts()
+        try:
+            changes = plan_changes(machine, self._options)
+        except InstallError as error:
+            raise InstallError(f"{error}\nNothing was changed.") from error
+        sys.stderr.writelines(f"{each}\n" for each in changes.warnings)
+        identity = self._scratch / "identity" if given.identity else None
+        if identity:
+            identity.write_bytes(Path(given.identity).read_bytes())  # it may be a pipe, which is read once
+        if changes.program:
+            if not machine.program.is_built:
+                build(paths, given.program, self._wheels)
+            actions.stop(paths)
+            install_program(paths, self._wheels, machine.program.wanted)
+            if error_text := read_program(paths, None, self._wheels).config_error:
+                raise InstallError(f"{error_text}\n{self._name} is stopped: the new program rejects {CONFIG_FILE}.")
+        installation = actions.Installation(paths, machine, self._options.mode, changes)
+        installation.prepare()
+        if changes.restore:
+            installation.restore(given.restore, identity)
+        installation.put_files()
+        installation.start()
+
+
+def main(name: str, *arguments: str) -> int:
+    count = len(Paths._fields)
+    paths = Paths(*(Path(each).absolute() for each in arguments[:count]))
+    try:
+        given = _parse(list(arguments[count:]))
+        if attempt("id", "-u").stdout.strip() != "0":
+            raise InstallError(f"run this as root: sudo sh {paths.bundle}/install.sh")
+        if not succeeds("systemctl", "show", "--property=Version"):
+            raise InstallError("this machine does not run systemd; nothing was installed")
+        given.identity = given.identity and os.path.abspath(given.identity)
+        os.chdir(paths.bundle)
+        os.umask(0o022)
+        with TemporaryDirectory() as scratch:
+            _Command(name, paths, given, Path(scratch)).run()
+    except (InstallError, OSError) as error:
+        print(error, file=sys.stderr)
+        return 1
+    except KeyboardInterrupt:
+        return INTERRUPTED
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,101 @@
+"""Keeps two installers, and two roll-outs, from changing a machine at the same time.
+
+A roll-out claims its machines, and each of its steps checks and renews the claim. One that was killed renews nothing,
+so the next takes its claims over. If it was only slow, its next step then fails.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from znoded.installer.facts import Claim, InstallError
+from znoded.installer.system import Paths, read_lines
+
+#: A roll-out that has taken no step on any machine for so long counts as killed.
+SILENCE_S = 60
+LEFTOVER_AGE_S = 24 * 3600
+_RELEASED = "released"
+
+
+class Claims:
+    """The claim on this machine, for the roll-out `run`. That is empty if the installer is run by hand."""
+
+    def __init__(self, paths: Paths, run: str) -> None:
+        self._stage, self._run = paths.stage, run
+        self._file = Path(f"{paths.stage}.claim")
+        self._locked_directory = paths.unit.parent  # it is there before the first installation and after a removal
+
+    def wait(self) -> Claim:
+        """Return the claim, once another roll-out has ended or has had the time to take a step."""
+        deadline_s = time.monotonic() + SILENCE_S
+        while (self._holder() not in ("", self._run) or self._is_installing()) and time.monotonic() < deadline_s:
+            time.sleep(0.5)
+        self._renew()
+        is_recent = bool(self._holder()) and abs(time.time() - self._file.stat().st_mtime) < SILENCE_S
+        return Claim(self._last_run(), is_recent or self._is_installing())
+
+    def take(self, seen: str) -> None:
+        """Claim the machine if its last claim is still that of the run `seen`, and delete what killed runs left."""
+        with self._exclusive():
+            if self._last_run() not in (seen, self._run):
+                raise InstallError("Another roll-out has claimed this machine. Run this again when it has ended.")
+            killed = self._holder()
+            self._file.write_text(f"{self._run}\n")
+            for path in self._stage.parent.glob(f"{self._stage.name}.*.*"):
+                owner = path.name.split(".")[1]
+                with suppress(FileNotFoundError):
+                    if owner != self._run and (owner == killed or time.time() - path.stat().st_mtime > LEFTOVER_AGE_S):
+                        shutil.rmtree(path, ignore_errors=True)
+
+    def release(self) -> None:
+        if self._holder() == self._run:
+            self._file.write_text(f"{self._run}\n{_RELEASED}\n")
+
+    @contextmanager
+    def step(self) -> Iterator[None]:
+        """Let one installer work at a time, and none for a roll-out that has lost its claim."""
+        with self._exclusive():
+            if self._run and self._holder() != self._run:
+                raise InstallError("Another roll-out has taken this machine over. Run this again when it has ended.")
+            try:
+                yield
+            finally:
+                self._renew()
+
+    def _last_run(self) -> str:
+        return "".join(read_lines(self._file)[:1])
+
+    def _holder(self) -> str:
+        return "" if _RELEASED in read_lines(self._file) else self._last_run()
+
+    def _renew(self) -> None:
+        if self._run and self._holder() == self._run:
+            self._file.touch()
+
+    def _is_installing(self) -> bool:
+        with suppress(BlockingIOError), self._lock(fcntl.LOCK_SH | fcntl.LOCK_NB):
+            return False
+        return True
+
+    @contextmanager
+    def _exclusive(self) -> Iterator[None]:
+        if self._is_installing():
+            print("Waiting for another install.sh on this machine.", file=sys.stderr)
+        with self._lock(fcntl.LOCK_EX):
+            yield
+
+    @contextmanager
+    def _lock(self, operation: int) -> Iterator[None]:
+        descriptor = os.open(self._locked_directory, os.O_RDONLY)
+        try:
+            fcntl.flock(descriptor, operation)
+            yield
+        finally:
+            os.close(descriptor)
