@@ -62,7 +62,8 @@ def test_backup_and_restore(tmp_path: Path) -> None:
             with connected(member.address) as other:
                 assert other.get("/kept")[0] == b"data"
     assert tokens[0] < tokens[1] < tokens[2] < 1 << 53
-    assert not page.not_run | reference.not_run
+    # tests/rollout/check_team.py runs the two blocks of the rehearsal, which need a machine.
+    assert ["spare.example" in block for block in page.not_run | reference.not_run] == [True, True]
 
 
 def test_disaster_recovery(tmp_path: Path) -> None:

@@ -5,6 +5,10 @@ from __future__ import annotations
 from tests.mutants.mutant import Mutant
 
 MUTANTS = [
+    Mutant("clone-makes-a-new-ca", "server/init.py", "cluster_directory.check_is_not_a_clone(directory)", "pass"),
+    Mutant("clone-replaces-the-ca", "server/pki.py", "not any(map(Path.exists, keys))", "False"),
+    Mutant("used-ca-counts-as-the-next", "server/pki.py", "self._trusted(ca)[1:]", "self._trusted(ca)"),
+    Mutant("old-checkout-gains-a-newer-history", "server/git_repository.py", '"HEAD"', '"--all"'),
     Mutant(
         "profile-password-goes-to-another-cluster",
         "connection/options.py",
@@ -30,6 +34,7 @@ MUTANTS = [
     Mutant("pre-stop-gives-up-the-quorum", "cluster/pre_stop.py", "len(unfit) >= quorum", "len(unfit) >= quorum - 1"),
 ]
 TESTS = [
+    "tests/cli/server/test_team.py",
     "tests/cli/connection/test_discovery.py",
     "tests/cli/connection/test_profiles.py",
     "tests/cli/lock/test_lock.py",

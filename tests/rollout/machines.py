@@ -36,7 +36,8 @@ COPIED = (
 FILES = {
     "etc/passwd": "root:*:0:0::/root:/bin/bash\n",
     "etc/group": "root:*:0:\ntty:*:5:\nshadow:*:42:\n",
-    "etc/hosts": "127.0.0.1 localhost\n" + "".join(f"10.0.0.{n} {name}.example\n" for name, n in NUMBERS.items()),
+    "etc/hosts": "127.0.0.1 localhost\n"
+    + "".join(f"10.0.0.{n} {name}.example {name}.dc1.example\n" for name, n in NUMBERS.items()),
     "etc/nsswitch.conf": "hosts: files\n",
     "etc/sudoers": f'Defaults env_reset, use_pty, secure_path="{PATH}"\nroot,deploy ALL=(ALL:ALL) NOPASSWD: ALL\n',
     "etc/ssh/sshd_config": "HostKey /etc/ssh/key\nKexAlgorithms curve25519-sha256\nSubsystem sftp internal-sftp\n",

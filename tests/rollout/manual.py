@@ -15,6 +15,7 @@ from tests.rollout.machines import SERVERS, Machines
 from tests.support.server_process import ROOT
 
 FIRST_DAY, CHANGES = (ROOT / "docs/operate" / name for name in ("cluster.md", "changes.md"))
+GIT_USER = "git config --global user.name test; git config --global user.email test@example\n"
 
 
 def blocks(page: Path, heading: str, language: str = "sh") -> list[str]:

@@ -1,5 +1,6 @@
 """A directory of `znoded init` in git: what is committed, clones without keys, reverts, and the preview of an edit."""
 
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -8,6 +9,7 @@ import click
 import pytest
 
 from tests.cli.server.directory import add, contents, edit, run, update
+from tests.rollout.manual import CHANGES, GIT_USER, blocks
 from znoded.cli.server import pki
 from znoded.cli.server.preview import preview
 
@@ -72,6 +74,26 @@ def test_a_clone_generates_settings_and_names_its_missing_keys(capsys):
     add("settings", "backup.keep = 3")
     assert (update(), list(HERE.rglob("*.key"))) == (0, [])
     assert "keys of member-1, member-2 are missing" in capsys.readouterr().err
+
+
+def test_a_next_ca_that_a_colleague_has_put_to_use_is_not_new():
+    assert run("certs . --new-ca trust") == update() == 0
+    left_over = Path("ca.next").read_text()
+    assert run("certs . --new-ca sign") == run("certs . --new-ca finish") == update() == 0
+    Path("ca.next").write_text(left_over)
+    assert (run("certs . --new-ca sign"), run("certs . --new-ca trust")) == (1, 0)
+    assert Path("ca.crt").read_text().count("BEGIN") == 2
+
+
+def test_the_manual_gives_a_colleague_every_file_but_the_backups(tmp_path):
+    assert run(f"init {tmp_path}/prod --hosts a") == run(f"certs {tmp_path}/prod --new-ca trust") == 0
+    (tmp_path / "prod/before-upgrade.backup").touch()
+    script = "".join([GIT_USER, *blocks(CHANGES, "Work in a team")]).replace("URL", "~/prod")
+    environment = {"HOME": str(tmp_path), "PATH": os.environ["PATH"]}
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path / "prod", env=environment, check=True)
+    compared = subprocess.run(["diff", "-rx", ".git", "prod", "prod-clone"], cwd=tmp_path, capture_output=True)
+    assert compared.stdout == b"Only in prod: before-upgrade.backup\n"
+    assert (tmp_path / "prod-clone/ca.key").stat().st_mode & 0o77 == 0
 
 
 @pytest.mark.parametrize("written", [2, 4, 6])

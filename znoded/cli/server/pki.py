@@ -231,14 +231,14 @@ class Pki:
             if_lost = "If all are lost, copy each server's key from its /etc/znoded into its bundle"
             raise click.ClickException(f"{self._directory} has no key of a CA or server. {HOW_TO_GET_KEYS}. {if_lost}")
         for ca in filter(self.has, (METRICS_CA, CA)):
-            if not self.path(ca, "next").exists():
+            if not self._has_next(ca):
                 pair = _new_ca(ca)
                 write_file(self.path(ca, "next"), key_pem(pair.key) + certificate_pem(pair.certificate), PRIVATE)
             self._trust(ca, [*self._trusted(ca), self._certificate(ca, "next")])
 
     def sign_with_new_ca(self, days: int) -> None:
         """Give each holder a new key from the next CAs, since the old ones may have leaked. Revoked holders go."""
-        if not (self.path(CA, "next").exists() or self.path(CA, "previous").exists()):
+        if not (self._has_next(CA) or self.path(CA, "previous").exists()):
             raise click.ClickException("there is no new CA; begin with --new-ca trust, and roll that out")
         if self.has_bundles and not set(self._trusted(CA)) <= set(self._trusted(f"prometheus/{CA}")):
             raise click.ClickException("the bundles do not trust the new CA yet; roll out first")
@@ -267,6 +267,10 @@ class Pki:
             if self.path(ca, "previous").exists():
                 self._trust(ca, [each for each in self._trusted(ca) if each != self._certificate(ca, "previous")])
                 self.path(ca, "previous").unlink()
+
+    def _has_next(self, ca: str) -> bool:
+        """Whether a next CA is trusted and does not sign yet. A clone keeps that file when a colleague goes on."""
+        return self.path(ca, "next").exists() and self._certificate(ca, "next") in self._trusted(ca)[1:]
 
     def _holders_of_previous_ca(self) -> list[str]:
         current = [self._certificate(ca).subject for ca in filter(self.has, (CA, METRICS_CA))]
