@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from znoded.installer.changes import Options, has_data
-from znoded.installer.facts import VOTER, InstallError
+from znoded.installer.facts import InstallError
 from znoded.rollout.state import Server, State
 
 
 def find_cluster(state: State) -> str:
-    """Return the id of the listed members' cluster; empty if they have none. Refuses servers of another one."""
+    """Return the id of the listed members' cluster; empty if they have none. Refuses members of another one."""
     ids = {each.name: found for each in state.members if (found := _cluster_of(each))}
     if len(set(ids.values())) > 1:
         raise InstallError(
@@ -18,13 +18,19 @@ def find_cluster(state: State) -> str:
     cluster_id = max(ids.values(), default="")
     if state.deployment and cluster_id:
         state.deployment.check(min(ids), cluster_id, _present_peers(state, cluster_id))
+    return cluster_id
+
+
+def check_servers_without_data(state: State, cluster_id: str) -> None:
+    """Refuse a listed proxy or empty member of another cluster."""
     for server in state.listed:
         if _is_used_elsewhere(server, state, cluster_id):
+            if not cluster_id and not any(each.machine for each in state.members):
+                raise InstallError(f"No listed member says whether {server.name} is in its cluster. Leave out --limit.")
             raise InstallError(
                 f"{server.name} at {server.hosts[0]} belongs to another cluster, which runs. Correct or delete its "
                 "line in cluster.toml. To take the machine out of that cluster, run `install.sh --remove` there."
             )
-    return cluster_id
 
 
 def is_in_cluster(server: Server, state: State, cluster_id: str) -> bool:
@@ -34,7 +40,7 @@ def is_in_cluster(server: Server, state: State, cluster_id: str) -> bool:
         return False
     if own_id := _cluster_of(server):
         return own_id == cluster_id
-    peers = {*state.peers, *_present_peers(state, cluster_id)}
+    peers = {*state.peers, *_present_peers(state, cluster_id), *_former_peers(state, cluster_id)}
     others = {each.line.peer for key, live in state.clusters.items() if key != cluster_id for each in live.values()}
     dialled = set(server.installed.other_peers)
     has_our_ca = machine.bundle.trusts(machine.installed) or bool(state.force)
@@ -55,13 +61,13 @@ def start_options(state: State, cluster_id: str) -> Options:
         raise InstallError(
             "This cluster was deployed before, and none of these members has data. Give -e restore=BACKUP, or "
             "-e bootstrap=true to start it empty. If the cluster still runs, keep one of its members in cluster.toml "
-            "and in --limit."
+            "and in --limit, and give new machines new numbers."
         )
     if state.restore and cluster_id and machines and not with_tree:
         raise InstallError("The cluster still has its data, so nothing was restored. Leave out -e restore and --limit.")
     if cluster_id or not machines or (with_tree and not state.restore):
         return Options(force=state.force, join=True)
-    if unknown := [each.name for each in state.members if each.line and each.line.role == VOTER and not each.machine]:
+    if unknown := [each.name for each in state.members if each.is_voter and not each.machine]:
         raise InstallError(f"A new cluster needs every voter, and {unknown[0]} may have data. Leave out --limit.")
     return Options(force=state.force, restore=state.restore, bootstrap=state.bootstrap and not state.restore)
 
@@ -75,6 +81,13 @@ def _present_peers(state: State, cluster_id: str) -> set[str]:
     own = [each for each in state.servers if cluster_id and _cluster_of(each) == cluster_id]
     peers = {line.peer for each in own for line in each.installed.members}
     return peers | {each.line.peer for each in state.clusters.get(cluster_id, {}).values()}
+
+
+def _former_peers(state: State, cluster_id: str) -> set[str]:
+    """Return the peer addresses that were ever installed on the cluster's members. A server may have missed a move."""
+    own = [each.machine for each in state.members if cluster_id and each.machine and each.machine.cluster_id]
+    lines = [line for each in own for text in each.record.member_lists for line in text.split(",")]
+    return {line.partition("=")[2].partition("/")[0] for line in lines}
 
 
 def _is_used_elsewhere(server: Server, state: State, cluster_id: str) -> bool:

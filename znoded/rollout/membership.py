@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from znoded.installer.facts import VOTER, InstallError, Member
-from znoded.rollout.state import LiveMember, Membership, Server, State, is_quorum
+from znoded.addresses import host_of
+from znoded.installer.facts import InstallError, Member
+from znoded.rollout.state import LiveMember, Membership, Server, State, is_quorum, voters_of
 from znoded.rollout.steps import Action, Step
 
 
@@ -16,16 +17,29 @@ def has_line(member: LiveMember | None, line: Member) -> bool:
     return (member.line.peer, member.line.role) == (line.peer, line.role) and line.client in ("", member.line.client)
 
 
+def is_other_machine(server: Server, member: LiveMember) -> bool:
+    """Return whether a server is to take the place of this member, rather than being it under another address.
+
+    One with data was replaced before, and its successor is up.
+    """
+    was_replaced = member.is_up and not server.serves and member.line.peer != server.installed.peer
+    return member.line.peer != server.wanted.peer and (was_replaced or not server.has_tree)
+
+
 def forecast(state: State) -> Membership:
     """Return the membership to expect of a cluster that does not answer: that of its files."""
     installed = [each.installed.members for each in state.members if each.machine and each.machine.cluster_id]
     lines = next(filter(None, installed), [each.line for each in state.members if each.line])
-    return {each.number: LiveMember(each) for each in lines}
+    unretired = {each.number for each in state.servers if each.is_member}
+    return {each.number: LiveMember(each) for each in lines if each.number in unretired}
 
 
 def check_hand_changes(state: State, live: Membership) -> None:
     """Refuse to undo what somebody did with `znoded members`."""
-    if unlisted := live.keys() - {each.number for each in state.servers if each.is_member}:
+    known = [each for each in state.servers if each.is_member and each.number in live]
+    if not any(each.machine for each in state.members):  # so no installer says whether the directory is stale
+        known = [each for each in known if not each.is_deleted or host_of(live[each.number].line.peer) in each.hosts]
+    if unlisted := live.keys() - {each.number for each in known}:
         number = min(unlisted)
         raise InstallError(
             f"The cluster has member-{number} at {live[number].line.peer}, which cluster.toml does not list. Add its "
@@ -57,7 +71,7 @@ def change_members(
 
     `started` are the servers that this plan starts first. The lines of `moving` ones change later, with their restarts.
     """
-    voters = {number for number, each in live.items() if each.line.role == VOTER and each.has_role}
+    voters = voters_of(live)
     up = {number for number, each in live.items() if each.is_up}
     steps: list[Step] = []
 
@@ -73,10 +87,10 @@ def change_members(
         steps.append(Step(action, (server.name,)))
         if action in (Action.ADD, Action.REPLACE):
             steps.append(Step(Action.WAIT_ROLE, (server.name,)))
-        if server.line and server.line.role == VOTER:
+        if server.is_voter:
             voters.add(server.number)
             up.add(server.number)
-    return steps, voters
+    return steps, voters | {each.number for each in state.members if each.name in moving and each.is_voter}
 
 
 def _changes(
@@ -89,7 +103,7 @@ def _changes(
         if server.line is None:
             if member:
                 yield server, Action.REMOVE
-        elif member and member.line.peer != server.line.peer and not server.has_tree:
+        elif member and is_other_machine(server, member):
             yield server, Action.REPLACE
         elif not has_line(member, server.line):
             yield server, Action.ADD
@@ -98,7 +112,7 @@ def _changes(
 
 
 def _takes_vote(server: Server, action: Action) -> bool:
-    return action is Action.REPLACE or server.line is None or server.line.role != VOTER
+    return action is Action.REPLACE or not server.is_voter
 
 
 def _check_quorum(leaving: Server, voters: set[int], up: set[int]) -> None:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from znoded.installer.changes import FORCE, Changes, Options, is_older, plan_changes, takes_back_settings
 from znoded.installer.facts import VOTER, Deployment, InstallError, Machine
 from znoded.rollout import identity, membership, rounds
-from znoded.rollout.state import Server, State, is_quorum
+from znoded.rollout.state import Server, State, is_quorum, voters_of
 from znoded.rollout.steps import Action, Plan, Step, step_for
 
 _NEED_SUPERUSER = (Action.BACKUP, Action.ADD, Action.REPLACE, Action.REMOVE)
@@ -37,15 +37,19 @@ class _Planner:
         self._has_leader = self._cluster_id in state.clusters
         self._live = state.clusters[self._cluster_id] if self._has_leader else membership.forecast(state)
         self._start = identity.start_options(state, self._cluster_id)
+        identity.check_servers_without_data(state, self._cluster_id)
         self._servers = {each.name: each for each in state.listed if each.machine}
         self._machines = {each.name: each.machine for each in state.listed if each.machine}
         self._serving = [each for each in self._servers.values() if not self._is_down(each)]
+        self._serving_members = [each for each in self._serving if each.installed.peer]
+        self._with_data = [each for each in self._servers.values() if each.has_tree and each.installed.peer]
         self._options: dict[str, Options] = {}
         self._changes: dict[str, Changes] = {}
         for name, machine in self._machines.items():
             self._plan_machine(name, machine)
         self._deleted = [each for each in state.servers if each.is_deleted and each.is_selected]
         self._uninstalled = [each for each in self._deleted if identity.is_in_cluster(each, state, self._cluster_id)]
+        self._leaving = [each for each in self._uninstalled if each.is_member and each.serves]
 
     def plan(self) -> Plan:
         state = self._state
@@ -54,16 +58,17 @@ class _Planner:
         self._check_deleted()
         if self._has_leader:
             membership.check_hand_changes(state, self._live)
+        self._check_rounds()
         member_steps, voters = membership.change_members(state, self._live, started, moving)
-        self._check_rounds(voters)
+        if any(each.installed.members != each.wanted.members for each in self._serving_members):
+            rounds.check_names(self._with_data, voters)
         steps = [
             *self._prepare(),
             *self._install_keys_and_start(started),
             *member_steps,
             *step_for(Action.UNINSTALL, (each.name for each in self._uninstalled)),
             *step_for(Action.RETIRE, (each.name for each in self._deleted)),
-            *step_for(Action.WAIT_SERVING, started),
-            *self._update_serving(moving),
+            *self._update_serving(started, moving),
         ]
         if all(each.machine for each in state.members):
             steps.append(Step(Action.WAIT_HEALTHY, tuple(each.name for each in state.members)))
@@ -75,19 +80,27 @@ class _Planner:
     def _is_down(self, server: Server) -> bool:
         """Return whether it is certain that no quorum needs this server now, so that it may restart at any time."""
         machine = self._machines[server.name]
+        if server.is_member and not machine.installed_data.cluster_id:
+            return True  # even if it serves, as a proxy until it is added
         if server.serves:
             return False
         if not machine.is_running or machine.is_peer_port_closed:
             return True
         if not server.is_member:
-            return False
-        if not machine.installed_data.cluster_id:
-            return True
+            return self._is_stranded(server)
         if not self._has_leader:
             return False
-        voters = [each for each in self._live.values() if each.line.role == VOTER and each.has_role]
+        voters = [self._live[number] for number in voters_of(self._live)]
         is_up = server.number in self._live and self._live[server.number].is_up
         return not is_up and is_quorum(sum(each.is_up for each in voters), len(voters))
+
+    def _is_stranded(self, server: Server) -> bool:
+        """Return whether a proxy or an empty member runs for members that are gone. Only a start reads a new list."""
+        machine, old = self._machines[server.name], set(server.installed.other_peers)
+        if machine.cluster_id or server.serves or not (machine.is_running and old):
+            return False
+        is_proxy_of_lost_cluster = not server.is_member and not self._start.join
+        return is_proxy_of_lost_cluster or old.isdisjoint((*server.wanted.other_peers, *machine.running_peers))
 
     def _plan_machine(self, name: str, machine: Machine) -> None:
         """Decide as the machine's installer will. The one server that a setting broke may get the bundle before it."""
@@ -102,13 +115,15 @@ class _Planner:
             raise InstallError(f"{name}: {error}") from error
 
     def _needs_start(self, name: str) -> bool:
-        changes = self._changes[name]
+        server, changes = self._servers[name], self._changes[name]
         has_work = bool(changes.names or changes.mark) or not self._machines[name].is_running
-        return has_work and self._servers[name] not in self._serving
+        return (has_work or self._is_stranded(server)) and server not in self._serving
 
     def _moves(self, server: Server) -> bool:
         member = self._live.get(server.number)
-        return bool(server.line and member and member.line.peer != server.line.peer)
+        if server.line is None or member is None:
+            return False
+        return member.line.peer != server.line.peer and not membership.is_other_machine(server, member)
 
     # ---- refusals and notes
 
@@ -118,24 +133,28 @@ class _Planner:
             if machine and machine.installed and is_older(machine.bundle, machine.installed) and not self._state.force:
                 raise InstallError(f"{server.name} has a newer bundle. Use the current directory. {FORCE}")
 
-    def _check_rounds(self, voters: set[int]) -> None:
-        members = [each for each in self._serving if each.is_member and each.installed.peer]
-        rounds.check_names(members, voters)
+    def _check_rounds(self) -> None:
+        state, members, with_data = self._state, self._serving_members, self._with_data
+        if with_data and len(state.servers) > 1:
+            rounds.check_secret([*members, *self._leaving], with_data[0].wanted.peer_secret)
+        if not self._has_leader:
+            rounds.check_without_leader(members, with_data, self._live)
         rounds.check_ports(members)
-        rounds.check_secret(members, self._live)
-        if not self._state.force:
-            rounds.check_trust(members, self._live)
+        rounds.check_joins(state.members, members)
+        if members and not state.force:
+            rounds.check_trust(with_data, self._live)
 
     def _operator(self, steps: list[Step]) -> str:
         """Return the first operator who does not become a superuser only by this roll-out."""
+        wanted = {name for each in self._servers.values() for name in each.wanted.superusers}
         coming: set[str] = set()
-        for server in self._serving:
-            coming |= set(server.wanted.superusers) - set(server.installed.superusers)
+        for server in (*self._serving_members, *self._leaving):
+            coming |= wanted - set(server.installed.superusers)
         present = [name for name in self._state.operators if f"x509:CN={name}" not in coming]
         if not present and any(each.action in _NEED_SUPERUSER for each in steps):
             raise InstallError(
                 "This change needs a superuser, and none of these operators is one yet. Keep a present operator in "
-                "cluster.toml, and delete that name in the next roll-out."
+                "cluster.toml, and delete that name in the next roll-out. Or first roll out the operators alone."
             )
         return (present or self._state.operators)[0]
 
@@ -178,10 +197,11 @@ class _Planner:
 
     def _install_keys_and_start(self, started: list[str]) -> Iterator[Step]:
         """Keys need no leader: expired or revoked ones may be why there is none."""
-        yield from step_for(Action.KEYS, (each.name for each in self._serving if self._takes_keys(each)))
+        yield from step_for(Action.KEYS, (each.name for each in self._serving if rounds.takes_keys(each)))
         programs = [self._machines[each.name].program for each in self._serving if each.is_member]
         is_upgrade = programs and all(each.wanted not in ("", each.installed) for each in programs)
         backup = [Step(Action.BACKUP)] if is_upgrade else []
+        yield from step_for(Action.STOP, (name for name in started if self._is_stranded(self._servers[name])))
         if self._has_leader:
             yield from backup + step_for(Action.START, started)
             return
@@ -190,16 +210,26 @@ class _Planner:
         yield from step_for(Action.START, started)
         yield from (Step(Action.WAIT_LEADER), Step(Action.REPLAN), *backup)
 
-    def _takes_keys(self, server: Server) -> bool:
-        """Return whether it gets new keys while it runs. Otherwise they come with its restart."""
-        machine = self._machines[server.name]
-        is_checked = machine.program.works and not machine.program.config_error
-        return machine.has_new_keys and is_checked and not rounds.loses_name(server)
+    def _restart_order(self, server: Server) -> tuple[int, ...]:
+        """Put first a member that an earlier run left sick or half moved, then proxies, then the other members.
 
-    def _update_serving(self, moving: list[str]) -> Iterator[Step]:
+        Of those, one that lacks the profiles' port is first. Then come moves: promotions first, and demotions last.
+        """
+        if not server.is_member:
+            return 1, bool(server.serves)
+        member = self._live.get(server.number)
+        if member is None or not server.serves or member.line.peer != server.installed.peer:
+            return 0, bool(server.serves)
+        has_port = set(server.wanted.client_ports[:1]) <= set(server.installed.client_ports)
+        return 2, has_port, not self._moves(server), not server.is_voter, member.line.role == VOTER
+
+    def _update_serving(self, started: list[str], moving: list[str]) -> Iterator[Step]:
         """Restart one server at a time, and none while another that may have the same fault does not answer."""
         pending = [each for each in self._serving if self._changes[each.name].restart or each.name in moving]
-        pending.sort(key=lambda each: (each.is_member, each.name not in moving, bool(each.serves)))
+        # Proxies come first, unless no member is at an address in their new files yet.
+        all_move = len(moving) == len(self._state.members)
+        pending.sort(key=lambda each: (all_move and not each.is_member, *self._restart_order(each)))
+        yield from step_for(Action.WAIT_SERVING, () if all_move else started)
         members = [each.name for each in self._state.members if each.machine or each.number in self._live]
         proxies = [each.name for each in self._servers.values() if not each.is_member and each not in pending]
         for server in pending:
@@ -209,5 +239,6 @@ class _Planner:
             if server.name in moving:
                 yield Step(Action.ADD, (server.name,))
             yield from (Step(Action.RESTART, (server.name,)), Step(Action.WAIT_SERVING, (server.name,)))
+        yield from step_for(Action.WAIT_SERVING, started if all_move else ())
         rest = [each.name for each in self._serving if each not in pending and self._changes[each.name].names]
         yield from step_for(Action.INSTALL, rest)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from znoded.addresses import host_of
-from znoded.installer.facts import SECRET_IN_FILE, VOTER, InstallError
-from znoded.rollout.state import Membership, Server, is_quorum
+from znoded.installer.facts import SECRET_IN_FILE, InstallError
+from znoded.rollout.state import Membership, Server, is_quorum, voters_of
 
-OFFLINE = "stop all members with `ansible members -b -a 'systemctl stop znoded'`, and roll out"
+OFFLINE = "stop all members with `ansible members -b -a 'systemctl stop znoded'`, and roll out with the same members"
 
 
 def loses_name(server: Server) -> bool:
@@ -17,9 +17,50 @@ def loses_name(server: Server) -> bool:
     return is_moved and host_of(server.installed.peer) not in server.hosts
 
 
-def check_names(serving: Sequence[Server], voters: set[int]) -> None:
+def takes_keys(server: Server) -> bool:
+    """Return whether a server gets new keys while it runs. Otherwise they come with its restart."""
+    machine = server.machine
+    if machine is None or not machine.program.works or machine.program.config_error:
+        return False
+    return machine.has_new_keys and not loses_name(server)
+
+
+def check_without_leader(running: Sequence[Server], with_data: Sequence[Server], live: Membership) -> None:
+    """Refuse a new address or secret for a member, if an election needs others that keep running without it."""
+    known = {line for each in running for line in each.installed.members}
+    voters = voters_of(live)
+    needs_unlisted = not is_quorum(sum(each.number in voters for each in with_data), len(voters))
+    for server in with_data:
+        old, new = server.installed, server.wanted
+        is_unknown = any(line.number == server.number and line.peer != new.peer for line in known)
+        if is_unknown or (needs_unlisted and (old.peer, old.peer_secret) != (new.peer, new.peer_secret)):
+            raise InstallError(
+                f"No leader answers, and the other members would refuse the new address or secret of {server.name}. "
+                f"If the cluster is down, {OFFLINE}."
+            )
+
+
+def check_joins(members: Sequence[Server], serving: Sequence[Server]) -> None:
+    """Refuse a new member that would find nobody at the addresses in its file, since members move after it joins."""
+    joining = [each for each in members if each.machine and not each.has_tree]
+    away = list(filter(_moves_at_restart, serving))
+    if joining and away and len(joining) + len(away) == len(members):
+        raise InstallError(
+            f"{joining[0].name} could not join, since all members with data get new addresses. First roll out with "
+            f"{away[0].name} at {away[0].installed.peer}."
+        )
+
+
+def _moves_at_restart(server: Server) -> bool:
+    """Return whether a member's new address works only after its restart."""
+    old, new = server.installed.peer, server.wanted.peer
+    lacks_keys = bool(server.machine and server.machine.has_new_keys) and not takes_keys(server)
+    return old != new and (lacks_keys or old.rpartition(":")[2] != new.rpartition(":")[2])
+
+
+def check_names(members: Sequence[Server], voters: set[int]) -> None:
     """Refuse new addresses that would leave no quorum for the members, or for applications that have the old names."""
-    moved = [each for each in serving if each.number in voters and each.line and each.line.peer != each.installed.peer]
+    moved = [each for each in members if each.number in voters and each.line and each.line.peer != each.installed.peer]
     if moved and len(voters) == 2:
         raise InstallError(
             f"Two voters have no quorum while {moved[0].name} moves to a new address. Add a third first, or {OFFLINE}."
@@ -46,23 +87,23 @@ def check_ports(serving: Sequence[Server]) -> None:
             )
 
 
-def check_secret(serving: Sequence[Server], live: Membership) -> None:
+def check_secret(serving: Sequence[Server], new: str) -> None:
     """Refuse a new secret of the members, since the first one that restarts with it could not come back."""
     for server in serving:
-        old, new = server.installed.peer_secret, server.wanted.peer_secret
+        old = server.installed.peer_secret
         may_be_same = old == new or (old and new and SECRET_IN_FILE in (old, new))
-        if not may_be_same and len(live) > 1:
+        if not may_be_same:
             raise InstallError(f"Members with different cluster secrets refuse each other. To change it, {OFFLINE}.")
 
 
-def check_trust(serving: Sequence[Server], live: Membership) -> None:
+def check_trust(with_data: Sequence[Server], live: Membership) -> None:
     """Refuse a step of a new CA if the quorum needs both members that take it and members whose files are unknown."""
-    voters = {number for number, each in live.items() if each.line.role == VOTER and each.has_role}
-    known = voters & {each.number for each in serving}
+    voters = voters_of(live)
+    known = voters & {each.number for each in with_data}
     unknown = {number for number in voters - known if live[number].is_up}
     if not unknown or is_quorum(len(known), len(voters)) or is_quorum(len(unknown), len(voters)):
         return
-    for server in serving:
+    for server in with_data:
         if server.number in known and (machine := server.machine) and (installed := machine.installed):
             keeps_trust = set(installed.trusted) <= set(machine.bundle.trusted)
             if not keeps_trust or installed.issuers != machine.bundle.issuers:

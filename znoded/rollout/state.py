@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from znoded.installer.facts import Configuration, Deployment, Machine, Member
+from znoded.installer.facts import VOTER, Configuration, Deployment, Machine, Member
 
 
 @dataclass(frozen=True)
@@ -28,6 +28,11 @@ class Server:
     @property
     def is_member(self) -> bool:
         return self.name.startswith("member-")
+
+    @property
+    def is_voter(self) -> bool:
+        """Whether cluster.toml lists it as a voter."""
+        return self.line is not None and self.line.role == VOTER
 
     @property
     def number(self) -> int:
@@ -91,6 +96,11 @@ class State:
     def peers(self) -> tuple[str, ...]:
         """The peer addresses that cluster.toml lists."""
         return tuple(each.line.peer for each in self.servers if each.line)
+
+
+def voters_of(live: Membership) -> set[int]:
+    """Return the numbers of the members that vote now."""
+    return {number for number, each in live.items() if each.line.role == VOTER and each.has_role}
 
 
 def is_quorum(count: int, voters: int) -> bool:
