@@ -144,7 +144,8 @@ containers: $(VENV)/installed-test ## test the image, the compose file's command
 	unshare --net --pid --mount-proc --fork --kill-child $(BIN)/python -m pytest tests/container/check_*.py
 
 rollout: $(VENV)/installed-test ## set up and change a cluster as the manual says, with Ansible and sshd; needs root; see CONTRIBUTING.md
-	$(INSTALL) 'ansible-core>=2.14'
+	$(INSTALL) 'ansible-core>=2.14' ansible-lint
+	PATH="$(abspath $(BIN)):$$PATH" ansible-lint --offline --profile production conf/deploy*.yml
 	$(BIN)/python -m pytest --capture=no tests/rollout/check_*.py $(ARGS)
 
 migration: $(VENV)/installed-interop ## test `znoded migrate run` with TLS, kills and failures; ZNODED_ENSEMBLE_JARS chooses the ZooKeeper version

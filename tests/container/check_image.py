@@ -61,7 +61,14 @@ def test_the_build_context_has_the_package_and_nothing_private(buildah, checkout
     run(*buildah, *BUILD, f"--file={tmp_path}/Dockerfile", "--tag=localhost/context", checkout)
     package = run("git", "-C", ROOT, "ls-files", "znoded", "twisted").splitlines()
     others = ["LICENSE", "README.md", "conf/docker-entrypoint.sh", "constraints.txt", "pyproject.toml", "setup.cfg"]
-    for_init = ["ansible.cfg", "deploy.yml", "deploy-plan.yml", "deploy-step.yml", "install-bundle.sh", "znoded.service"]
+    for_init = [
+        "ansible.cfg",
+        "deploy.yml",
+        "deploy-plan.yml",
+        "deploy-step.yml",
+        "install-bundle.sh",
+        "znoded.service",
+    ]
     others += [f"conf/{name}" for name in (*for_init, "grafana-dashboard.json", "prometheus-alerts.yml")]
     assert set(files_of(buildah, "localhost/context")) == {*package, *others}
 

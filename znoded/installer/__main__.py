@@ -17,7 +17,7 @@ from znoded.installer.claims import Claims
 from znoded.installer.facts import Claim, Deployment, InstallError, Machine, Program
 from znoded.installer.inspection import inspect
 from znoded.installer.program import build, install_program, read_program
-from znoded.installer.system import CONFIG_FILE, Paths, attempt, succeeds
+from znoded.installer.system import Paths, attempt, succeeds
 
 INTERRUPTED = 130
 
@@ -139,8 +139,6 @@ class _Command:
                 build(paths, given.program, self._wheels)
             actions.stop(paths)
             install_program(paths, self._wheels, machine.program.wanted)
-            if error_text := read_program(paths, None, self._wheels).config_error:
-                raise InstallError(f"{error_text}\n{self._name} is stopped: the new program rejects {CONFIG_FILE}.")
         installation = actions.Installation(paths, machine, self._options.mode, changes)
         installation.prepare()
         if changes.restore:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -53,7 +54,22 @@ def build(paths: Paths, source: Path, wheels: Path) -> None:
         elif not succeeds(*pip_wheel, "--no-index", "--find-links", source, f"{own[0]}[backup]"):
             run(*pip_wheel, "--no-index", "--find-links", source, own[0])
             print("warning: the wheels lack the extra `backup`, for S3 and encryption", file=sys.stderr)
+        _try_wheels(paths, scratch / "built")
         (scratch / "built").rename(wheels)
+
+
+def _try_wheels(paths: Paths, wheels: Path) -> None:
+    """Refuse a program that does not run here or rejects the bundle, before a server is stopped for it."""
+    trial = paths.venv / "trial"  # a temporary directory may be mounted without the right to execute
+    install = [*_QUIET, "install", "--no-index", "--no-deps", "--no-compile", "--upgrade", f"--target={trial}"]
+    program = ["env", f"PYTHONPATH={trial}", f"{paths.venv}/bin/python", "-Bm", "znoded"]
+    try:
+        run(paths.venv / "bin/pip", *install, *wheels.glob("*.whl"))
+        check = attempt(*program, "check-config", "--file-only", paths.bundle / CONFIG_FILE)
+    finally:
+        shutil.rmtree(trial, ignore_errors=True)
+    if check.returncode:
+        raise InstallError(f"{check.stderr}The new program does not work with this bundle, and is not installed.")
 
 
 def _unpacked(source: Path, target: Path) -> Path:
