@@ -1,6 +1,7 @@
 """What install.sh refuses and restarts. No server runs; tests/rollout has real ones."""
 
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -104,3 +105,18 @@ def test_a_rebuilt_machine_does_not_start_empty_unasked(operator, sign):
     assert "--restore BACKUP" in install(operator, fails=True)
     assert "STARTED" not in install(operator, "--restore member-1/ca.crt", fails=True)
     assert "STARTED" in install(operator, "--bootstrap")
+
+
+def test_a_member_that_lost_its_data_gets_no_second_first_start(operator):
+    operator.run(f"test -e {ETC}/installed/deployed -a -e {DATA}/first-start; rm -r {DATA} ../machines/m/up", "c")
+    assert "--restore BACKUP" in install(operator, fails=True)
+    assert "STARTED" in install(operator, "--bootstrap")
+    assert operator.run(f"ls {DATA}", "c") == "bootstrap\n"
+
+
+def test_the_bundle_of_another_cluster_neither_installs_nor_removes(operator):
+    Path("member-1/deployed").write_text('{"cluster_id": "5678", "peers": ["spare:2888"]}')
+    for options in "--update --force", "--remove":
+        assert "another cluster (1234)" in install(operator, options, fails=True)
+    edit("member-1/deployed", "5678", "1234")
+    assert "stopped and disabled" in install(operator, "--remove")

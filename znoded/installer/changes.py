@@ -88,6 +88,12 @@ def check_identity(machine: Machine) -> None:
             f"The machine has the files of another server than {machine.name}. Remove that server first, in a roll-out "
             "of its own or with its install.sh --remove; --replace overwrites its files."
         )
+    wanted, data = machine.bundle.configuration, machine.data
+    own = [each.number for each in wanted.members if each.peer == wanted.peer]
+    if own and data.cluster_id and not data.is_seed and data.number not in (None, *own):
+        raise InstallError(
+            f"{wanted.data_dir} has the data of member {data.number}. Correct the host, or move it away."
+        )
     if machine.deployment and machine.installed:
         peers = [each.peer for each in machine.installed.configuration.members]
         machine.deployment.check(machine.name, machine.cluster_id, peers)

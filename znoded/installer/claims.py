@@ -20,6 +20,7 @@ from znoded.installer.system import Paths, read_lines
 
 #: A roll-out that has taken no step on any machine for so long counts as killed.
 SILENCE_S = 60
+WAIT_S = SILENCE_S + 1
 LEFTOVER_AGE_S = 24 * 3600
 _RELEASED = "released"
 
@@ -34,7 +35,7 @@ class Claims:
 
     def wait(self) -> Claim:
         """Return the claim, once another roll-out has ended or has had the time to take a step."""
-        deadline_s = time.monotonic() + SILENCE_S
+        deadline_s = time.monotonic() + WAIT_S
         while (self._holder() not in ("", self._run) or self._is_installing()) and time.monotonic() < deadline_s:
             time.sleep(0.5)
         self._renew()

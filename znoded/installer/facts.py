@@ -116,6 +116,7 @@ class Data:
     #: A server has used it, if only to wait.
     exists: bool = False
     cluster_id: str = ""
+    #: The member that owns it. Any member may start on the data of a standalone server.
     number: int | None = None
     #: It has a restored or imported tree, which is in no cluster yet.
     is_seed: bool = False

@@ -128,7 +128,7 @@ def _data(data_dir: str, paths: Paths) -> Data:
     return Data(
         exists=(directory / "meta").exists(),
         cluster_id=meta.get("cell", ""),
-        number=int(meta["member"]) if meta.get("member", "").isdecimal() else None,
+        number=int(meta["member"]) if "incarnation" in meta and meta.get("member", "").isdecimal() else None,
         is_seed="seed" in meta,
         marks=tuple(each for each in (BOOTSTRAP, FIRST_START) if (directory / each).exists()),
     )

@@ -72,7 +72,7 @@ def _with_cluster(directory: Path, step: LocalStep, survey: Survey) -> None:
             if _run(status, **survey.flags(step.cluster_id)):
                 raise click.ClickException(f"The cluster is not healthy. {_IF_SICK}")
         case Action.BACKUP:
-            _save_backup(directory, survey.flags(step.cluster_id))
+            save_backup(directory, survey.flags(step.cluster_id))
         case _:
             for server in step.servers:
                 _change_member(action, server, step.cluster_id, survey)
@@ -85,10 +85,11 @@ def _run(command: click.Command, *arguments: str, **flags: str) -> int:
 
 
 def _check_leader(step: LocalStep, survey: Survey) -> None:
+    """Check that the members have a leader. Their start may have made a new cluster id, which the next plan checks."""
     listed = [each for each in step.listed if each.line]
     formed = map(survey.cluster_of, listed) if any(each.addresses for each in listed) else survey.cluster_ids
     try:
-        survey.members(step.cluster_id or max(formed, default=""))
+        survey.members(max(formed, default="") or step.cluster_id)
     except click.ClickException as error:
         advice = "If half of the voters have lost their data, see `znoded recover --help`."
         raise click.ClickException(f"{error.message}\n{_IF_SICK} {advice}") from error
@@ -101,7 +102,7 @@ def _check_serving(step: LocalStep, survey: Survey) -> None:
             raise click.ClickException(f"{survey.fault(server)}. Repair it, or take the edit back and roll out.")
 
 
-def _save_backup(directory: Path, flags: dict[str, str]) -> None:
+def save_backup(directory: Path, flags: dict[str, str]) -> None:
     """Save a backup under the usual name. An earlier one gets another name, once the new one is complete."""
     latest, new = directory / LATEST, directory / f"unfinished-{os.urandom(4).hex()}.backup"
     _run(backup, str(new), **flags)

@@ -1,0 +1,62 @@
+"""What `znoded rollout` does in the cluster's directory. tests/rollout runs it under Ansible."""
+
+import json
+from pathlib import Path
+
+import click
+import pytest
+
+from tests.cli.server.directory import add, contents, edit, run, update
+from znoded.cli.rollout import local_steps
+
+HERE = Path()
+
+
+@pytest.fixture(autouse=True)
+def directory(tmp_path, monkeypatch):
+    run(f"init {tmp_path}/c --hosts a,b")
+    monkeypatch.chdir(tmp_path / "c")
+
+
+def output(command, capsys):
+    capsys.readouterr()
+    assert run(f"rollout {command}") == 0
+    return json.loads(capsys.readouterr().out)
+
+
+def test_an_edit_is_packed_without_a_change_to_the_directory(capsys):
+    edit("cluster.toml", '2 = {host = "b"}', '3 = {host = "c"}')
+    before, begun = contents(HERE), output("begin . . admin.toml", capsys)
+    packed = output(f"pack . {begun['version']}", capsys)
+    assert [each.get("host") for each in begun["servers"]] == [None, "c", None]
+    assert [each["name"] for each in packed["targets"]["servers"] if each["is_deleted"]] == ["member-2"]
+    assert (packed["targets"]["is_preview"], len(packed["bundles"]), contents(HERE)) == (True, 3, before)
+    add("settings", "backup.keep = 3")
+    assert run(f"rollout pack . {begun['version']}") == 1
+
+
+def test_the_inventory_of_another_cluster_is_refused(capsys):
+    run("init ../staging --hosts s")
+    assert run("rollout begin . ../staging admin.toml") == 1
+    assert output("begin . .. oncall.toml", capsys)["profile"] == "oncall.toml"
+
+
+@pytest.mark.parametrize(("host", "is_removed"), [("a", True), ("spare", False)])
+def test_the_playbook_of_0_7_uninstalls_nothing_for_a_copy_with_other_hosts(host, is_removed):
+    edit("cluster.toml", '"a"}\n2 = {host = "b"}', f'"{host}"}}')
+    assert update() == 0
+    assert ("member-2" in Path("inventory.yml").read_text()) == is_removed
+
+
+def test_no_backup_is_overwritten(monkeypatch):
+    @click.command()
+    @click.argument("file")
+    @click.option("--tree")
+    def backup(file, tree):
+        Path(file).write_text(tree)
+
+    monkeypatch.setattr(local_steps, "backup", backup)
+    for tree in "abc":
+        local_steps.save_backup(HERE, {"tree": tree})
+    assert sorted(path.read_text() for path in HERE.glob("*.backup")) == ["a", "b", "c"]
+    assert Path("before-upgrade.backup").read_text() == "c"
