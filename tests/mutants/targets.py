@@ -25,6 +25,7 @@ from tests.mutants import (
     recipes,
     repair,
     restores,
+    rollout,
     timeouts,
     tree,
     voters,
@@ -175,5 +176,6 @@ TARGETS += [
     Target("znoded/access", access.MUTANTS, access.TESTS),
     Target("znoded/net/tls", access.REMOVED_CAS, ["tests/net/tls/test_removed_cas.py"]),
     Target("znoded/cli", cli.MUTANTS, cli.TESTS),
+    Target("znoded", rollout.MUTANTS, rollout.TESTS),
     Target("znoded/migrate", migrate.MUTANTS, migrate.TESTS),
 ]

@@ -95,12 +95,14 @@ class _Planner:
         return not is_up and is_quorum(sum(each.is_up for each in voters), len(voters))
 
     def _is_stranded(self, server: Server) -> bool:
-        """Return whether a proxy or an empty member runs for members that are gone. Only a start reads a new list."""
+        """Return whether a proxy or an empty member waits for the wrong members. Only a start reads a new list."""
         machine, old = self._machines[server.name], set(server.installed.other_peers)
         if machine.cluster_id or server.serves or not (machine.is_running and old):
             return False
-        is_proxy_of_lost_cluster = not server.is_member and not self._start.join
-        return is_proxy_of_lost_cluster or old.isdisjoint((*server.wanted.other_peers, *machine.running_peers))
+        if server.is_member:
+            return server.installed.members != server.wanted.members
+        is_new_cluster = not self._start.join
+        return is_new_cluster or old.isdisjoint((*server.wanted.other_peers, *machine.running_peers))
 
     def _plan_machine(self, name: str, machine: Machine) -> None:
         """Decide as the machine's installer will. The one server that a setting broke may get the bundle before it."""

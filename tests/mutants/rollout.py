@@ -1,0 +1,48 @@
+"""The guards of a roll-out's plan."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+TESTS = ["tests/planner/test_faults.py", "tests/planner/test_model.py"]
+MUTANTS = [
+    Mutant("rehearsal-uninstalls-members", "rollout/identity.py", "return own_id == cluster_id", "return True"),
+    Mutant(
+        "rehearsal-uninstalls-a-stopped-proxy",
+        "rollout/identity.py",
+        " and bool(dialled & peers) and not dialled & others",
+        "",
+    ),
+    Mutant(
+        "rehearsal-takes-over-a-proxy",
+        "rollout/identity.py",
+        "if _is_used_elsewhere(server, state, cluster_id):",
+        "if False:",
+    ),
+    Mutant("clone-starts-empty", "installer/facts.py", " or self.has_backups", ""),
+    Mutant(
+        "kept-installation-starts-empty",
+        "installer/facts.py",
+        " or (has_started and not self.installed_data.marks)",
+        "",
+    ),
+    Mutant("old-machine-gets-no-record", "installer/changes.py", " or not record.is_deployed", ""),
+    Mutant("hosts-are-renamed-in-one-round", "rollout/rounds.py", "if len(renamed) > 1 and", "if False and"),
+    Mutant("port-moves-in-one-round", "rollout/rounds.py", "if old and set(old).isdisjoint(new):", "if False:"),
+    Mutant("kept-backup-is-overwritten", "rollout/backups.py", "while name in existing:", "while False:"),
+    Mutant("revert-is-taken-for-a-stale-copy", "rollout/planner.py", "if is_only_revert and", "if False and"),
+    Mutant("second-roll-out-goes-ahead", "rollout/planner.py", "server.machine.claim.is_active", "False"),
+    Mutant("broken-venv-stays", "installer/facts.py", "self.works and self.wanted ==", "self.wanted =="),
+    Mutant("restart-ignores-health", "rollout/planner.py", "if others:", "if False:"),
+    Mutant("half-moved-member-waits", "rollout/planner.py", " or member.line.peer != server.installed.peer", ""),
+    Mutant("demotion-comes-before-moves", "rollout/planner.py", " not server.is_voter,", ""),
+    Mutant("proxy-restarts-before-all-moves", "rollout/planner.py", "all_move and not each.is_member", "False"),
+    Mutant("stranded-proxy-keeps-running", "rollout/planner.py", "return self._is_stranded(server)", "return False"),
+    Mutant(
+        "empty-member-keeps-its-list",
+        "rollout/planner.py",
+        "server.installed.members != server.wanted.members",
+        "False",
+    ),
+    Mutant("replaced-machine-only-moves", "rollout/membership.py", "was_replaced or ", ""),
+]

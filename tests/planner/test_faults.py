@@ -1,0 +1,184 @@
+"""Scripted roll-outs that could take a cluster down. The model checks its invariants after each of their steps."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from tests.planner import advice, edits, histories
+from tests.planner.directory import CRASHES, SERVES_NOBODY
+from tests.planner.invariants import footprint
+from tests.planner.operator import Operator
+from tests.planner.world import EMPTY, RESTORED, StepFailed, World
+from znoded.installer.facts import LEARNER, InstallError
+from znoded.rollout.steps import Action
+
+
+def deployed(members: int = 3, proxies: int = 1) -> Operator:
+    operator = Operator.init(World(), Random(0), members, proxies)
+    operator.finish()
+    return operator
+
+
+def assert_refused(operator: Operator, message: str) -> None:
+    with pytest.raises(InstallError, match=message):
+        next(operator.steps())
+
+
+def servers_of(action: Action, operator: Operator) -> list[str]:
+    """Roll out, and return the servers of all steps with this action."""
+    return [name for step in operator.roll_out() if step.action is action for name in step.servers]
+
+
+def kill_after(action: Action, operator: Operator) -> None:
+    assert any(step.action is action for step in operator.steps())
+    advice.wait_for_claims(operator)
+
+
+@pytest.mark.parametrize("release", [histories.nothing, histories.leave_as_last_release])
+@pytest.mark.parametrize("is_proxy_stopped", [False, True])
+def test_a_rehearsal_in_a_copy_leaves_production_alone(release, is_proxy_stopped):
+    production = deployed()
+    release(production)
+    if is_proxy_stopped:
+        production.host("proxy-1").stop()
+    rehearser = histories.copy_for_rehearsal(production)
+    assert_refused(rehearser, "proxy-1 .* belongs to another cluster")
+    del rehearser.directory.lines["proxy-1"]
+    assert servers_of(Action.UNINSTALL, rehearser) == []
+    assert (rehearser.cluster.origin, len(production.cluster.connected)) == (RESTORED, 3)
+
+
+def test_deleted_servers_of_the_own_cluster_are_uninstalled():
+    operator = deployed()
+    del operator.directory.lines["proxy-1"], operator.directory.lines["member-3"]
+    assert sorted(servers_of(Action.UNINSTALL, operator)) == ["member-3", "proxy-1"]
+
+
+def test_a_clone_without_the_file_deployed_starts_no_empty_cluster():
+    operator = deployed()
+    operator.directory.record(None)
+    for line in operator.directory.members.values():
+        operator.world.rebuild(line.peer)
+    operator.host("member-2").has_backups = True
+    assert_refused(operator, "none of these members has data")
+
+
+@pytest.mark.parametrize(("flag", "origin"), [("restore", RESTORED), ("bootstrap", EMPTY)])
+def test_members_that_lost_all_data_wait_for_the_operators_choice(flag, origin):
+    operator = deployed()
+    histories.leave_as_last_release(operator)
+    assert servers_of(Action.RESTART, operator) == []
+    operator.directory.record(None)
+    for name in operator.directory.members:
+        operator.host(name).lose_data()
+    assert_refused(operator, "none of these members has data")
+    setattr(operator.flags, flag, True)
+    operator.empty_trees_asked += flag == "bootstrap"
+    operator.finish()
+    assert [each.origin for each in operator.world.clusters.values()] == [EMPTY, origin]
+
+
+@pytest.mark.parametrize("edit", [edits.rename_all_hosts, edits.move_client_port])
+def test_new_names_and_ports_take_two_rounds(edit):
+    operator = deployed()
+    edit(operator)
+    assert_refused(operator, "in two rounds")
+    operator.finish()
+    assert len(operator.refusals) == 1
+
+
+def test_a_rollback_overwrites_no_backup():
+    operator = deployed()
+    for program in "second", "first", "second":
+        operator.directory.program = program
+        operator.finish()
+    assert len(set(operator.directory.backups.values())) == 3
+
+
+@pytest.mark.parametrize("tuning", [CRASHES, SERVES_NOBODY])
+@pytest.mark.parametrize("keeps_history", [True, False])
+def test_a_bad_setting_is_taken_back_while_its_member_is_sick(tuning, keeps_history):
+    operator = deployed(proxies=0)
+    operator.directory.set(tuning=tuning)
+    with pytest.raises(StepFailed, match="member-1"):
+        operator.roll_out()
+    operator.directory.revert(operator.committed)
+    if not keeps_history:
+        operator.directory = operator.committed
+    assert servers_of(Action.WAIT_SERVING, operator) == ["member-1"]
+
+
+def test_a_second_run_is_refused_until_the_first_falls_silent():
+    operator = deployed()
+    edits.change_setting(operator)
+    first = operator.steps()
+    assert any(step.action is Action.RESTART for step in first)
+    assert_refused(operator, "Another roll-out")
+    advice.wait_for_claims(operator)
+    operator.roll_out()
+    before = footprint(operator.world)
+    with pytest.raises(StepFailed, match="another run has claimed"):
+        list(first)
+    assert footprint(operator.world) == before
+
+
+def test_a_broken_venv_is_rebuilt():
+    operator = deployed()
+    operator.host("member-2").is_venv_broken = True
+    assert servers_of(Action.BUILD, operator) == ["member-2"]
+    assert not operator.host("member-2").is_venv_broken
+
+
+def test_no_member_restarts_while_another_is_down():
+    operator = deployed(proxies=0)
+    operator.host("member-3").die()
+    operator.flags.without = ["member-3"]
+    edits.change_setting(operator)
+    with pytest.raises(StepFailed, match="healthy"):
+        operator.roll_out()
+
+
+def test_a_half_moved_member_restarts_first():
+    operator = deployed(proxies=0)
+    edits.change_setting(operator)
+    operator.directory.edit("member-2", peer_port=2889)
+    kill_after(Action.ADD, operator)
+    assert servers_of(Action.RESTART, operator) == ["member-2", "member-1", "member-3"]
+
+
+def test_a_voter_is_demoted_after_the_others_have_moved():
+    operator = deployed()
+    operator.directory.edit("member-1", peer_port=2889, role=LEARNER)
+    operator.directory.edit("member-2", peer_port=2889)
+    assert servers_of(Action.ADD, operator) == ["member-2", "member-1"]
+
+
+def test_a_proxy_restarts_after_its_only_upstream_has_moved():
+    operator = deployed(members=1)
+    edits.rename_all_hosts(operator)
+    assert servers_of(Action.RESTART, operator) == ["member-1", "proxy-1"]
+
+
+def test_a_proxy_follows_a_restore_on_new_machines():
+    operator = deployed()
+    histories.restore_on_new_machines(operator)
+    operator.finish()
+    assert operator.world.served_by(operator.host("proxy-1")).origin == RESTORED
+
+
+def test_a_first_roll_out_that_stopped_finishes_with_other_members():
+    operator = Operator.init(World(), Random(0), members=3)
+    kill_after(Action.START, operator)
+    edits.add_member(operator)
+    operator.roll_out()
+    assert len(operator.cluster.voters) == 4
+
+
+def test_a_replaced_machine_gets_its_place_back():
+    operator = deployed(members=2)
+    operator.directory.edit("member-2", hosts=(operator.world.new_host(),))
+    kill_after(Action.WAIT_ROLE, operator)
+    operator.directory.revert(operator.committed)
+    assert servers_of(Action.REPLACE, operator) == ["member-2"]
