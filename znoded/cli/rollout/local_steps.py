@@ -23,7 +23,7 @@ from znoded.rollout.backups import LATEST, kept_name
 from znoded.rollout.membership import has_line
 from znoded.rollout.steps import Action
 
-_IF_SICK = "If this roll-out would mend a server, run `systemctl stop znoded` there first."
+_IF_SICK = "If a roll-out would mend a server, run `systemctl stop znoded` there first."
 
 
 @dataclass(frozen=True)
@@ -91,7 +91,7 @@ def _check_leader(step: LocalStep, survey: Survey) -> None:
     try:
         survey.members(max(formed, default="") or step.cluster_id)
     except click.ClickException as error:
-        advice = "If half of the voters have lost their data, see `znoded recover --help`."
+        advice = "Start deleted members that the quorum needs. If half of the voters are lost, see `znoded recover -h`."
         raise click.ClickException(f"{error.message}\n{_IF_SICK} {advice}") from error
 
 
@@ -99,7 +99,7 @@ def _check_serving(step: LocalStep, survey: Survey) -> None:
     for server in step.servers:
         serves = survey.cluster_of(server) or server.number in survey.serving_members(step.cluster_id)
         if server.addresses and not serves:
-            raise click.ClickException(f"{survey.fault(server)}. Repair it, or take the edit back and roll out.")
+            raise click.ClickException(f"{survey.fault(server)}. Repair it, or take the edit back. {_IF_SICK}")
 
 
 def save_backup(directory: Path, flags: dict[str, str]) -> None:
