@@ -1,5 +1,8 @@
 ---
 # A part of deploy.yml: collects the facts, has `znoded rollout` plan the steps, and takes them.
+- name: Forget earlier facts, so that the plan refuses a machine that fails from here on
+  ansible.builtin.set_fact: {report: {}}
+
 - name: Give each machine its bundle
   when: targets.is_preview | default(true)
   block:
@@ -48,7 +51,7 @@
       round: "{{ plan.round | default(0) + 1 }}"
       targets: "{{ targets }}"
       selected: "{{ ansible_play_hosts_all }}"
-      reports: "{{ ansible_play_hosts_all | map('extract', hostvars, 'report') | map(attribute='stdout', default='') }}"
+      reports: "{{ ansible_play_hosts_all | map('extract', hostvars) | map(attribute='report.stdout', default='') }}"
       profile: "{{ run.profile }}"
       program: "{{ run.program }}"
       restore: "{{ staged_backup }}"

@@ -7,6 +7,14 @@
     stdin: "{{ lookup('file', identity) if '--identity=/dev/stdin' in step.options[inventory_hostname] else omit }}"
   when: inventory_hostname in step.options
   changed_when: step.changes
+  register: installed
+
+# any_errors_fatal would also stop for a deleted machine, and in ansible-core 2.14 not in a block with `always`.
+- name: Stop if that has failed on any machine
+  ansible.builtin.fail: {msg: "Could not {{ step.title }}."}
+  vars: {results: "{{ step.options | map('extract', hostvars, 'installed') }}"}
+  when: results | map(attribute='rc', default=1) | select | list != []
+  run_once: true
 
 - name: Cluster - {{ step.title }}
   ansible.builtin.command:

@@ -38,7 +38,6 @@
 - name: Roll out
   hosts: znoded_servers
   gather_facts: false
-  any_errors_fatal: true
   strategy: linear  # each step ends on all machines before the next begins
   become: true
   vars:
