@@ -37,7 +37,7 @@ OTHER_TEST_FOLDERS = {
     "bench", "docs", "examples",  # the repository's other folders
 }  # fmt: skip
 
-PURE_PACKAGES = {"jute", "tree", "watches"}
+PURE_PACKAGES = {"jute", "rollout", "tree", "watches"}
 IMPURE_MODULES = {
     "asyncio", "concurrent", "datetime", "io", "multiprocessing", "os", "pathlib", "random", "secrets", "select",
     "selectors", "shutil", "signal", "socket", "subprocess", "sys", "tempfile", "threading", "time", "twisted", "uuid",

@@ -120,9 +120,15 @@ class _Command:
         elif given.task != "remove":
             self._install()
         elif (paths.etc / f"{self._name}.crt").exists():
-            if not given.force:
+            self._remove()
+
+    def _remove(self) -> None:
+        try:
+            if not self._given.force:
                 check_identity(self._facts())
-            actions.remove(self._name, paths)
+        except (InstallError, OSError) as error:
+            raise InstallError(f"{error}\nNothing was changed; --force removes the server all the same.") from error
+        actions.remove(self._name, self._paths)
 
     def _install(self) -> None:
         given, paths, machine = self._given, self._paths, self._facts()

@@ -85,8 +85,9 @@ def check_identity(machine: Machine) -> None:
     """Refuse a machine that has another server, or a member of another cluster than the bundle's."""
     if machine.has_other_server:
         raise InstallError(
-            f"The machine has the files of another server than {machine.name}. Remove that server first, in a roll-out "
-            "of its own or with its install.sh --remove; --replace overwrites its files."
+            f"The machine has the files of another server than {machine.name}. Correct the host in cluster.toml. If "
+            "that server is to go, remove it first, in a roll-out of its own or with its install.sh --remove; "
+            "--replace overwrites its files."
         )
     wanted, data = machine.bundle.configuration, machine.data
     own = [each.number for each in wanted.members if each.peer == wanted.peer]
