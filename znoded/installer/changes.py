@@ -58,27 +58,29 @@ def plan_changes(machine: Machine, options: Options) -> Changes:
         check_identity(machine)
     restore, mark = _plan_data(machine, options)
     program = options.mode is Mode.UPDATE and machine.program.changes
+    warnings = machine.program.config_warnings
+    if machine.is_restored and machine.data.has_tree:
+        warnings += (f"{machine.name} was restored from this backup before, and keeps the data that it has now.",)
     if installed is None:
-        return Changes(program, restore, files=True, configuration=True, unit=True, restart=True, mark=mark)
+        return Changes(
+            program, restore, files=True, configuration=True, unit=True, restart=True, mark=mark, warnings=warnings
+        )
     if not options.force and (objection := _objection(machine, installed, options.mode)):
         raise InstallError(f"{objection} {FORCE}")
 
-    warnings = []
     files = bool(machine.new_files) or not record.is_deployed
     configuration = bundle.configuration.checksum != installed.configuration.checksum
-    if options.restore and machine.data.has_tree:
-        warnings.append(f"{machine.name} was restored from this backup before, and keeps the data that it has now.")
     if options.mode is Mode.KEYS:
         if configuration:
-            warnings.append("The installed znoded.toml differs from the bundle's, and stays; --update installs that.")
-        return Changes(restore=restore, files=files, unit=not installed.unit, mark=mark, warnings=tuple(warnings))
+            warnings += ("The installed znoded.toml differs from the bundle's, and stays; --update installs that.",)
+        return Changes(restore=restore, files=files, unit=not installed.unit, mark=mark, warnings=warnings)
     unit = bundle.unit != installed.unit
     if unit and options.mode is Mode.UPDATE and installed.unit not in ("", record.unit):
         unit = False
-        warnings.append("warning: znoded.service was edited by hand, and stays; delete it to get the bundle's.")
+        warnings += ("warning: znoded.service was edited by hand, and stays; delete it to get the bundle's.",)
     has_new_settings = bundle.configuration.settings != installed.configuration.settings
     restart = program or unit or has_new_settings or record.is_restart_due
-    return Changes(program, restore, files, configuration, unit, restart, mark, tuple(warnings))
+    return Changes(program, restore, files, configuration, unit, restart, mark, warnings)
 
 
 def check_identity(machine: Machine) -> None:

@@ -138,8 +138,9 @@ class Program:
     wanted: str = ""
     #: The wheels of the given source are ready.
     is_built: bool = False
-    #: Why the installed program rejects the bundle's configuration.
+    #: Why the installed program rejects the bundle's configuration, or else what it warns of.
     config_error: str = ""
+    config_warnings: tuple[str, ...] = ()
 
     @property
     def changes(self) -> bool:

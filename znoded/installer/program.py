@@ -19,14 +19,13 @@ _PYTHON = os.path.realpath(sys.executable)
 
 def read_program(paths: Paths, source: Path | None, wheels: Path) -> Program:
     check = attempt(paths.program, "check-config", "--file-only", paths.bundle / CONFIG_FILE)
-    if check.returncode == 0:
-        sys.stderr.write(check.stderr)
     return Program(
         works=check.returncode == 0 or succeeds(paths.program, "check-config", "--help"),
         installed=read(paths.venv / _RECORD).decode(errors="replace").partition(" ")[0],
         wanted=_checksum_of(source) if source else "",
         is_built=wheels.exists(),
         config_error=(check.stderr.strip() or "znoded check-config failed") if check.returncode else "",
+        config_warnings=() if check.returncode else tuple(check.stderr.splitlines()),
     )
 
 
@@ -96,6 +95,6 @@ def install_program(paths: Paths, wheels: Path, source_checksum: str) -> None:
 
 def _make_venv(venv: Path) -> None:
     """Make the environment if it is missing, or if a new system Python has left it without its interpreter or pip."""
-    if not succeeds(venv / "bin/pip", "--version"):
+    if not all(succeeds(venv / "bin" / name, "--version") for name in ("python", "pip")):
         run("rm", "-rf", *venv.glob("bin/python*"), *venv.glob("lib/*/site-packages/pip-*.dist-info"))
         run(_PYTHON, "-m", "venv", venv)
