@@ -49,7 +49,8 @@ def revert_a_bad_setting(machines, operator):
 
 def rebuild_a_venv(machines, operator):
     """A new system Python looks for its packages in a folder of another name."""
-    machines["zk3"].run("sudo systemctl stop znoded; cd /opt/znoded/lib; sudo mv python3.* python3.0; ! znoded --help")
+    machines["zk3"].run("sudo systemctl stop znoded; cd /opt/znoded/lib; sudo mv python3.* python3.0")
+    assert machines["zk3"].attempt("znoded --help 2>/dev/null")[0] != 0
     with operator.step("a broken venv", starts="zk3"):
         operator.type(operator.roll_out)
 
