@@ -34,7 +34,7 @@ _UNKNOWN_OPTION = 2
 
 
 class Installation:
-    """The parts of an installation, in their order."""
+    """Installs a bundle. Call `prepare`, any `restore`, `put_files` and `start`, in this order."""
 
     def __init__(self, paths: Paths, machine: Machine, mode: Mode, changes: Changes) -> None:
         self._paths, self._machine, self._mode, self._changes = paths, machine, mode, changes

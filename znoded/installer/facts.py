@@ -1,4 +1,4 @@
-"""What a machine reports about itself and about the bundle that it was given. It holds no secret."""
+"""What a machine reports about itself and about the bundle that it was given. Secrets appear only as checksums."""
 
 from __future__ import annotations
 

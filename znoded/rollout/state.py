@@ -69,7 +69,7 @@ Membership = Mapping[int, LiveMember]
 
 @dataclass(frozen=True)
 class State:
-    """`clusters` has the membership of each cluster that answered and has a leader, by its id."""
+    """The planner's input. `clusters` has the membership of each cluster that answered and has a leader, by its id."""
 
     servers: tuple[Server, ...]
     clusters: Mapping[str, Membership]

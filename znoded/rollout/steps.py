@@ -41,7 +41,7 @@ class Action(Enum):
 
 @dataclass(frozen=True)
 class Step:
-    """The servers of WAIT_HEALTHY must also answer the operator's machine."""
+    """An action and its servers. Those of WAIT_HEALTHY must also answer the operator's machine."""
 
     action: Action
     servers: tuple[str, ...] = ()
@@ -58,7 +58,7 @@ def step_for(action: Action, names: Iterable[str]) -> list[Step]:
 
 @dataclass(frozen=True)
 class Plan:
-    """A roll-out ends at the first step that fails."""
+    """The steps of a roll-out, and what they need. The roll-out ends at the first step that fails."""
 
     steps: tuple[Step, ...]
     #: Commands go only to this cluster. It is empty for one that has yet to form.

@@ -39,7 +39,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Targets:
-    """`is_preview` says that they are from a trial copy, since the directory's files are out of date."""
+    """The servers and operators of a roll-out. With `is_preview`, they are from a trial copy of the directory."""
 
     servers: tuple[Target, ...]
     operators: tuple[str, ...]
