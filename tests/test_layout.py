@@ -92,6 +92,15 @@ def test_a_package_imports_only_the_packages_below_it() -> None:
     assert not findings([path for path in SOURCES if package_of(path) != "__init__"], upward_imports)
 
 
+def test_the_commands_for_znodes_and_for_history_share_only_what_is_below_both() -> None:
+    def sideways_imports(path):
+        others = tuple(f"znoded.cli.{folder}." for folder in {"history", "znodes"} - {path.parent.name})
+        return [name for name in imports_of(path) if name.startswith(others)]
+
+    folders = {PACKAGE / "cli" / folder for folder in ("history", "subtree", "znodes")}
+    assert not findings([path for path in SOURCES if path.parent in folders], sideways_imports)
+
+
 def modules_imported_by(path: Path) -> set[Path]:
     """Our files that this one imports."""
     names = [name.split(".") for name in imports_of(path) if name.startswith("znoded.")]

@@ -15,7 +15,7 @@ from znoded.access.operator import OperatorAccess
 from znoded.access.viewer import Viewers
 from znoded.admin.ui.tree import WINDOW
 from znoded.cli.lock.locks import _queue
-from znoded.cli.znodes.tree_reader import Znode
+from znoded.cli.subtree.tree_reader import Znode
 from znoded.config import parse
 from znoded.http.reads import SLICE
 from znoded.recipes.names import Queue, holder

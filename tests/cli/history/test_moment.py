@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from znoded.cli.history.moment import Moment, parse_moment
+from znoded.cli.subtree.moment import Moment, parse_moment
 
 NOW = datetime(2026, 3, 1, 13, 10, tzinfo=UTC)
 

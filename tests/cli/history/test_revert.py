@@ -24,10 +24,11 @@ from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history import conditional_writes, deletions, history_limit, revert
-from znoded.cli.history.conditional_writes import Writer, multi
+from znoded.cli.history import deletions, revert
 from znoded.cli.output import time_text
-from znoded.cli.znodes import tree_reader, writing
+from znoded.cli.subtree import conditional_writes, history_limit, tree_reader
+from znoded.cli.subtree.conditional_writes import Writer, multi
+from znoded.cli.znodes import writing
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
 from znoded.testing.certificates import make_certificates

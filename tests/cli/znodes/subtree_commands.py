@@ -11,8 +11,8 @@ from kazoo.exceptions import ConnectionLoss
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
-from znoded.cli.history.conditional_writes import Writer
-from znoded.cli.history.subtree_change import Change
+from znoded.cli.subtree.change import Change
+from znoded.cli.subtree.conditional_writes import Writer
 from znoded.cli.znodes import find
 
 READ_ONLY = [make_acl("world", "anyone", read=True)]

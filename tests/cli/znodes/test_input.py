@@ -11,8 +11,8 @@ from click import ClickException
 
 from tests.cli.running import Znoded
 from tests.support.server_process import ServerProcess, free_port
-from znoded.cli.znodes.acl_text import entry_text, parse_arguments
-from znoded.cli.znodes.dump_format import BadDump, read_dump
+from znoded.cli.subtree.acl_text import entry_text, parse_arguments
+from znoded.cli.subtree.dump_format import BadDump, read_dump
 from znoded.migrate.errors import Corrupt
 from znoded.migrate.files.snapshot import read_snapshot
 

@@ -11,10 +11,10 @@ from tests.cli.znodes.tree_commands import ANN, disconnected
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history import access_rights
-from znoded.cli.history.conditional_writes import multi
+from znoded.cli.subtree import access_rights
+from znoded.cli.subtree.conditional_writes import multi
+from znoded.cli.subtree.tree_reader import PastTree
 from znoded.cli.znodes import scan
-from znoded.cli.znodes.tree_reader import PastTree
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.records import CreateTtlRequest
 from znoded.recipes.connection import send_request

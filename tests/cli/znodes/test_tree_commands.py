@@ -16,8 +16,8 @@ from znoded import __version__
 from znoded.cli.cluster import cluster_view
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.subtree.dump_format import BadDump, parse_dump
 from znoded.cli.znodes import past_values
-from znoded.cli.znodes.dump_format import BadDump, parse_dump
 from znoded.cli.znodes.watch import Watcher
 from znoded.testing.certificates import make_certificates
 

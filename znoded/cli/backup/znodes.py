@@ -12,7 +12,7 @@ from znoded.cli.backup.restore import read_backup, reading_errors, seed_from_dir
 from znoded.cli.backup.source import BackupSource, is_data_directory
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.cli.znodes.tree_reader import Znode, server_path
+from znoded.cli.subtree.tree_reader import Znode, server_path
 from znoded.jute.primitives import Reader
 from znoded.member.offline_tree import read_copy
 from znoded.tree.acl import OPEN_ACL

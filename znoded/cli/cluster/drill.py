@@ -30,7 +30,7 @@ from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.zk_client import ERRORS, Connection, about, checked_path
 from znoded.cli.output import Coloured, json_option, print_json, print_line, print_table, session_text, warn
 from znoded.cli.seconds import Seconds
-from znoded.cli.znodes.tree_reader import LiveTree, Walk, child_path
+from znoded.cli.subtree.tree_reader import LiveTree, Walk, child_path
 from znoded.cli.znodes.writing import write_each
 from znoded.units import counted
 

@@ -26,7 +26,7 @@ from znoded.cli.connection.zk_client import Connection, checked_path
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
-from znoded.cli.znodes.tree_reader import PastTree, is_missing, path_hint
+from znoded.cli.subtree.tree_reader import PastTree, is_missing, path_hint
 
 MEASURES = ("reads", "writes", "bytes", "events")
 SORTS = ("all", *MEASURES)

@@ -13,10 +13,9 @@ import click
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history.moment import history_reach
 from znoded.cli.progress import count_progress
-from znoded.cli.suggestions import similar_name
-from znoded.cli.znodes.tree_reader import (
+from znoded.cli.subtree.moment import history_reach
+from znoded.cli.subtree.tree_reader import (
     SYSTEM,
     PastTree,
     Znode,
@@ -27,6 +26,7 @@ from znoded.cli.znodes.tree_reader import (
     whole_znode,
     znode_of,
 )
+from znoded.cli.suggestions import similar_name
 
 #: A page of a subtree's changes may have to search the whole history.
 SUBTREE_TIMEOUT_S = 120.0

@@ -27,7 +27,7 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
-from znoded.cli.znodes.tree_reader import PastTree, is_missing, server_path, stat_fields, znode_of
+from znoded.cli.subtree.tree_reader import PastTree, is_missing, server_path, stat_fields, znode_of
 from znoded.units import counted
 
 _COLOURS = {"created": "green", "deleted": "red"}

@@ -19,20 +19,19 @@ from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import connection_options, given_flags, path_argument
 from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, RequestFailed, about
-from znoded.cli.history.access_rights import Rights
-from znoded.cli.history.change_size import revert_bytes
-from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Writer
 from znoded.cli.history.deletions import Deletions, hint_with_deleted
-from znoded.cli.history.history_limit import HistoryLimit
-from znoded.cli.history.moment import FORMS, Moment, MomentType, Point, history_reach, point_of
-from znoded.cli.history.revert_plan import WAY_IN, Difference, Plan, Refusal, State, only_deleted, stat_of
-from znoded.cli.history.revert_text import difference_fields, print_difference, summary, warn_of_stop
-from znoded.cli.history.subtree_change import read_subtree
-from znoded.cli.history.undo_command import UndoNotice, present_revision, print_command, revert_command
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.dump import temporary_dump
-from znoded.cli.znodes.tree_reader import (
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.change import read_subtree
+from znoded.cli.subtree.change_size import revert_bytes
+from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST, Writer
+from znoded.cli.subtree.dump_writer import temporary_dump
+from znoded.cli.subtree.history_limit import HistoryLimit
+from znoded.cli.subtree.moment import FORMS, Moment, MomentType, Point, history_reach, point_of
+from znoded.cli.subtree.plan import WAY_IN, Difference, Plan, Refusal, State, only_deleted, stat_of
+from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary, warn_of_stop
+from znoded.cli.subtree.tree_reader import (
     LiveTree,
     PastTree,
     TreeReader,
@@ -42,6 +41,7 @@ from znoded.cli.znodes.tree_reader import (
     require_outside_system,
     server_path,
 )
+from znoded.cli.subtree.undo_command import UndoNotice, present_revision, print_command, revert_command
 from znoded.platforms import require_posix
 from znoded.units import counted
 

@@ -14,8 +14,8 @@ from kazoo import exceptions
 from znoded.cli.connection.options import session_options
 from znoded.cli.connection.zk_client import NOTICES_ROOT, Command, Connection, about, is_notice, notice_text, pipelined
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
+from znoded.cli.subtree.tree_reader import LiveTree, about_typed, is_missing, similar_path
 from znoded.cli.tenants.move import forget, move, name_argument
-from znoded.cli.znodes.tree_reader import LiveTree, about_typed, is_missing, similar_path
 from znoded.input_files import decode as decode_text
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants import state

@@ -8,8 +8,8 @@ import click
 
 from znoded.cli.connection.options import path_argument
 from znoded.cli.output import json_option, print_json, print_table
-from znoded.cli.znodes.acl_text import entry_text, parse_arguments
-from znoded.cli.znodes.tree_reader import LiveTree, TreeReader, Walk, read_one, reader_options
+from znoded.cli.subtree.acl_text import entry_text, parse_arguments
+from znoded.cli.subtree.tree_reader import LiveTree, TreeReader, Walk, read_one, reader_options
 from znoded.cli.znodes.writing import write_each
 
 

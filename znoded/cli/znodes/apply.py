@@ -11,16 +11,16 @@ import click
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, about, checked_path
-from znoded.cli.history.access_rights import Rights
-from znoded.cli.history.revert_plan import Difference, Refusal, State, hides_hashes, stat_of, without_subtrees
-from znoded.cli.history.revert_text import difference_fields, print_changed_lines, print_difference, summary
-from znoded.cli.history.subtree_change import BLANK_STAT, Change, Present, keep_near_counters, named_denied
 from znoded.cli.output import json_option, print_json, print_line, warn
-from znoded.cli.znodes.acl_text import parse_arguments
-from znoded.cli.znodes.dump_format import BadDump, Entry, read_dump
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.acl_text import parse_arguments
+from znoded.cli.subtree.change import BLANK_STAT, Change, Present, keep_near_counters, named_denied
+from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
+from znoded.cli.subtree.plan import Difference, Refusal, State, hides_hashes, stat_of, without_subtrees
+from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
+from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, require_outside_system
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.cli.znodes.source_directory import GIT, read_directory
-from znoded.cli.znodes.tree_reader import Znode, is_within, parent_path, require_outside_system
 from znoded.login_schemes import scheme_of
 from znoded.units import counted
 

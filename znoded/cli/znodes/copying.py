@@ -7,13 +7,13 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, failure
-from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST
-from znoded.cli.history.revert_plan import WAY_IN, Difference, Refusal, State, stat_of
-from znoded.cli.history.revert_text import print_difference
-from znoded.cli.history.subtree_change import Change, Present, keep_near_counters, named_denied
 from znoded.cli.output import json_option, print_json, stacked, warn
+from znoded.cli.subtree.change import Change, Present, keep_near_counters, named_denied
+from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST
+from znoded.cli.subtree.plan import WAY_IN, Difference, Refusal, State, stat_of
+from znoded.cli.subtree.plan_text import print_difference
+from znoded.cli.subtree.tree_reader import Znode, about_typed, is_within, require_outside_system
 from znoded.cli.znodes.load import sequence_steps_option
-from znoded.cli.znodes.tree_reader import Znode, about_typed, is_within, require_outside_system
 from znoded.units import counted
 
 _BY_COPY = "`znoded cp -r` and then `znoded rm -r` move it in several steps"

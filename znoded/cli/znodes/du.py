@@ -2,41 +2,20 @@
 
 from __future__ import annotations
 
-import http.client
-import json
-from dataclasses import dataclass
-from typing import Any
-from urllib.parse import urlencode
-
 import click
-from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.exceptions import NoAuthError
 
-from znoded.cli.connection.admin_client import AdminClient, AdminError
-from znoded.cli.connection.admin_listener import MAX_ANSWER_BYTES
 from znoded.cli.connection.options import by_hosts, connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection, RequestFailed, failure
-from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.output import Coloured, is_terminal, json_option, print_json, print_table, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.tree_reader import LiveTree, PastTree, TreeReader, Walk, about_typed, server_path
+from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
+from znoded.cli.subtree.sizes import Query, Report, measured_by_server
+from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, about_typed
 from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
 from znoded.units import counted
 
-#: The answer of `Sizes.report`.
-Report = dict[str, Any]
-
 TERMINAL_ROWS = 40
-_REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
-
-
-@dataclass(frozen=True)
-class Query:
-    """What to measure."""
-
-    path: str
-    depth: int
-    limit: int
-    order: str
 
 
 @click.command()
@@ -102,36 +81,6 @@ def _is_denied_too(tree: LiveTree, report: Report) -> bool:
     """A client port may allow more than the admin listener, by the address, a certificate or `--add-auth`."""
     denied = report["denied"]
     return len(denied) == report["denied_count"] and all(each.stat is None for each in tree.read(denied))
-
-
-def measured_by_server(connection: Connection, admin: AdminClient, query: Query) -> Report:
-    """Let an admin listener count. Raises ClickException."""
-    root = server_path(connection, query.path)
-    parameters = urlencode({"path": root, "depth": query.depth, "limit": query.limit, "sort": query.order})
-    try:
-        with (
-            admin.open("GET", f"/znode/sizes?{parameters}", timeout_s=connection.timeout_s) as response,
-            count_progress("Counting znodes", None) as advance,
-        ):
-            done = 0
-            while "progress" in (line := json.loads(response.readline(MAX_ANSWER_BYTES))):
-                advance(line["progress"] - done)
-                done = line["progress"]
-            start = len(connection.chroot)
-            return {
-                **line,
-                "path": query.path,
-                "children": [{**row, "path": row["path"][start:]} for row in line["children"]],
-                "denied": [path[start:] or "/" for path in line["denied"]],
-            }
-    except AdminError as error:
-        if error.code in _REFUSALS:
-            raise failure(query.path, _REFUSALS[error.code]()) from error
-        if error.code == "no_such_route":
-            raise AdminError(f"{admin.url} is too old to count a subtree; --hosts works with any server") from error
-        raise
-    except (OSError, ValueError, KeyError, TypeError, http.client.HTTPException) as error:
-        raise AdminError(f"{admin.url} did not finish counting: the answer is cut off or malformed") from error
 
 
 def _walked(tree: TreeReader, query: Query) -> Report:

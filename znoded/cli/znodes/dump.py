@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import io
-import json
 import os
 import sys
-import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TextIO
 
@@ -17,13 +15,11 @@ from kazoo.exceptions import NoAuthError
 from znoded.atomic_file import atomic_file
 from znoded.cli.connection.options import path_argument
 from znoded.cli.connection.zk_client import RequestFailed
-from znoded.cli.output import json_option, printable, value_fields, warn
+from znoded.cli.output import json_option, printable, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.acl_text import entry_text, lacks_hash
-from znoded.cli.znodes.dump_format import FORMAT, VERSION
-from znoded.cli.znodes.tree_reader import TreeReader, Walk, Znode, reader_options
-from znoded.jute.stat import Stat
-from znoded.tree.znode import created_count
+from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.dump_writer import write_dump
+from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, reader_options
 
 
 @click.command()
@@ -54,39 +50,6 @@ def _dumped(
         else:
             advice = "--auth gives an identity, --skip-denied leaves it out"
             raise RequestFailed(znode.path, NoAuthError(), f"permission denied by an ACL; {advice}")
-
-
-def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]]) -> None:
-    """Write readable znodes, each with its ACL if it comes with True. Nothing is written before the first is there."""
-    head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, "znodes": ['
-    for znode, with_acl in znodes:
-        assert znode.stat is not None
-        file.write(f"{head or ','}\n  {json.dumps(_fields(znode, znode.stat, with_acl))}")
-        head = ""
-    file.write(head + "\n]}\n")
-
-
-def temporary_dump(purpose: str, root: str, znodes: Iterable[tuple[Znode, bool]]) -> str:
-    """Write a dump into a new file that only its owner reads, and return its name. Raises OSError."""
-    descriptor, name = tempfile.mkstemp(prefix=f"znoded-{purpose}-", suffix=".json")
-    try:
-        with open(descriptor, "w") as file:
-            write_dump(file, root, znodes)
-    except OSError as error:
-        os.unlink(name)
-        raise OSError(error.errno, error.strerror, name) from error
-    return name
-
-
-def _fields(znode: Znode, stat: Stat, with_acl: bool) -> dict[str, object]:
-    fields: dict[str, object] = {"path": znode.path, **value_fields(znode.value)}
-    if with_acl:
-        fields["acl"] = [entry_text(entry) for entry in znode.acl]
-    if stat.ephemeral_owner:
-        fields["ephemeral"] = True
-    if created_count(stat):
-        fields["next_sequence"] = created_count(stat)
-    return fields
 
 
 @contextmanager

@@ -17,9 +17,9 @@ import click
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history.conditional_writes import Action, Write, Writer
 from znoded.cli.output import as_text, is_terminal, json_option, print_json, printable, warn
-from znoded.cli.znodes.tree_reader import LiveTree, Znode, about_typed, stat_fields
+from znoded.cli.subtree.conditional_writes import Action, Write, Writer
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, about_typed, stat_fields
 from znoded.cli.znodes.writing import VALUE_BYTES_MOST
 from znoded.jute.stat import Stat
 from znoded.platforms import IS_POSIX

@@ -16,13 +16,13 @@ from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS, wait_for_reconnect
 from znoded.cli.connection.zk_client import CONNECTION_LOST, WINDOW, Connection, failure
-from znoded.cli.history.change_size import record_bytes
-from znoded.cli.history.deletion_notice import deletion_notice
-from znoded.cli.history.undo_command import present_revision
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
+from znoded.cli.subtree.change_size import record_bytes
+from znoded.cli.subtree.deletion_notice import deletion_notice
+from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, about_typed, require_outside_system
+from znoded.cli.subtree.undo_command import present_revision
 from znoded.cli.znodes.scan import Scan
-from znoded.cli.znodes.tree_reader import SYSTEM, LiveTree, about_typed, require_outside_system
 from znoded.jute.records import GetDataReply
 from znoded.jute.stat import Stat
 from znoded.units import DURATION_FORM, counted, duration_ms

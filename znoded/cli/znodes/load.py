@@ -15,11 +15,11 @@ from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated, repeated_result
 from znoded.cli.connection.zk_client import Connection, about
-from znoded.cli.history.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.dump_format import BadDump, Entry, read_dump
-from znoded.cli.znodes.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
+from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
+from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
+from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.znodes.writing import create_path, write_each
 from znoded.login_schemes import DIGEST
 from znoded.tree.znode import created_count

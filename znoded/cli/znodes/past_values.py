@@ -9,7 +9,7 @@ import click
 
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.znodes.tree_reader import Znode, server_path, znode_of
+from znoded.cli.subtree.tree_reader import Znode, server_path, znode_of
 
 #: The time for the lookups of one batch of changes. They are slower than writes, and the watch has to keep up.
 BUDGET_S = 2.0

@@ -15,7 +15,7 @@ from kazoo.protocol.serialization import Watch
 
 from znoded.cli.connection.servers import ask_server
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.znodes.tree_reader import server_path
+from znoded.cli.subtree.tree_reader import server_path
 from znoded.jute.ops import AddWatchMode, EventType, Op
 from znoded.jute.records import AddWatchRequest, SetWatches2Request
 from znoded.recipes.connection import send_request

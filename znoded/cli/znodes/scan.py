@@ -10,7 +10,7 @@ from kazoo.exceptions import EXCEPTIONS, NoAuthError, NoNodeError, QuotaExceeded
 
 from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result
 from znoded.cli.connection.zk_client import about
-from znoded.cli.znodes.tree_reader import LiveTree, child_path, server_path
+from znoded.cli.subtree.tree_reader import LiveTree, child_path, server_path
 from znoded.jute.multi import MultiItems, encode_requests, reader_of_items
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from znoded.cli.history.revert_plan import Refusal
-from znoded.cli.znodes.dump_format import Entry
+from znoded.cli.subtree.dump_format import Entry
+from znoded.cli.subtree.plan import Refusal
 from znoded.cli.znodes.writing import VALUE_BYTES_MOST
 from znoded.tree.paths import check_path
 

@@ -25,9 +25,9 @@ from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, failure, pipelined
 from znoded.cli.output import json_option, preview, print_json, print_line, time_text, value_fields, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
+from znoded.cli.subtree.tree_reader import LiveTree, child_path, parent_path, path_hint
 from znoded.cli.znodes.past_values import PastValues
 from znoded.cli.znodes.recursive_watch import Notification, RecursiveWatch
-from znoded.cli.znodes.tree_reader import LiveTree, child_path, parent_path, path_hint
 from znoded.watches.catch_up import NO_ZXID
 
 _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}

@@ -18,12 +18,12 @@ from kazoo.protocol.states import KazooState
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result, wait_for_reconnect
 from znoded.cli.connection.zk_client import Command, Connection, RequestFailed, about, checked_path, failure, pipelined
-from znoded.cli.history.deletion_notice import deletion_notice
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.signals import SIGNAL_CHECK_S
-from znoded.cli.znodes.acl_text import parse_arguments
-from znoded.cli.znodes.tree_reader import (
+from znoded.cli.subtree.acl_text import parse_arguments
+from znoded.cli.subtree.deletion_notice import deletion_notice
+from znoded.cli.subtree.tree_reader import (
     SYSTEM,
     LiveTree,
     Walk,

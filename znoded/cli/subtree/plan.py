@@ -8,11 +8,11 @@ from typing import Any, TypeVar
 
 import click
 
-from znoded.cli.history.access_rights import Rights, has_no_other_readers, intersection, without_hashes
-from znoded.cli.history.conditional_writes import Action, Write, steps
 from znoded.cli.output import printable
-from znoded.cli.znodes.acl_text import lacks_hash
-from znoded.cli.znodes.tree_reader import Znode, parent_path
+from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection, without_hashes
+from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.conditional_writes import Action, Write, steps
+from znoded.cli.subtree.tree_reader import Znode, parent_path
 from znoded.jute.stat import Stat
 from znoded.lock_queue import sequence_of
 from znoded.tree.acl import ADMIN, CREATE, DELETE, WRITE

@@ -12,12 +12,12 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.repeats import repeated
-from znoded.cli.history.access_rights import stored_acl
-from znoded.cli.history.conditional_writes import Action, Write
-from znoded.cli.history.revert_plan import State
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.du import Query, measured_by_server
-from znoded.cli.znodes.tree_reader import LiveTree, Walk, Znode, server_path
+from znoded.cli.subtree.access_rights import stored_acl
+from znoded.cli.subtree.conditional_writes import Action, Write
+from znoded.cli.subtree.plan import State
+from znoded.cli.subtree.sizes import Query, measured_by_server
+from znoded.cli.subtree.tree_reader import LiveTree, Walk, Znode, server_path
 from znoded.tree.acl import encode_acl
 from znoded.tree.history.log import BLOCK_BYTES, BLOCK_CHANGES
 from znoded.tree.sizes import ORDERS

@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any, BinaryIO, NamedTuple
 
-from znoded.cli.znodes.acl_text import lacks_hash, parse_entries
+from znoded.cli.subtree.acl_text import lacks_hash, parse_entries
 from znoded.input_files import decode
 from znoded.tree.paths import check_path
 

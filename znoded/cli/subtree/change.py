@@ -16,18 +16,17 @@ from kazoo.security import OPEN_ACL_UNSAFE
 
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, failure
-from znoded.cli.history.access_rights import Rights
-from znoded.cli.history.change_size import revert_bytes
-from znoded.cli.history.conditional_writes import BATCH_BYTES, Action, Writer
-from znoded.cli.history.history_limit import HistoryLimit
-from znoded.cli.history.revert_plan import Difference, Plan, Refusal, State, hides_hashes, stat_of
-from znoded.cli.history.revert_text import warn_of_stop
-from znoded.cli.history.undo_command import command_line, present_revision, print_command, revert_command
 from znoded.cli.output import warn
 from znoded.cli.progress import count_progress
-from znoded.cli.znodes.acl_text import lacks_hash
-from znoded.cli.znodes.dump import temporary_dump
-from znoded.cli.znodes.tree_reader import (
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.change_size import revert_bytes
+from znoded.cli.subtree.conditional_writes import BATCH_BYTES, Action, Writer
+from znoded.cli.subtree.dump_writer import temporary_dump
+from znoded.cli.subtree.history_limit import HistoryLimit
+from znoded.cli.subtree.plan import Difference, Plan, Refusal, State, hides_hashes, stat_of
+from znoded.cli.subtree.plan_text import warn_of_stop
+from znoded.cli.subtree.tree_reader import (
     LiveTree,
     PastTree,
     TreeReader,
@@ -36,6 +35,7 @@ from znoded.cli.znodes.tree_reader import (
     parent_path,
     server_path,
 )
+from znoded.cli.subtree.undo_command import command_line, present_revision, print_command, revert_command
 from znoded.jute.ops import Op
 from znoded.jute.records import PathWatchRequest
 from znoded.jute.stat import Stat

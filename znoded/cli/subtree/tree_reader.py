@@ -18,8 +18,8 @@ from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import by_hosts, connection_options
 from znoded.cli.connection.repeats import repeated, repeated_result, when_available
 from znoded.cli.connection.zk_client import ERRORS, Command, Connection, RequestFailed, about, failure
-from znoded.cli.history.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.output import session_text, warn
+from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.suggestions import similar_name
 from znoded.jute.stat import Stat
 

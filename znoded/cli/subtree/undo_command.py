@@ -15,8 +15,8 @@ from znoded.cli.connection.admin_listener import DEFAULT_URL
 from znoded.cli.connection.options import FLAGS, given_flags
 from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.history.history_limit import HistoryLimit
 from znoded.cli.output import warn
+from znoded.cli.subtree.history_limit import HistoryLimit
 
 _NOT_REPEATED = ("auth", "add_auth", "admin_urls", "timeout_s")
 

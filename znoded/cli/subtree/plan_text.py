@@ -6,8 +6,6 @@ import os
 from collections import Counter
 from collections.abc import Callable, Sequence
 
-from znoded.cli.history.conditional_writes import Action
-from znoded.cli.history.revert_plan import Difference, Plan
 from znoded.cli.output import (
     PREVIEW_CHARACTERS,
     Coloured,
@@ -20,8 +18,10 @@ from znoded.cli.output import (
     value_fields,
     warn,
 )
-from znoded.cli.znodes.acl_text import entry_text
-from znoded.cli.znodes.tree_reader import Znode
+from znoded.cli.subtree.acl_text import entry_text
+from znoded.cli.subtree.conditional_writes import Action
+from znoded.cli.subtree.plan import Difference, Plan
+from znoded.cli.subtree.tree_reader import Znode
 from znoded.units import counted
 
 #: Of each kind of change, on a terminal.

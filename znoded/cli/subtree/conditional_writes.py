@@ -18,9 +18,9 @@ from kazoo.exceptions import EXCEPTIONS
 
 from znoded.cli.connection.repeats import MAX_REPEATS, BatchSize, wait_for_reconnect
 from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, failure
-from znoded.cli.history.access_rights import stored_acl, without_hashes
 from znoded.cli.output import printable
-from znoded.cli.znodes.tree_reader import LiveTree, Znode, child_path, parent_path, server_path
+from znoded.cli.subtree.access_rights import stored_acl, without_hashes
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, child_path, parent_path, server_path
 from znoded.jute.fields import Record
 from znoded.jute.multi import MULTI_HEADER, MultiItems, MultiReply, MultiRequest
 from znoded.jute.ops import CreateFlags, Op

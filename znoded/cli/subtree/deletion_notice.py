@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
 
-from znoded.cli.history.change_size import deletion_bytes
-from znoded.cli.history.history_limit import HistoryLimit
-from znoded.cli.history.undo_command import UndoNotice, present_revision
-from znoded.cli.znodes.tree_reader import LiveTree
+from znoded.cli.subtree.change_size import deletion_bytes
+from znoded.cli.subtree.history_limit import HistoryLimit
+from znoded.cli.subtree.tree_reader import LiveTree
+from znoded.cli.subtree.undo_command import UndoNotice, present_revision
 
 
 @contextmanager

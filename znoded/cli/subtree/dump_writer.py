@@ -1,0 +1,49 @@
+"""Writes znodes in the format of `znoded dump`."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Iterable
+from typing import TextIO
+
+from znoded.cli.output import value_fields
+from znoded.cli.subtree.acl_text import entry_text
+from znoded.cli.subtree.dump_format import FORMAT, VERSION
+from znoded.cli.subtree.tree_reader import Znode
+from znoded.jute.stat import Stat
+from znoded.tree.znode import created_count
+
+
+def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]]) -> None:
+    """Write readable znodes, each with its ACL if it comes with True. Nothing is written before the first is there."""
+    head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, "znodes": ['
+    for znode, with_acl in znodes:
+        assert znode.stat is not None
+        file.write(f"{head or ','}\n  {json.dumps(_fields(znode, znode.stat, with_acl))}")
+        head = ""
+    file.write(head + "\n]}\n")
+
+
+def temporary_dump(purpose: str, root: str, znodes: Iterable[tuple[Znode, bool]]) -> str:
+    """Write a dump into a new file that only its owner reads, and return its name. Raises OSError."""
+    descriptor, name = tempfile.mkstemp(prefix=f"znoded-{purpose}-", suffix=".json")
+    try:
+        with open(descriptor, "w") as file:
+            write_dump(file, root, znodes)
+    except OSError as error:
+        os.unlink(name)
+        raise OSError(error.errno, error.strerror, name) from error
+    return name
+
+
+def _fields(znode: Znode, stat: Stat, with_acl: bool) -> dict[str, object]:
+    fields: dict[str, object] = {"path": znode.path, **value_fields(znode.value)}
+    if with_acl:
+        fields["acl"] = [entry_text(entry) for entry in znode.acl]
+    if stat.ephemeral_owner:
+        fields["ephemeral"] = True
+    if created_count(stat):
+        fields["next_sequence"] = created_count(stat)
+    return fields

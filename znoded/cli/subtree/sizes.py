@@ -1,0 +1,62 @@
+"""Asks an admin listener for the sizes of a subtree."""
+
+from __future__ import annotations
+
+import http.client
+import json
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlencode
+
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+from znoded.cli.connection.admin_client import AdminClient, AdminError
+from znoded.cli.connection.admin_listener import MAX_ANSWER_BYTES
+from znoded.cli.connection.zk_client import Connection, failure
+from znoded.cli.progress import count_progress
+from znoded.cli.subtree.tree_reader import server_path
+
+#: The answer of `Sizes.report`.
+Report = dict[str, Any]
+
+_REFUSALS = {"no_node": NoNodeError, "no_auth": NoAuthError}
+
+
+@dataclass(frozen=True)
+class Query:
+    """What to measure."""
+
+    path: str
+    depth: int
+    limit: int
+    order: str
+
+
+def measured_by_server(connection: Connection, admin: AdminClient, query: Query) -> Report:
+    """Let an admin listener count. Raises ClickException."""
+    root = server_path(connection, query.path)
+    parameters = urlencode({"path": root, "depth": query.depth, "limit": query.limit, "sort": query.order})
+    try:
+        with (
+            admin.open("GET", f"/znode/sizes?{parameters}", timeout_s=connection.timeout_s) as response,
+            count_progress("Counting znodes", None) as advance,
+        ):
+            done = 0
+            while "progress" in (line := json.loads(response.readline(MAX_ANSWER_BYTES))):
+                advance(line["progress"] - done)
+                done = line["progress"]
+            start = len(connection.chroot)
+            return {
+                **line,
+                "path": query.path,
+                "children": [{**row, "path": row["path"][start:]} for row in line["children"]],
+                "denied": [path[start:] or "/" for path in line["denied"]],
+            }
+    except AdminError as error:
+        if error.code in _REFUSALS:
+            raise failure(query.path, _REFUSALS[error.code]()) from error
+        if error.code == "no_such_route":
+            raise AdminError(f"{admin.url} is too old to count a subtree; --hosts works with any server") from error
+        raise
+    except (OSError, ValueError, KeyError, TypeError, http.client.HTTPException) as error:
+        raise AdminError(f"{admin.url} did not finish counting: the answer is cut off or malformed") from error
