@@ -29,6 +29,7 @@ from znoded.backup.store import BackupError
 from znoded.cli.backup.restore import read_backup
 from znoded.cli.backup.source import BackupSource
 from znoded.cli.subtree.dump_format import BadDump, read_dump
+from znoded.cli.subtree.plan import Refusal
 from znoded.feature_level import UpgradeNeeded
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, encode_buffer
@@ -211,7 +212,7 @@ def _dump():
         {"path": "/a/b", "value_base64": "AAEC", "acl": ["ip:10.0.0.0/8:rw"], "ephemeral": True},
     ]
     text = json.dumps({"format": "znoded-dump", "version": 1, "root": "/a", "znodes": znodes})
-    return Reader(lambda data: read_dump(io.BytesIO(data)), [text.encode(), text.encode("utf-16")], (BadDump,))
+    return Reader(lambda data: read_dump(io.BytesIO(data)), [text.encode(), text.encode("utf-16")], (BadDump, Refusal))
 
 
 def _of_tls(folder):

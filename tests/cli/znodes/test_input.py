@@ -40,7 +40,7 @@ def test_a_mistyped_list_is_not_taken_for_one_entry(first):
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
 def test_a_dump_as_windows_saves_it(encoding):
-    (entry,) = read_dump(io.BytesIO(DUMP.replace("\n", " \r\n").encode(encoding)))
+    (entry,) = read_dump(io.BytesIO(DUMP.replace("\n", " \r\n").encode(encoding))).entries
     assert entry.value == "é".encode()
 
 

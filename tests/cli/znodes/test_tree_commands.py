@@ -276,7 +276,7 @@ def dump(znodes, root="/a", encoding="utf-8"):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_dump_is_read_in_any_order_and_encoding(encoding):
-    entries = parse_dump(dump([{"path": "/a/b", "value": "é"}, {"path": "/a"}], encoding=encoding))
+    entries = parse_dump(dump([{"path": "/a/b", "value": "é"}, {"path": "/a"}], encoding=encoding)).entries
     assert [(each.path, each.value) for each in entries] == [("", b""), ("/b", "é".encode())]
 
 

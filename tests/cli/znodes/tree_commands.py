@@ -12,6 +12,7 @@ from kazoo.security import make_acl, make_digest_acl
 
 from tests.cli.running import Znoded, connected
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.subtree.dump_format import parse_dump
 from znoded.cli.znodes.watch import Watcher
 
 ANN = ("--auth", "digest:ann:pw")
@@ -127,7 +128,8 @@ class TreeCommands(Chrooted):
         assert (done.status, done.out) == (1, "/w\n/w/secret\n/w/z\n")
         assert "/w/secret: permission denied" in done.err
         assert "--skip-denied" in znoded.fails("dump", "/w")
-        assert len(json.loads(znoded.ok("dump", "/w", "--skip-denied"))["znodes"]) == 2
+        dump = parse_dump(znoded.ok("dump", "/w", "--skip-denied").encode())
+        assert (len(dump.entries), dump.denied) == (2, ["/secret"])
         assert "permission denied" in znoded.fails("create", "-p", "/w/secret/a/b")
         assert znoded("rm", "-r", "/w").status == 1
         assert client.get_children("/w") == ["secret"]

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, BinaryIO, NamedTuple
 
 from znoded.cli.subtree.acl_text import lacks_hash, parse_entries
+from znoded.cli.subtree.limits import Expansion, require_depth
 from znoded.input_files import decode
 from znoded.tree.paths import check_path
 
@@ -16,7 +17,9 @@ VERSION = 1
 SEQUENCE_MOST = (1 << 31) - 1
 MAX_FILE_BYTES = 4 << 30
 CHUNK_BYTES = 1 << 20
-_FILE_KEYS = {"format", "version", "root", "znodes"}
+#: An unreadable znode is listed as an ephemeral with this value. Older releases skip that, but refuse a new key.
+DENIED_VALUE = b"znoded-dump: permission denied; left out with its children"
+_FILE_KEYS = {"format", "version", "root", "partial", "znodes"}
 _ZNODE_KEYS = {"path", "value", "value_base64", "acl", "ephemeral", "next_sequence"}
 
 
@@ -34,7 +37,25 @@ class Entry(NamedTuple):
     next_sequence: int = 0
 
 
-def read_dump(file: BinaryIO, *, with_acls: bool = True) -> list[Entry]:
+class Dump(NamedTuple):
+    """The content of a file. Its paths are below the root, as those of an Entry."""
+
+    #: Parents first.
+    entries: list[Entry]
+    #: The ancestors of entries that have no entry of their own.
+    implied: Collection[str]
+    #: The subtrees that `dump --skip-denied` left out.
+    denied: list[str]
+    #: Whether it lists only chosen znodes, and says nothing of the others.
+    is_partial: bool
+
+
+def tree_order(path: str) -> str:
+    """Return a sort key that puts each subtree right after its parent."""
+    return path.replace("/", "\0")
+
+
+def read_dump(file: BinaryIO, *, with_acls: bool = True) -> Dump:
     """As `parse_dump`. A file that is something else, or padded, is refused before all of it is read."""
     try:
         return parse_dump(b"".join(_chunks(file)), with_acls=with_acls)
@@ -56,8 +77,8 @@ def _chunks(file: BinaryIO) -> Iterator[bytes]:
         yield chunk
 
 
-def parse_dump(content: bytes, *, with_acls: bool = True) -> list[Entry]:
-    """The entries, parents first. A parent that the file leaves out gets no entry. Raises BadDump."""
+def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
+    """Check and parse a whole file. Raises BadDump, or Refusal if it implies too many parents."""
     try:
         text = decode(content).rstrip()
     except ValueError as error:
@@ -80,6 +101,8 @@ def parse_dump(content: bytes, *, with_acls: bool = True) -> list[Entry]:
     _require_known(document, _FILE_KEYS)
     if not isinstance(document.get("znodes"), list):
         raise BadDump('"znodes" must be a list')
+    if not isinstance(is_partial := document.get("partial", False), bool):
+        raise BadDump('"partial" must be true or false')
     root = _path(document, "root").rstrip("/")
     entries: dict[str, Entry] = {}
     for number, fields in enumerate(document["znodes"], 1):
@@ -94,7 +117,23 @@ def parse_dump(content: bytes, *, with_acls: bool = True) -> list[Entry]:
         parent = entries.get(path.rpartition("/")[0])
         if parent is not None and parent.is_ephemeral:
             raise BadDump(f"{root}{path} is the child of an ephemeral znode")
-    return sorted(entries.values(), key=lambda entry: entry.path.split("/"))
+    denied = [path for path, entry in entries.items() if entry.is_ephemeral and entry.value == DENIED_VALUE]
+    for path in denied:
+        del entries[path]
+    return Dump([entries[path] for path in sorted(entries, key=tree_order)], _implied(entries), denied, is_partial)
+
+
+def _implied(entries: Mapping[str, Entry]) -> set[str]:
+    """Return the missing ancestors of the persistent entries. A dump that lists all of them may have any depth."""
+    expansion = Expansion("the parents that the dump leaves out are", "list them, or split the dump", entries)
+    implied: set[str] = set()
+    for path, entry in entries.items():
+        parent = path
+        while not entry.is_ephemeral and (parent := parent.rpartition("/")[0]) not in entries and parent not in implied:
+            require_depth(path)
+            expansion.add(parent)
+            implied.add(parent)
+    return implied
 
 
 def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -10,35 +10,36 @@ from typing import TextIO
 
 from znoded.cli.output import value_fields
 from znoded.cli.subtree.acl_text import entry_text
-from znoded.cli.subtree.dump_format import FORMAT, VERSION
+from znoded.cli.subtree.dump_format import DENIED_VALUE, FORMAT, VERSION
 from znoded.cli.subtree.tree_reader import Znode
-from znoded.jute.stat import Stat
 from znoded.tree.znode import created_count
 
 
-def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]]) -> None:
-    """Write readable znodes, each with its ACL if it comes with True. Nothing is written before the first is there."""
-    head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, "znodes": ['
+def write_dump(file: TextIO, root: str, znodes: Iterable[tuple[Znode, bool]], *, is_partial: bool = False) -> None:
+    """Write znodes, each with its ACL if it comes with True. Nothing is written before the first is there."""
+    partial = '"partial": true, ' if is_partial else ""
+    head = f'{{"format": "{FORMAT}", "version": {VERSION}, "root": {json.dumps(root)}, {partial}"znodes": ['
     for znode, with_acl in znodes:
-        assert znode.stat is not None
-        file.write(f"{head or ','}\n  {json.dumps(_fields(znode, znode.stat, with_acl))}")
+        file.write(f"{head or ','}\n  {json.dumps(_fields(znode, with_acl))}")
         head = ""
     file.write(head + "\n]}\n")
 
 
 def temporary_dump(purpose: str, root: str, znodes: Iterable[tuple[Znode, bool]]) -> str:
-    """Write a dump into a new file that only its owner reads, and return its name. Raises OSError."""
+    """Write a partial dump into a new file that only its owner reads, and return its name. Raises OSError."""
     descriptor, name = tempfile.mkstemp(prefix=f"znoded-{purpose}-", suffix=".json")
     try:
         with open(descriptor, "w") as file:
-            write_dump(file, root, znodes)
+            write_dump(file, root, znodes, is_partial=True)
     except OSError as error:
         os.unlink(name)
         raise OSError(error.errno, error.strerror, name) from error
     return name
 
 
-def _fields(znode: Znode, stat: Stat, with_acl: bool) -> dict[str, object]:
+def _fields(znode: Znode, with_acl: bool) -> dict[str, object]:
+    if (stat := znode.stat) is None:
+        return {"path": znode.path, **value_fields(DENIED_VALUE), "ephemeral": True}
     fields: dict[str, object] = {"path": znode.path, **value_fields(znode.value)}
     if with_acl:
         fields["acl"] = [entry_text(entry) for entry in znode.acl]

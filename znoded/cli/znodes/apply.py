@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
-from typing import Any, BinaryIO, cast
+from typing import Any, BinaryIO, TypeVar, cast
 
 import click
 
@@ -15,17 +15,21 @@ from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.change import BLANK_STAT, Change, Present, keep_near_counters, named_denied
-from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
-from znoded.cli.subtree.plan import Difference, Refusal, State, hides_hashes, stat_of, without_subtrees
+from znoded.cli.subtree.dump_format import BadDump, read_dump, tree_order
+from znoded.cli.subtree.plan import Difference, Refusal, State, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
 from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, require_outside_system
+from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.load import sequence_steps_option
-from znoded.cli.znodes.source_directory import GIT, read_directory
+from znoded.cli.znodes.source import Entries, Source, exposing_links, scope_of
+from znoded.cli.znodes.source_checkout import GIT
+from znoded.cli.znodes.source_directory import MOUNT_LINK, read_directory
 from znoded.login_schemes import scheme_of
 from znoded.units import counted
 
-#: By path, parents first. None is a znode that must exist, with any value.
-Source = Mapping[str, Entry | None]
+T = TypeVar("T")
+#: In one warning.
+SHOWN_NAMES = 50
 
 
 @click.command()
@@ -35,6 +39,9 @@ Source = Mapping[str, Entry | None]
 @click.option(
     "--delete", "unwanted", metavar="PATH", multiple=True, help="Delete this part of the subtree; repeatable."
 )
+@click.option("--exclude", "globs", metavar="GLOB", multiple=True, help="Neither write nor delete these; repeatable.")
+@click.option("--tracked", is_flag=True, help="Take only the files that git tracks.")
+@click.option("--assume-complete", is_flag=True, help="Write and prune also where SOURCE looks incomplete.")
 @click.option("--allow-empty", is_flag=True, help="Let --prune delete everything for an empty SOURCE.")
 @click.option(
     "--acl",
@@ -54,6 +61,9 @@ def apply(
     source: str,
     prune: bool,
     unwanted: Sequence[str],
+    globs: Sequence[str],
+    tracked: bool,
+    assume_complete: bool,
     allow_empty: bool,
     entries: Sequence[str],
     skip_denied: bool,
@@ -62,29 +72,30 @@ def apply(
     as_json: bool,
 ) -> None:
     """Make a subtree equal to a directory of files or to a dump. SOURCE - reads a dump from standard input."""
-    given, new_acl, undo = _read_source(source, path), parse_arguments(entries), None
+    exclusions = Exclusions(path, globs)
+    content = _read_source(source, path, exclusions, tracked, assume_complete)
+    new_acl, undo = parse_arguments(entries), None
     deleted = set(map(checked_path, unwanted))
     if not all(is_within(each, path) for each in deleted):
         raise click.UsageError(f"--delete takes paths in {path}")
-    for each in given:
+    for each in content.entries:
         require_outside_system(connection, each, "write to")
     with connection.open(writes=not dry_run) as client, about(path):
         present = Present(connection, client)
         before, (parents, above) = present.read(path), present.parents(path)
         denied = named_denied(before)
-        given, staying = without_subtrees(given, deleted), without_subtrees(before, deleted)
-        now = {each: znode for each, znode in before.items() if prune or each in given or each not in staying}
+        given, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
         wanted = _wanted(dict.fromkeys(parents) | given, now, above, new_acl, present.rights)
         difference = Difference(wanted, now, skip_denied=skip_denied)
+        difference.left |= spared
         if prune and difference.deleted and not allow_empty and _is_empty(given, path):
             count = counted(len(difference.deleted), "znode")
             raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
+        _warn_of_gaps(content, path, prune)
+        _warn_of_exposure(content, before, wanted, extra)
         if any(entry and entry.next_sequence for entry in given.values()):
             keep_near_counters(difference, max_sequence_steps)
         change = Change(present, difference, path, above)
-        extra = [
-            each for each, znode in before.items() if each not in now and znode.stat and not znode.stat.ephemeral_owner
-        ]
         if not as_json:
             print_difference(difference)
             print_changed_lines(difference)
@@ -103,31 +114,71 @@ def apply(
         print_json({"path": path, **outcome, **difference_fields(difference), "extra": extra, "denied": denied})
 
 
-def _read_source(source: str, root: str) -> dict[str, Entry | None]:
-    """Read all of the source, and put it at `root`."""
+def _read_source(source: str, root: str, exclusions: Exclusions, tracked: bool, assume_complete: bool) -> Source:
+    """Read all of the source that is not excluded, and put it at `root`."""
     if source != "-" and os.path.isdir(source):
-        found = read_directory(source)
+        content = read_directory(source, root, exclusions, tracked_only=tracked, assume_complete=assume_complete)
+    elif tracked:
+        raise Refusal(f"'{source}' is not a directory", "--tracked needs one in a git repository")
     else:
-        try:
-            with click.open_file(source, "rb") as file:
-                found = {each.path: each for each in read_dump(cast(BinaryIO, file)) if not each.is_ephemeral}
-        except (BadDump, OSError) as error:
-            raise Refusal(
-                f"'{source}': {getattr(error, 'strerror', error)}", "SOURCE is a directory or a dump"
-            ) from error
-    found.setdefault("", None)
-    for path in list(found):  # a dump may leave out parents
-        while (path := path.rpartition("/")[0]) not in found:
-            found[path] = None
-    return {root.rstrip("/") + path or "/": found[path] for path in sorted(found, key=lambda each: each.split("/"))}
+        content = _read_dump(source, root, exclusions)
+    return content._replace(gaps={}) if assume_complete else content
 
 
-def _is_empty(given: Source, root: str) -> bool:
+def _read_dump(source: str, root: str, exclusions: Exclusions) -> Source:
+    try:
+        with click.open_file(source, "rb") as file:
+            dump = read_dump(cast(BinaryIO, file))
+    except (BadDump, OSError) as error:
+        reason = getattr(error, "strerror", error)
+        raise Refusal(f"'{source}': {reason}", "SOURCE is a directory or a dump") from error
+
+    def at_root(by_path: Mapping[str, T]) -> dict[str, T]:
+        moved = ((root.rstrip("/") + path or "/", by_path[path]) for path in sorted(by_path, key=tree_order))
+        return {path: each for path, each in moved if not exclusions.covers(path)}
+
+    found = dict.fromkeys(["", *dump.implied]) | {each.path: each for each in dump.entries if not each.is_ephemeral}
+    gaps = dict.fromkeys(dump.denied, "left out by dump --skip-denied")
+    if dump.is_partial:
+        gaps[""] = "a partial dump"
+    return Source(at_root(found), at_root(gaps))
+
+
+def _warn_of_gaps(content: Source, root: str, prune: bool) -> None:
+    for text in content.warnings:
+        warn(f"warning: {text}")
+    _warn_of(
+        "the source is incomplete, so these are not pruned or replaced without --assume-complete",
+        [f"{path} ({reason})" for path, reason in content.gaps.items() if prune or path != root],
+    )
+
+
+def _warn_of_exposure(content: Source, before: State, wanted: State, extra: Sequence[str]) -> None:
+    """Name the znodes that may publish a secret."""
+    _warn_of("git ignores these files, but they are applied unless you give --tracked or --exclude", content.ignored)
+    _warn_of(
+        "links store a protected value under a more open ACL, unless you --exclude them",
+        [f"{path} (the same file as {protected})" for path, protected in exposing_links(content, before, wanted)],
+    )
+    _warn_of(
+        "these and their dated siblings are old copies of a mounted volume's values, which --prune or --delete removes",
+        [path for path in extra if path.endswith(f"/{MOUNT_LINK}")],
+    )
+
+
+def _warn_of(text: str, names: Sequence[str]) -> None:
+    """Print a warning if there are names. Those near the root come first, so that a large directory hides none."""
+    if shown := sorted(names, key=lambda name: (name.count("/"), name))[:SHOWN_NAMES]:
+        more = f" and {len(names) - len(shown)} more" if len(shown) < len(names) else ""
+        warn(f"warning: {text}: {', '.join(shown)}{more}")
+
+
+def _is_empty(given: Entries, root: str) -> bool:
     """Whether there is nothing but directories and git's own files, such as .gitkeep."""
     return all(entry is None or path == root or f"/{GIT}" in entry.path for path, entry in given.items())
 
 
-def _wanted(given: Source, now: State, above: Znode | None, new_acl: Sequence[Any], rights: Rights) -> State:
+def _wanted(given: Entries, now: State, above: Znode | None, new_acl: Sequence[Any], rights: Rights) -> State:
     """Complete the source: a znode keeps what the source does not say, and a new one gets its parent's ACL."""
     wanted: dict[str, Znode] = {}
     unreadable = {path for path, znode in now.items() if not znode.stat}

@@ -47,6 +47,7 @@ def _dumped(
             advance(1)
         elif skip_denied and znode.path != root:
             warn(f"{znode.path}: permission denied; left out with its children")
+            yield znode, False
         else:
             advice = "--auth gives an identity, --skip-denied leaves it out"
             raise RequestFailed(znode.path, NoAuthError(), f"permission denied by an ACL; {advice}")

@@ -63,10 +63,13 @@ def load(
     if overwrite and skip_existing:
         raise click.ClickException("give only one of --overwrite and --skip-existing")
     try:
-        dumped = read_dump(file, with_acls=not no_acl)
+        dump = read_dump(file, with_acls=not no_acl)
     except BadDump as error:
         raise click.ClickException(printable(f"{getattr(file, 'name', '-')}: {error}")) from error
-    entries = [each._replace(path=path.rstrip("/") + each.path or "/") for each in dumped if not each.is_ephemeral]
+    prefix = path.rstrip("/")
+    for denied in dump.denied:
+        warn(f"warning: {prefix}{denied} and its children are not loaded: `dump --skip-denied` left them out")
+    entries = [each._replace(path=prefix + each.path or "/") for each in dump.entries if not each.is_ephemeral]
     if any(server_path(connection, each.path) == SYSTEM for each in entries):
         raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
     with connection.open(writes=True) as client, about(path):
@@ -79,7 +82,7 @@ def load(
             "created": len(entries) - len(existing),
             "overwritten": len(existing) if overwrite else 0,
             "skipped_existing": 0 if overwrite else len(existing),
-            "skipped_ephemeral": len(dumped) - len(entries),
+            "skipped_ephemeral": len(dump.entries) - len(entries),
         }
         if not dry_run:
             _Loader(tree, entries, existing, overwrite).run(max_sequence_steps)

@@ -3,49 +3,188 @@
 from __future__ import annotations
 
 import os
+import re
+import stat
+from collections import defaultdict, deque
 from pathlib import Path
+from typing import NamedTuple
 
-from znoded.cli.subtree.dump_format import Entry
+from znoded.cli.subtree.dump_format import Entry, tree_order
+from znoded.cli.subtree.limits import Expansion, require_depth
 from znoded.cli.subtree.plan import Refusal
+from znoded.cli.znodes.exclusions import Exclusions
+from znoded.cli.znodes.source import Source
+from znoded.cli.znodes.source_checkout import GIT, GITMODULES, NOT_CHECKED_OUT, Checkout
 from znoded.cli.znodes.writing import VALUE_BYTES_MOST
-from znoded.tree.paths import check_path
+from znoded.tree.paths import check_name
 
-GIT = ".git"
-#: Links can make a small directory stand for a huge tree.
 MAX_ZNODES = 1_000_000
 MAX_BYTES = 1 << 30
+MAX_READS = 10
+#: In a Kubernetes volume, this links to a dated directory with the files. An update replaces the link.
+MOUNT_LINK = "..data"
+_MOUNT_VERSION = re.compile(r"\.\.\d{4,}_\d[\d_.]*")
 
 
-def read_directory(directory: str) -> dict[str, Entry | None]:
-    """Return an entry for each file and None for each directory, by its path below the top. Raises Refusal."""
-    top, total_bytes = Path(os.path.realpath(directory)), 0
-    found: dict[str, Entry | None] = {}
-    waiting: list[tuple[str, Path, tuple[Path, ...]]] = [("", top, ())]
-    while waiting:
-        path, file, ancestors = waiting.pop()
-        shown = directory.rstrip("/") + path
-        if path and not check_path(path.encode(errors="surrogatepass")):
-            raise Refusal(f"{shown}: the name of a znode must be UTF-8 without control characters and emoji")
+def read_directory(
+    directory: str, root: str, exclusions: Exclusions, *, tracked_only: bool, assume_complete: bool
+) -> Source:
+    """Read the files as the subtree at `root`, and again if a mount was updated meanwhile. Raises Refusal."""
+    for _ in range(MAX_READS):
+        reader = _Reader(directory, root, exclusions, tracked_only, assume_complete)
         try:
-            file = Path(os.path.realpath(file, strict=True))
-            if not file.is_relative_to(top) or GIT in file.relative_to(top).parts:
-                raise Refusal(f"{shown} is a link out of the directory, or into {GIT}", "replace it with a copy")
-            if file in ancestors:
-                raise Refusal(f"{shown} is a link to a directory that contains it")
-            if file.is_dir():
-                found[path] = None
-                waiting += [
-                    (f"{path}/{each.name}", each, (*ancestors, file)) for each in file.iterdir() if each.name != GIT
-                ]
-            elif not file.is_file():
-                raise Refusal(f"{shown} is neither a file nor a directory")
-            elif file.stat().st_size > VALUE_BYTES_MOST:
-                raise Refusal(f"{shown} is too large for a znode")
-            else:
-                found[path] = Entry(path, value := file.read_bytes())
-                total_bytes += len(value)
-        except OSError as error:
-            raise Refusal(f"cannot read {shown}: {error.strerror}") from error
-        if len(found) > MAX_ZNODES or total_bytes > MAX_BYTES:
-            raise Refusal(f"{directory} has more than {MAX_ZNODES} files or {MAX_BYTES} bytes", "apply its parts")
-    return found
+            source = reader.read()
+            if reader.is_current():
+                return source
+        except Refusal:
+            if reader.is_current():
+                raise
+    raise Refusal(f"{directory} was updated during each of {MAX_READS} reads", "repeat the command")
+
+
+class _Visit(NamedTuple):
+    """A file to read. `path` is below the top, and `ancestors` are the real directories on the way to it."""
+
+    path: str
+    file: str
+    ancestors: tuple[str, ...]
+
+
+class _Reader:
+    """One pass over a directory. Each file is read once, however many links lead to it."""
+
+    def __init__(
+        self, directory: str, root: str, exclusions: Exclusions, tracked_only: bool, assume_complete: bool
+    ) -> None:
+        self._directory = directory
+        self._prefix = root.rstrip("/")
+        self._exclusions = exclusions
+        self._tracked_only = tracked_only
+        self._assume_complete = assume_complete
+        self._top = os.path.realpath(directory)
+        self._checkout = Checkout(self._top, tracked_only=tracked_only)
+        self._expansion = Expansion(f"the links in {directory} repeat", "apply its parts, or use --exclude")
+        self._waiting = deque([_Visit("", self._top, ())])
+        self._total_bytes = 0
+        #: The targets of the links that an update replaces.
+        self._versions = {directory: self._top}
+        self._links: set[str] = set()
+        self._resolved: dict[str, tuple[str, os.stat_result]] = {}
+        self._listings: dict[str, dict[str, str]] = {}
+        self._values: dict[str, bytes] = {}
+        self._entries: dict[str, Entry | None] = {}
+        self._gaps: dict[str, str] = {}
+        self._ignored: list[str] = []
+        self._names_by_inode: defaultdict[tuple[int, int], set[str]] = defaultdict(set)
+
+    def read(self) -> Source:
+        while self._waiting:
+            visit = self._waiting.pop()
+            path, shown = self._prefix + visit.path or "/", self._directory.rstrip("/") + visit.path
+            try:
+                if not self._exclusions.covers(path):
+                    self._add(visit, path, shown)
+            except OSError as error:
+                if os.path.lexists(visit.file) or not self._checkout.is_listed(visit.file):
+                    raise Refusal(f"cannot read {shown}: {error.strerror}") from error
+                self._gaps[path] = NOT_CHECKED_OUT
+            if len(self._entries) > MAX_ZNODES or self._total_bytes > MAX_BYTES:
+                limits = f"{MAX_ZNODES} files or {MAX_BYTES} bytes"
+                raise Refusal(f"{self._directory} has more than {limits}", "apply its parts")
+        entries = {path: self._entries[path] for path in sorted(self._entries, key=tree_order)}
+        aliases = list(self._names_by_inode.values())
+        return Source(entries, dict(sorted(self._gaps.items())), self._ignored, aliases, self._checkout.warnings)
+
+    def is_current(self) -> bool:
+        """Return whether every mount still has the version that was read."""
+        return all(os.path.realpath(link) == target for link, target in self._versions.items())
+
+    def _add(self, visit: _Visit, path: str, shown: str) -> None:
+        if visit.file not in self._resolved:
+            self._resolved[visit.file] = self._resolve(visit.file, shown)
+        real, status = self._resolved[visit.file]
+        if real in visit.ancestors:
+            raise Refusal(f"{shown} is a link to a directory that contains it")
+        if real in self._checkout.ignored or visit.file in self._checkout.ignored:
+            self._ignored.append(path)
+        if self._tracked_only and visit.path and not self._checkout.is_listed(real):
+            self._gaps[path] = "a link to what git does not track"
+        elif stat.S_ISDIR(status.st_mode):
+            self._add_directory(visit, path, real)
+        elif not stat.S_ISREG(status.st_mode):
+            raise Refusal(f"{shown} is neither a file nor a directory")
+        elif status.st_size > VALUE_BYTES_MOST:
+            raise Refusal(f"{shown} is too large for a znode")
+        else:
+            self._add_file(visit, path, real, status)
+
+    def _resolve(self, file: str, shown: str) -> tuple[str, os.stat_result]:
+        """Check a file's name and its target, and return its real path and status."""
+        status = os.stat(file)
+        if file != self._top and not check_name(os.path.basename(file).encode(errors="surrogatepass")):
+            raise Refusal(f"{shown}: the name of a znode must be UTF-8 without control characters and emoji")
+        if os.name == "posix" and not os.path.islink(file):  # Windows also has junctions
+            return file, status
+        real = Path(os.path.realpath(file, strict=True))
+        if not real.is_relative_to(self._top) or GIT in real.relative_to(self._top).parts:
+            raise Refusal(f"{shown} is a link out of the directory, or into {GIT}", "replace it with a copy")
+        return str(real), status
+
+    def _add_file(self, visit: _Visit, path: str, real: str, status: os.stat_result) -> None:
+        if real not in self._values:
+            with open(real, "rb") as file:
+                self._values[real] = file.read()
+        value = self._values[real]
+        self._total_bytes += len(value)
+        if not self._assume_complete and (reason := self._checkout.placeholder(real, value)):
+            self._gaps[path] = reason
+            return
+        self._entries[path] = Entry(visit.path, value)
+        original = self._prefix + real.removeprefix(self._top).replace(os.sep, "/")
+        if original != path or status.st_nlink > 1:
+            self._names_by_inode[status.st_dev, status.st_ino] |= {path, original}
+
+    def _add_directory(self, visit: _Visit, path: str, real: str) -> None:
+        self._entries[path] = None
+        if self._exclusions.covers_children(path):
+            return
+        if not (is_repeated := real in self._listings):
+            self._listings[real] = self._list(real)
+        if real in self._checkout.incomplete:
+            self._gaps[path] = self._checkout.incomplete[real]
+        ancestors = (*visit.ancestors, real)
+        for name, file in self._listings[real].items():
+            require_depth(child := f"{visit.path}/{name}")
+            if is_repeated:
+                self._expansion.add(child)
+            # Links come last: resolving one is slow in a deep directory, which may be refused anyway.
+            (self._waiting.appendleft if file in self._links else self._waiting.append)(_Visit(child, file, ancestors))
+
+    def _list(self, directory: str) -> dict[str, str]:
+        """Return the file for each child's name. It may be one that is not checked out."""
+        names = set() if self._tracked_only else set(os.listdir(directory))
+        if names & {GIT, GITMODULES}:
+            self._checkout.visit(directory)
+        names |= self._checkout.expected[directory]
+        files = {name: os.path.join(directory, name) for name in sorted(names - {GIT})}
+        self._links.update(filter(os.path.islink, files.values()))
+        return self._mounted(directory, files) if MOUNT_LINK in files else files
+
+    def _mounted(self, directory: str, files: dict[str, str]) -> dict[str, str]:
+        """Return the keys of a Kubernetes volume, or of a copy of one. Any other directory keeps its files."""
+        link = files[MOUNT_LINK]
+        version = self._versions[link] = os.path.realpath(link)
+        parent, current = os.path.split(version)
+        is_linked = version != link and parent == directory and current.startswith("..") and not os.path.isfile(link)
+        internal = {name for name in files if _MOUNT_VERSION.fullmatch(name) or (is_linked and name == current)}
+        if not (is_linked or internal):
+            return files
+        files = {name: files[name] for name in files if name not in (*internal, MOUNT_LINK, f"{MOUNT_LINK}_tmp")}
+        if not is_linked:
+            return files
+        # The links of the keys lag behind an update, so the dated directory says which keys there are.
+        return {name: os.path.join(version, name) for name in os.listdir(version) if name != GIT} | {
+            name: file
+            for name, file in files.items()
+            if not (file in self._links and os.readlink(file) == os.path.join(MOUNT_LINK, name))
+        }

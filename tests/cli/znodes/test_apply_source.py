@@ -1,0 +1,334 @@
+"""What `apply` takes from incomplete dumps, git checkouts and mounts, and what `--exclude` keeps."""
+
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.cli.znodes.subtree_commands import meanwhile, state, write_files
+from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
+from tests.support.server_process import ServerProcess
+from znoded.cli.subtree.change import BLANK_STAT
+from znoded.cli.subtree.dump_format import parse_dump
+from znoded.cli.subtree.dump_writer import temporary_dump
+from znoded.cli.subtree.limits import MAX_DEPTH
+from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.tree_reader import Znode
+from znoded.cli.znodes import source_directory
+from znoded.cli.znodes.exclusions import Exclusions
+
+POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:" + b"a" * 64 + b"\nsize 5\n"
+either_way = pytest.mark.parametrize("tracked", [False, True])
+
+
+@pytest.fixture(scope="module")
+def hosts(tmp_path_factory):
+    with ServerProcess(tmp_path_factory.mktemp("source"), "client.drain_ms = 0") as process:
+        yield process.address
+
+
+@pytest.fixture(autouse=True)
+def environment(tmp_path_factory, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path_factory.mktemp("undo")))
+    for name in [name for name in os.environ if name.startswith("GIT_")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("GIT_CONFIG_GLOBAL", os.devnull)
+    monkeypatch.setenv("GIT_CONFIG_NOSYSTEM", "1")
+
+
+def git(directory, *arguments, check=True):
+    if not shutil.which("git"):
+        pytest.skip("needs git")
+    settings = "-c", "user.name=Ann", "-c", "user.email=ann@example.org", "-c", "protocol.file.allow=always"
+    subprocess.run(["git", "-C", directory, *settings, *arguments], check=check, capture_output=True)
+
+
+def commit(directory, files):
+    git(write_files(directory, files), "init")
+    git(directory, "add", ".")
+    git(directory, "commit", "-m", "files")
+    return directory
+
+
+def read(directory, tracked=False):
+    return source_directory.read_directory(
+        str(directory), "/", Exclusions("/", ()), tracked_only=tracked, assume_complete=False
+    )
+
+
+def values(source):
+    return {path: entry.value for path, entry in source.entries.items() if entry}
+
+
+def dump_of(paths):
+    znodes = [{"path": path} for path in paths]
+    return json.dumps({"format": "znoded-dump", "version": 1, "root": "/", "znodes": znodes}).encode()
+
+
+def mount(directory, files):
+    """Write or update a volume as the kubelet does, but stop before the links of removed keys are deleted."""
+    old = list(directory.glob("..2*"))
+    new = write_files(directory / (f"{old[0].name}1" if old else "..2027_01_02_09_00_00.1"), files)
+    (directory / "..data_tmp").symlink_to(new.name)
+    (directory / "..data_tmp").rename(directory / "..data")
+    for name in set(os.listdir(new)) - set(os.listdir(directory)):
+        (directory / name).symlink_to(f"..data/{name}")
+    for each in old:
+        shutil.rmtree(each)
+    return directory
+
+
+@pytest.fixture
+def repository(tmp_path):
+    return commit(tmp_path / "repository", {"top": b"1", "conf/eu/db": b"2", "conf/us/db": b"3"})
+
+
+@pytest.fixture
+def clone(repository, tmp_path):
+    """Has the submodule `conf/shared lib`, which has the submodule `inner`. Neither is initialised."""
+    shared = commit(tmp_path / "shared", {"file": b"4"})
+    git(shared, "submodule", "add", commit(tmp_path / "inner", {"file": b"5"}))
+    git(repository, "submodule", "add", commit(shared, {}), "conf/shared lib")
+    git(tmp_path, "clone", commit(repository, {}), "clone")
+    return tmp_path / "clone"
+
+
+@either_way
+def test_submodules_are_gaps_until_they_are_checked_out(clone, tracked):
+    assert list(read(clone, tracked).gaps) == ["/conf/shared lib"]
+    assert list(read(clone / "conf/shared lib", tracked).gaps) == ["/"]
+    write_files(clone, {"conf/shared lib/stray": b""})
+    assert list(read(clone / "conf", tracked).gaps) == ["/shared lib"]
+    shutil.rmtree(clone / "conf/shared lib")
+    assert list(read(clone / "conf", tracked).gaps) == ["/shared lib"]
+    git(clone, "submodule", "update", "--init")
+    assert list(read(clone / "conf", tracked).gaps) == ["/shared lib/inner"]
+    git(clone, "submodule", "update", "--init", "--recursive")
+    source = read(clone / "conf", tracked)
+    assert (source.gaps, values(source)["/shared lib/inner/file"]) == ({}, b"5")
+
+
+def test_an_export_lacks_its_empty_submodules(clone):
+    shutil.rmtree(clone / ".git")
+    assert list(read(clone / "conf").gaps) == ["/shared lib"]
+    assert "/clone/conf/shared lib" in read(clone.parent).gaps
+    assert not read(write_files(clone, {"conf/shared lib/file": b""})).gaps
+    with pytest.raises(Refusal, match="not in a git repository"):
+        read(clone, tracked=True)
+
+
+@either_way
+@pytest.mark.parametrize("mode", [["--cone"], ["--no-cone"], ["--cone", "--sparse-index"]])
+def test_a_sparse_worktree_has_gaps(repository, tmp_path, mode, tracked):
+    git(repository, "worktree", "add", worktree := tmp_path / "worktree")
+    git(worktree, "sparse-checkout", "set", *mode, "conf/eu")
+    source = read(worktree / "conf", tracked)
+    assert (list(source.gaps), list(source.entries)) == (["/us"], ["/", "/eu", "/eu/db"])
+    assert not read(worktree / "conf/eu", tracked).gaps
+
+
+def test_a_deleted_file_is_a_gap_only_if_git_still_expects_it(repository):
+    git(repository, "update-index", "--skip-worktree", "conf/eu/db", "conf/us/db")
+    for name in "top", "conf/eu/db":
+        (repository / name).unlink()
+    assert list(read(repository).gaps) == ["/conf/eu/db"]
+    assert list(read(repository, tracked=True).gaps) == ["/conf/eu/db", "/top"]
+
+
+@pytest.mark.parametrize(("variable", "value"), [("PATH", ""), ("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1")])
+def test_gaps_are_found_when_git_is_missing_or_refuses(clone, tmp_path, monkeypatch, variable, value):
+    git(clone, "worktree", "add", worktree := tmp_path / "worktree")
+    git(worktree, "sparse-checkout", "set", "conf/eu")
+    git(clone, "sparse-checkout", "set", "conf/eu")
+    git(clone, "sparse-checkout", "disable")
+    monkeypatch.setenv(variable, value)
+    assert list(read(clone).gaps) == ["/conf/shared lib"]
+    assert "/" in read(worktree / "conf").gaps
+    with pytest.raises(Refusal, match="git cannot list"):
+        read(clone, tracked=True)
+
+
+def test_the_variables_of_a_hook_count_only_for_their_work_tree(repository, tmp_path, monkeypatch):
+    deployed = commit(tmp_path / "deployed", {"own": b"6"})
+    monkeypatch.chdir((deployed / ".git").rename(tmp_path / "bare"))
+    for name, value in {"GIT_DIR": ".", "GIT_INDEX_FILE": "index", "GIT_WORK_TREE": "../deployed"}.items():
+        monkeypatch.setenv(name, value)
+    assert values(read(repository / "conf/eu", tracked=True)) == {"/db": b"2"}
+    assert values(read(deployed, tracked=True)) == {"/own": b"6"}
+
+
+def test_no_program_of_the_repository_is_run(repository):
+    git(repository, "config", "core.fsmonitor", "touch ran")
+    read(repository)
+    assert not (repository / "ran").exists()
+
+
+@either_way
+def test_a_merge_conflict_is_a_gap_until_the_file_is_edited(repository, tracked):
+    git(repository, "checkout", "-b", "other")
+    git(commit(repository, {"top": b"theirs"}), "checkout", "-")
+    git(commit(repository, {"top": b"ours", "example": b"<<<<<<< HEAD\n"}), "merge", "other", check=False)
+    source = read(repository, tracked)
+    assert (list(source.gaps), "/top" in source.entries) == (["/top"], False)
+    assert values(read(write_files(repository, {"top": b"both"}), tracked))["/top"] == b"both"
+
+
+def test_mounts_and_their_copies_give_only_their_keys(tmp_path):
+    top = write_files(tmp_path / "top", {"..data/x": b"1", "..data_tmp": b"2", "plain/..2027_01": b"3"})
+    ordinary = values(read(top))
+    mount(mount(top / "secret", {"tls/key": b"k"}) / "inner", {"host": b"h"})
+    write_files(top, {"secret/..2028_01_02_09_00_00.7/tls/key": b"next", "secret/..notes": b"n"})
+    (top / "secret/..data_tmp").symlink_to("..2028_01_02_09_00_00.7")
+    expected = ordinary | {"/secret/tls/key": b"k", "/secret/inner/host": b"h", "/secret/..notes": b"n"}
+    assert len(ordinary) == 3
+    assert values(read(top)) == values(read(shutil.copytree(top, tmp_path / "copy"))) == expected
+
+
+@pytest.mark.parametrize("part", ["", "db"])
+def test_a_mount_that_is_updated_meanwhile_is_read_again(tmp_path, part):
+    mount(tmp_path, {"db/user": b"old", "db/password": b"old", "removed": b"old"})
+    updates = [{"db/user": b"new", "db/password": b"new", "db/added": b"new"}, None]
+
+    def update():
+        if updates and (files := updates.pop()):
+            mount(tmp_path, files)
+
+    with meanwhile(source_directory._Reader, "_add_file", update):
+        assert list(values(read(tmp_path / part)).values()) == [b"new"] * 3
+    always = meanwhile(source_directory._Reader, "_add_file", lambda: mount(tmp_path, {"db/user": b""}))
+    with always, pytest.raises(Refusal, match="updated during each"):
+        read(tmp_path / part)
+
+
+@pytest.mark.parametrize(
+    ("glob", "excluded", "included"),
+    [
+        ("locks", "locks a/locks/b", "locks2 a/blocks"),
+        ("locks/", "locks a/locks/b", "locks2"),
+        ("locks/*", "locks/a locks/a/b", "locks a/locks/b"),
+        ("locks/**", "locks/a/b", "locks"),
+        ("/shop/locks", "locks/a", "a/locks"),
+        ("/locks", "locks", "a/locks"),
+        ("./locks", "locks", "a/locks"),
+        ("shop", "a/shop", "a"),
+        ("*.bak", ".bak a/b.bak", "abak a.bak2"),
+        ("**/x", "x a/b/x", "ax"),
+        ("a/**/x", "a/x a/b/c/x", "b/a/x"),
+        ("*/x", "a/x", "x a/b/x"),
+        ("a?[!0-9]", "abc", "ab1 a/c"),
+        ("a[(", "a[(", "a"),
+        (r"a\*", "a*", "ab"),
+        ("", "", "a"),
+    ],
+)
+def test_patterns(glob, excluded, included):
+    exclusions = Exclusions("/shop", [glob])
+    assert [name for name in f"{excluded} {included}".split() if exclusions.covers(f"/shop/{name}")] == excluded.split()
+
+
+def test_branching_links_are_refused_and_a_few_are_followed(tmp_path):
+    write_files(tmp_path, {"0/file": b""})
+    for level in range(1, 16):
+        (tmp_path / str(level)).mkdir()
+        for name in "ab":
+            (tmp_path / f"{level}/{name}").symlink_to(f"../{level - 1}")
+        if level == 5:
+            assert len(values(read(tmp_path))) == 63
+    with pytest.raises(Refusal, match="repeat more than the limit"):
+        read(tmp_path)
+
+
+def test_nested_directories_have_a_limit(tmp_path, monkeypatch):
+    monkeypatch.setattr("znoded.cli.subtree.limits.MAX_DEPTH", 20)
+    assert len(read(write_files(tmp_path, {"d/" * 19 + "f": b""})).entries) == 21
+    with pytest.raises(Refusal, match="21 levels deep"):
+        read(write_files(tmp_path, {"d/" * 20 + "f": b""}))
+
+
+def test_only_the_implied_parents_of_a_dump_are_limited():
+    assert len(parse_dump(dump_of(["/d" * MAX_DEPTH])).implied) == MAX_DEPTH
+    assert len(parse_dump(dump_of("/d" * depth or "/" for depth in range(1500))).entries) == 1500
+    for paths in ["/d" * (MAX_DEPTH + 1)], [f"/{number}" + "/d" * 900 for number in range(50)]:
+        with pytest.raises(Refusal, match="the limit"):
+            parse_dump(dump_of(paths))
+
+
+class TestCommand(Chrooted):
+    def test_what_a_dump_left_out_is_not_pruned(self, znoded, client):
+        client.create("/a/open", makepath=True)
+        client.create("/a/secret", b"s", ONLY_ANN)
+        client.create("/a/secret/child")
+        was, dump = state(client, "/a"), znoded("dump", "/a", "--skip-denied").raw
+        for login in ANN, ():
+            client.create("/a/stale")
+            done = znoded("apply", "/a", "-", "--prune", *login, stdin=dump)
+            assert (state(client, "/a"), "/a/secret (left out" in done.err) == (was, True)
+        done = znoded("load", "/b", stdin=dump)
+        assert (client.get_children("/b"), "/b/secret" in done.err) == (["open"], True)
+        znoded.ok("apply", "/a", "-", "--prune", "--delete", "/a/secret/child", *ANN, stdin=dump)
+        assert client.get_children("/a/secret") == []
+        znoded.ok("apply", "/a", "-", "--prune", "--assume-complete", *ANN, stdin=dump)
+        assert client.get_children("/a") == ["open"]
+
+    def test_a_temporary_dump_prunes_nothing(self, znoded, client):
+        client.create("/a/other/child", makepath=True)
+        dump = Path(temporary_dump("undo", "/a", [(Znode("/a/saved", BLANK_STAT, b"1"), False)]))
+        assert znoded.json("apply", "/a", dump, "--prune")["leave"] == [{"path": "/a", "reason": "a partial dump"}]
+        assert set(state(client, "/a")) == {"", "/other", "/other/child", "/saved"}
+
+    def test_an_incomplete_checkout_prunes_only_elsewhere(self, znoded, client, repository, clone):
+        znoded.ok("apply", "/a", repository)
+        was = state(client, "/a")
+        client.create("/a/conf/stale")
+        znoded.ok("apply", "/a", write_files(clone, {"top": POINTER}), "--prune")
+        assert state(client, "/a") == was
+        znoded.ok("apply", "/a", clone, "--assume-complete")
+        assert client.get("/a/top")[0] == POINTER
+
+    def test_excluded_paths_are_neither_read_nor_written_nor_deleted(self, znoded, client, tmp_path):
+        for path in "/a/old/locks/job", "/a/old/stale", "/a/overlay", "/a/idle":
+            client.create(path, b"1", makepath=True)
+        client.create("/a/hidden.bak", acl=ONLY_ANN)
+        write_files(tmp_path, {"overlay": b"2", "new": b"2", "bad\n.bak": b""})
+        (tmp_path / "link.bak").symlink_to("../nowhere")
+        options = [f"--exclude={glob}" for glob in ("locks", "overlay", "*.bak", "idle/*")]
+        was = {path: each for path, each in state(client, "/a").items() if path != "/old/stale"}
+        assert znoded.json("apply", "/a", tmp_path, "-n", *options)["extra"] == ["/a/old/stale"]
+        done = znoded.json("apply", "/a", tmp_path, "--delete", "/a/old", *options)
+        assert [each["path"] for each in done["leave"]] == ["/a/old/locks"]
+        znoded.ok("apply", "/a", tmp_path, "--prune", *options)
+        znoded.ok("apply", "/a", "-", "--prune", *options, stdin=dump_of(["/new", "/overlay", "/locks/x"]))
+        client.delete("/a/new")
+        assert state(client, "/a") == was
+
+    def test_ignored_files_are_named_or_left_out(self, znoded, client, tmp_path):
+        (tmp_path / "link").symlink_to(".env")
+        commit(tmp_path, {".gitignore": b".env\nbuild/\n", ".env": b"secret", "build/made": b"", "host": b"1"})
+        write_files(tmp_path, {"untracked": b"", "host": b"2"})
+        assert "secret" not in repr(znoded("apply", "/a", tmp_path, "--tracked"))
+        assert (sorted(client.get_children("/a")), client.get("/a/host")[0]) == ([".gitignore", "host"], b"2")
+        assert ": /a/.env, /a/link, /a/build/made\n" in znoded("apply", "/a", tmp_path, "--json").err
+        assert client.get("/a/.env")[0] == b"secret"
+        assert ": /b/made\n" in znoded("apply", "/b", tmp_path / "build").err
+        assert "tracks no file" in znoded("apply", "/b", tmp_path / "build", "--tracked").err
+        assert "not a directory" in znoded.fails("apply", "/a", "-", "--tracked")
+
+    def test_old_copies_of_a_mount_are_named_and_pruned(self, znoded, client, tmp_path):
+        client.create("/a/..data/password", makepath=True)
+        client.create("/a/password", acl=ONLY_ANN)
+        command = "apply", "/a", mount(tmp_path, {"password": b"new"}), *ANN
+        assert "old copies" in znoded(*command).err
+        assert "warning" not in znoded(*command, "--prune").err
+        assert (client.get_children("/a"), client.get("/a/password")[0]) == (["password"], b"new")
+
+    @pytest.mark.parametrize("link", [os.symlink, os.link])
+    def test_a_link_that_exposes_a_value_is_named(self, znoded, client, tmp_path, link):
+        link(write_files(tmp_path, {"password": b"s"}) / "password", tmp_path / "alias")
+        assert "warning" not in znoded("apply", "/a", tmp_path).err
+        client.set_acls("/a/password", ONLY_ANN)
+        for options in ANN, ["--skip-denied"]:
+            assert "/a/alias (the same file as /a/password)\n" in znoded("apply", "/a", tmp_path, *options).err

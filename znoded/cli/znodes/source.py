@@ -1,0 +1,76 @@
+"""The source of `znoded apply`, and the rules for what it may write and prune. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from znoded.cli.subtree.access_rights import has_no_other_readers
+from znoded.cli.subtree.dump_format import Entry
+from znoded.cli.subtree.plan import State, without_subtrees
+from znoded.cli.subtree.tree_reader import parent_path
+from znoded.cli.znodes.exclusions import Exclusions
+
+#: By path, parents first. None is a znode that must exist, with any value.
+Entries = dict[str, Entry | None]
+
+
+class Source(NamedTuple):
+    """What a directory or a dump says about a subtree. All paths are those of the target's znodes."""
+
+    entries: Entries
+    #: The subtrees that the source does not know completely, each with the reason.
+    gaps: Mapping[str, str]
+    #: The files that git ignores.
+    ignored: Sequence[str] = ()
+    #: For each file that has links, all of its names.
+    aliases: Sequence[Collection[str]] = ()
+    warnings: Sequence[str] = ()
+
+
+class Scope(NamedTuple):
+    """The part of a subtree that one `apply` works on."""
+
+    #: The source's entries, and the parents of what must not be pruned.
+    given: Entries
+    #: The existing znodes that may be written. Those that `given` lacks are deleted.
+    now: State
+    #: The znodes that stay in spite of --prune or --delete, each with the reason.
+    left: dict[str, str]
+    #: The znodes that --prune would also delete.
+    extra: list[str]
+
+
+def scope_of(source: Source, before: State, exclusions: Exclusions, deleted: Collection[str], *, prune: bool) -> Scope:
+    """Decide which znodes may change. An exclusion wins over `deleted`, which wins over the source and its gaps."""
+    given, staying = without_subtrees(source.entries, deleted), without_subtrees(before, deleted)
+    known = without_subtrees(before, source.gaps)
+    excluded = {path for path in before if path not in given and exclusions.covers_children(path)}
+    unknown = {path for path in staying if path not in given and path not in known}
+    kept = excluded | unknown
+    for path in list(kept):
+        while (path := parent_path(path)) in before and path not in kept:
+            kept.add(path)
+    parents = kept.intersection(map(parent_path, before))
+    given |= {path: None for path in before if path in parents and path not in given}
+    candidates = {path: znode for path, znode in before.items() if path in given or path not in kept}
+    now = {path: znode for path, znode in candidates.items() if prune or path in given or path not in staying}
+    left = {path: reason for path, reason in source.gaps.items() if prune and path in staying}
+    for path in sorted(excluded - staying.keys()):
+        if path in deleted or parent_path(path) not in excluded:
+            left[path] = "--exclude keeps it"
+    extra = [
+        path for path, each in candidates.items() if path not in now and each.stat and not each.stat.ephemeral_owner
+    ]
+    return Scope(given, now, left, extra)
+
+
+def exposing_links(source: Source, before: State, wanted: State) -> Iterator[tuple[str, str]]:
+    """Yield pairs of names of one file, where the first znode has readers that the second does not have."""
+    for names in source.aliases:
+        znodes = [znode for path in sorted(names) if (znode := wanted.get(path) or before.get(path))]
+        by_acl = {tuple(znode.acl): znode.path for znode in znodes}
+        for znode in znodes:
+            stricter = (path for acl, path in by_acl.items() if not has_no_other_readers(znode.acl, acl))
+            if znode.path in wanted and (protected := next(stricter, None)):
+                yield znode.path, protected
