@@ -15,6 +15,7 @@ from click.shell_completion import CompletionItem
 
 from znoded import __version__
 from znoded.cli.completion import register_shells
+from znoded.cli.signals import no_lost_interrupts
 from znoded.cli.suggestions import with_suggestion
 from znoded.platforms import IS_POSIX, UnsupportedPlatform, require_posix
 from znoded.process.journal import with_priority
@@ -151,7 +152,8 @@ def main(arguments: list[str] | None = None) -> int:
         signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C must stop the calling script, even during the imports
     register_shells()
     try:
-        status = _znoded.main(arguments, prog_name="znoded", standalone_mode=False)
+        with no_lost_interrupts():
+            status = _znoded.main(arguments, prog_name="znoded", standalone_mode=False)
         sys.stdout.flush()
     except click.UsageError as error:
         with_suggestion(error).show()
@@ -162,7 +164,7 @@ def main(arguments: list[str] | None = None) -> int:
     except UnsupportedPlatform as error:
         print(error, file=sys.stderr)
         return 1
-    except click.Abort:
+    except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
     except MemoryError:
         print("out of memory: the data is larger than this process may hold", file=sys.stderr)

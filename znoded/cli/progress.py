@@ -39,5 +39,6 @@ def count_progress(description: str, total: int | None, is_shown: bool = True) -
         return
     columns = TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn()
     with Progress(*columns, console=console, transient=True, redirect_stdout=False) as progress:
+        console.show_cursor()  # a command that is killed could not bring it back
         task = progress.add_task(description, total=total)
         yield lambda count: progress.advance(task, count)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import socket
 import ssl
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -13,13 +14,14 @@ from functools import partial
 from typing import Any
 from weakref import WeakSet
 
-from kazoo.exceptions import KazooException, SASLException, SessionClosedRequireSaslError
+from kazoo.exceptions import ConnectionClosedError, KazooException, SASLException, SessionClosedRequireSaslError
 from kazoo.handlers.threading import AsyncResult, KazooTimeoutError, SequentialThreadingHandler
 
 from znoded.addresses import Address
 from znoded.cli.connection.servers import Dial
 from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.output import printable
+from znoded.cli.signals import SIGNAL_CHECK_S
 
 #: For the first TCP connect to an address, and for the first handshake. It doubles with each timeout.
 FIRST_CONNECT_TIMEOUT_S = 1.0
@@ -116,15 +118,18 @@ class _Result(AsyncResult):  # type: ignore[misc]
         super().set(value)
 
     def set_exception(self, exception: BaseException) -> None:
+        # Kazoo catches everything while it queues a request, and reports a closed connection, which we would retry.
+        if isinstance(exception, ConnectionClosedError) and isinstance(sys.exception(), KeyboardInterrupt):
+            raise KeyboardInterrupt
         self._shared.answered_s = time.monotonic()
         self._shared.needs_login |= isinstance(exception, SessionClosedRequireSaslError)
         super().set_exception(exception)
 
     def get(self, block: bool = True, timeout: float | None = None) -> Any:
-        left_s = timeout
+        start_s, left_s = time.monotonic(), timeout
         while block and timeout and left_s and left_s > 0 and not self.ready():
-            self.wait(left_s)
-            left_s = self._shared.answered_s + timeout - time.monotonic()
+            self.wait(min(left_s, SIGNAL_CHECK_S))
+            left_s = max(start_s, self._shared.answered_s) + timeout - time.monotonic()
         if block and timeout and not self.ready():
             raise KazooTimeoutError
         return super().get(block, timeout)
