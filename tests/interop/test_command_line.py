@@ -8,6 +8,7 @@ import pytest
 
 from tests.cli.lock.lock_command import LockCommand
 from tests.cli.running import Znoded
+from tests.cli.znodes.older_than import OlderThanCases
 from tests.cli.znodes.subtree_commands import SubtreeCommands
 from tests.cli.znodes.tree_commands import TreeCommands
 from tests.cli.znodes.user_programs import UserPrograms
@@ -36,6 +37,12 @@ def zookeeper(parts, tmp_path_factory):
 
 
 class TestOnZooKeeper(TreeCommands):
+    @pytest.fixture
+    def hosts(self, zookeeper):
+        return zookeeper
+
+
+class TestOlderThanOnZooKeeper(OlderThanCases):
     @pytest.fixture
     def hosts(self, zookeeper):
         return zookeeper

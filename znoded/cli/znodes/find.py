@@ -5,29 +5,33 @@ from __future__ import annotations
 import fnmatch
 import posixpath
 import re
-import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import click
 from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError
 
-from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import MAX_REPEATS, wait_for_reconnect
 from znoded.cli.connection.zk_client import CONNECTION_LOST, WINDOW, Connection, failure
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.progress import count_progress
+from znoded.cli.signals import killed_by_signals
+from znoded.cli.subtree.age import Age
 from znoded.cli.subtree.change_size import record_bytes
 from znoded.cli.subtree.deletion_notice import deletion_notice
 from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, about_typed, require_outside_system
 from znoded.cli.subtree.undo_command import present_revision
+from znoded.cli.znodes.older_than import OlderThan
 from znoded.cli.znodes.scan import Scan
 from znoded.jute.records import GetDataReply
 from znoded.jute.stat import Stat
 from znoded.units import DURATION_FORM, counted, duration_ms
 
 Test = Callable[[GetDataReply], object]
+INCLUDE = "--include-unproved"
+#: In a longer value, a pattern such as `.*x` can search for minutes without letting Python handle a signal.
+LONG_VALUE_BYTES = 2048
 
 
 def _regex(text: str) -> re.Pattern[str]:
@@ -51,6 +55,7 @@ def _age_ms(text: str) -> int:
 @click.option("--ephemeral", is_flag=True, help="It belongs to a session.")
 @click.option("--empty", is_flag=True, help="It has neither a value nor children.")
 @click.option("--older-than", "age_ms", metavar="AGE", type=_age_ms, help="It was last written before, such as 7d.")
+@click.option(INCLUDE, is_flag=True, help="With --older-than: also if it lost its last child at an unknown time.")
 @click.option("--delete", is_flag=True, help="Delete the matches without children; ephemerals only with --ephemeral.")
 @json_option
 @session_options
@@ -62,25 +67,36 @@ def find(
     ephemeral: bool,
     empty: bool,
     age_ms: int | None,
+    include_unproved: bool,
     delete: bool,
     as_json: bool,
 ) -> int:
     """Find znodes by name, value, kind or age. It prints the paths in a subtree that pass all given tests."""
     if "/" in name:
         raise click.UsageError("--name is matched against the last part of a path, which has no slash")
+    if include_unproved and age_ms is None:
+        raise click.UsageError(f"{INCLUDE} needs --older-than")
     if delete:
         require_outside_system(connection, path, "delete in")
     with connection.open(writes=delete) as client, about_typed(tree := LiveTree(connection, client), path):
-        tests: list[Test] = [] if age_ms is None else [_age_test(connection, age_ms)]
+        older_than = None if age_ms is None else OlderThan(tree, age_ms)
+        tests: list[Test] = []
         if ephemeral:
             tests.append(lambda data: data.stat.ephemeral_owner)
         if empty:
             tests.append(lambda data: not (data.data or data.stat.num_children))
         if value:
-            tests.append(lambda data: value.search((data.data or b"").decode(errors="surrogateescape")))
-        if delete and path == "/" and name == "*" and not tests:
+            tests.append(lambda data: _has_match(value, data.data or b""))
+        if delete and path == "/" and name == "*" and not (tests or older_than):
             raise click.UsageError("--delete in / needs a test, such as --empty")
-        matches, read_count, denied = _search(tree, path, name, tests, delete)
+        matches, read_count, denied = _search(tree, path, name, tests, older_than, delete)
+        unproved = []
+        if older_than:
+            ages = older_than.ages(path, {each: stat for each, stat in matches.items() if stat})
+            passing = (Age.OLD, Age.UNPROVED) if include_unproved else (Age.OLD,)
+            matches = {each: stat for each, stat in matches.items() if ages[each] in passing}
+            if unproved := [each for each, age in ages.items() if age is Age.UNPROVED]:
+                _warn_of_unproved(unproved, include_unproved)
         deleted, refused = list[str](), list[str]()
         leaves = {
             each: stat
@@ -97,6 +113,7 @@ def find(
             warn(connection.explained(client, failure(each, NoAuthError())).message)
     if as_json:
         outcome = {"deleted": deleted, "refused": refused} if delete else {}
+        outcome |= {"unproved": unproved} if unproved else {}
         print_json({"paths": list(matches), "read": read_count, "denied": denied, **outcome})
     if delete and (kept := len(matches) - len(deleted) - len(refused)):
         warn(f"kept {counted(kept, 'znode')}: with children, changed meanwhile, or ephemeral without --ephemeral")
@@ -105,20 +122,19 @@ def find(
     return int(bool(denied or refused))
 
 
-def _age_test(connection: Connection, age_ms: int) -> Test:
-    """Test the time of the value. Only znoded's history tells when a znode lost its last child, as a busy lock does."""
-    time_ms, revision = time.time() * 1000 - age_ms, float("inf")
-    if connection.is_znoded and (admin := connection.admin_if_found()):
-        with suppress(AdminError):
-            then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")
-            time_ms, revision = then["time_ms"], then["revision"] or then["oldest_revision"]
-    if revision == float("inf"):
-        warn("without znoded's history, --older-than sees only the age of values: a lock in use can pass it")
-    return lambda data: data.stat.mtime < time_ms and (data.stat.num_children or data.stat.pzxid <= revision)
+def _has_match(pattern: re.Pattern[str], value: bytes) -> bool:
+    with killed_by_signals() if len(value) > LONG_VALUE_BYTES else nullcontext():
+        return bool(pattern.search(value.decode(errors="surrogateescape")))
+
+
+def _warn_of_unproved(paths: list[str], are_included: bool) -> None:
+    count = f"{counted(len(paths), 'znode')} of unproved age, such as {paths[0]}"
+    reason = "neither a history nor another znode shows when the last child was deleted, so it may be a lock in use"
+    warn(f"included {count}: {reason}" if are_included else f"left out {count}: {reason}; {INCLUDE} takes them")
 
 
 def _search(
-    tree: LiveTree, root: str, glob: str, tests: list[Test], will_delete: bool
+    tree: LiveTree, root: str, glob: str, tests: list[Test], older_than: OlderThan | None, will_delete: bool
 ) -> tuple[dict[str, Stat | None], int, list[str]]:
     """Return the matches in the order of `znoded tree`, the number of znodes read, and the denied paths."""
     pattern, needs_data = re.compile(fnmatch.translate(glob)), will_delete or bool(tests)
@@ -127,10 +143,13 @@ def _search(
         return bool(pattern.match(path.rpartition("/")[2]))
 
     left_out = SYSTEM if will_delete and not tree.connection.chroot else ""
-    scan, matches, count = Scan(tree, root, lambda path: needs_data and has_name(path), left_out), {}, 0
+    scan = Scan(tree, root, lambda path: bool(older_than) or (needs_data and has_name(path)), left_out)
+    matches, count = {}, 0
     with count_progress("searching", None) as advance:
         for path, data in scan:
-            if has_name(path) if data is None else all(test(data) for test in tests):
+            if older_than and data is not None:
+                older_than.add(path, data.stat)
+            if has_name(path) and (data is None or all(test(data) for test in tests)):
                 matches[path] = None if data is None else data.stat
             count += 1
             advance(1)

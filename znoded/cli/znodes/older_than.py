@@ -1,0 +1,113 @@
+"""Reads the witnesses for `find --older-than`: the history, the moves of tenants, and Stats outside the subtree."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from itertools import islice
+
+import click
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection.zk_client import ERRORS, NOTICES_ROOT, Connection
+from znoded.cli.subtree.age import Age, Bounds, Witnesses
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, child_path, parent_path, server_path
+from znoded.cli.subtree.undo_command import present_revision
+from znoded.jute.stat import Stat
+
+#: Limits of the search outside the subtree: the Stats in all, those of one parent's children, and the widest listing.
+MAX_STATS = 10_000
+MAX_SIBLINGS = 2_000
+MAX_LISTED = 100_000
+
+
+class OlderThan:
+    """Dates the znodes of one search. Call `add` for every znode of the subtree, and then `ages`."""
+
+    def __init__(self, tree: LiveTree, age_ms: int) -> None:
+        self._tree = tree
+        limit_ms, history = _ask_history(tree.connection, age_ms)
+        present_revision(tree.connection, tree.client)  # a follower may be behind
+        with _without_chroot(tree):
+            self._witnesses = Witnesses(limit_ms, history, _read_moves(tree))
+
+    def add(self, path: str, stat: Stat) -> None:
+        """Take a znode of the subtree as a witness."""
+        self._witnesses.add(server_path(self._tree.connection, path), stat)
+
+    def ages(self, root: str, stats: Mapping[str, Stat]) -> dict[str, Age]:
+        """Date these znodes. While one is unproved, look for witnesses outside `root`, for at most the timeout."""
+        connection = self._tree.connection
+
+        def age(path: str) -> Age:
+            return self._witnesses.age(server_path(connection, path), stats[path])
+
+        unproved = [path for path in stats if age(path) is Age.UNPROVED]
+        deadline_s = time.monotonic() + connection.timeout_s
+        outside = islice(_around(self._tree, server_path(connection, root)), MAX_STATS)
+        with _without_chroot(self._tree), suppress(click.ClickException, *ERRORS):  # the rest stays unproved
+            while unproved and time.monotonic() < deadline_s and (znode := next(outside, None)):
+                if znode.stat:
+                    self._witnesses.add(znode.path, znode.stat)
+                while unproved and age(unproved[-1]) is not Age.UNPROVED:
+                    unproved.pop()
+        return {path: age(path) for path in stats}
+
+
+def _ask_history(connection: Connection, age_ms: int) -> tuple[float, Bounds]:
+    """Return the time that lies `age_ms` back, by the server's clock if it tells that, and what the history proves."""
+    if connection.is_znoded and (admin := connection.admin_if_found()):
+        with suppress(AdminError):
+            then = admin.json("GET", f"/znode/revision?age_ms={age_ms}")
+            if then["revision"] is None:
+                return then["time_ms"], Bounds(recent=then["oldest_revision"] + 1)
+            return then["time_ms"], Bounds(then["revision"], then["revision"] + 1)
+        with suppress(AdminError):  # a restore has lost that time
+            return admin.json("GET", "/znode/revision?age_ms=0")["time_ms"] - age_ms, Bounds()
+    return time.time() * 1000 - age_ms, Bounds()
+
+
+def _read_moves(tree: LiveTree) -> Callable[[str], float]:
+    """Return the zxid of each tenant's last move, as a function of its name. Infinity stands for an unknown one."""
+    try:
+        names = tree.children(NOTICES_ROOT)
+    except NoNodeError:
+        names = []
+    except NoAuthError:
+        return lambda _name: math.inf
+    notices = tree.read(child_path(NOTICES_ROOT, name) for name in names)
+    zxids = {each.name: each.stat.mzxid if each.stat else math.inf for each in notices}
+    return lambda name: zxids.get(name, 0)
+
+
+def _around(tree: LiveTree, root: str) -> Iterator[Znode]:
+    """Yield the znodes outside a subtree, breadth first from its ancestors. Of many siblings it takes a sample."""
+    ancestors, path = [], root
+    while path := parent_path(path):
+        ancestors.append(path)
+    known, waiting = {root, *ancestors}, deque([tree.read(ancestors)])
+
+    def children(parent: str) -> Iterator[Znode]:
+        with suppress(NoNodeError, NoAuthError):
+            names = tree.children(parent)
+            sample = (child_path(parent, name) for name in names[:: 1 + len(names) // MAX_SIBLINGS])
+            yield from tree.read(each for each in sample if each not in known)
+
+    while waiting:
+        for znode in waiting.popleft():
+            yield znode
+            if znode.stat and 0 < znode.stat.num_children <= MAX_LISTED:
+                waiting.append(children(znode.path))
+
+
+@contextmanager
+def _without_chroot(tree: LiveTree) -> Iterator[None]:
+    chroot, tree.client.chroot = tree.client.chroot, ""
+    try:
+        yield
+    finally:
+        tree.client.chroot = chroot
