@@ -8,6 +8,7 @@ import pytest
 
 from tests.cli.lock.lock_command import LockCommand
 from tests.cli.running import Znoded
+from tests.cli.znodes.deep_paths import DeepPaths
 from tests.cli.znodes.older_than import OlderThanCases
 from tests.cli.znodes.subtree_commands import SubtreeCommands
 from tests.cli.znodes.tree_commands import TreeCommands
@@ -43,6 +44,12 @@ class TestOnZooKeeper(TreeCommands):
 
 
 class TestOlderThanOnZooKeeper(OlderThanCases):
+    @pytest.fixture
+    def hosts(self, zookeeper):
+        return zookeeper
+
+
+class TestDeepPathsOnZooKeeper(DeepPaths):
     @pytest.fixture
     def hosts(self, zookeeper):
         return zookeeper

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from tests.mutants import (
     access,
+    age_and_depth,
     catch_up,
     cli,
     client,
@@ -176,6 +177,7 @@ TARGETS += [
     Target("znoded/access", access.MUTANTS, access.TESTS),
     Target("znoded/net/tls", access.REMOVED_CAS, ["tests/net/tls/test_removed_cas.py"]),
     Target("znoded/cli", cli.MUTANTS, cli.TESTS),
+    Target("znoded/cli", age_and_depth.MUTANTS, age_and_depth.TESTS),
     Target("znoded", rollout.MUTANTS, rollout.TESTS),
     Target("znoded/migrate", migrate.MUTANTS, migrate.TESTS),
 ]

@@ -11,6 +11,7 @@ import click
 from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.seconds import Seconds
+from znoded.cli.subtree.limits import require_target
 from znoded.platforms import has_linux_processes, needs_linux
 
 
@@ -56,5 +57,6 @@ def lock(
 
     if path == "/":
         raise click.UsageError("PATH cannot be /: a lock needs a znode of its own, such as /locks/backup")
+    require_target(connection.chroot + path)
     owner = os.fsencode(owner or f"{socket.gethostname()}:{os.getpid()}").decode(errors="replace")
     return lock_holder.LockHolder(connection, path, owner, shared, wait_s, grace_s).run(command)

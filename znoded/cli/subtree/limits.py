@@ -5,6 +5,7 @@ Every level of a path is a znode with a path of its own, so the work grows with 
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection
 
 from znoded.cli.subtree.plan import Refusal
@@ -12,13 +13,35 @@ from znoded.cli.subtree.plan import Refusal
 MAX_DEPTH = 1_000
 MAX_IMPLIED_ZNODES = 100_000
 MAX_IMPLIED_CHARACTERS = 16_000_000
+#: A target within these takes a source of any depth and size, so that every tree that exists can be copied or restored.
+SHALLOW_DEPTH = 32
+SHORT_CHARACTERS = 2_048
 SHOWN_CHARACTERS = 60
+NO_LIMIT_VARIABLE = "ZNODED_NO_PATH_LIMIT"
+
+
+def require_target(root: str, below: Collection[str] = ()) -> None:
+    """Raise Refusal if `root`, with its chroot, is too deep or long to create with these relative paths below it."""
+    if (depth := root.count("/")) > SHALLOW_DEPTH:
+        require_depth(root + max(below, key=lambda path: path.count("/"), default=""))
+    require_length(root, depth + len(below))
 
 
 def require_depth(path: str) -> None:
     """Raise Refusal if a path has more than MAX_DEPTH levels."""
     if (depth := path.count("/")) > MAX_DEPTH:
-        raise Refusal(f"{path[:SHOWN_CHARACTERS]}... is {depth} levels deep, and the limit is {MAX_DEPTH}")
+        _refuse(path, f"is {depth} levels deep, and the limit is {MAX_DEPTH}")
+
+
+def require_length(root: str, count: int) -> None:
+    """Raise Refusal if `root` is too long to be repeated in the paths of `count` znodes."""
+    if len(root) > (limit := max(SHORT_CHARACTERS, MAX_IMPLIED_CHARACTERS // max(count, 1))):
+        _refuse(root, f"has {len(root)} characters, and the limit for {count} znodes is {limit}")
+
+
+def _refuse(path: str, reason: str) -> None:
+    if os.environ.get(NO_LIMIT_VARIABLE) != "1":
+        raise Refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", f"{NO_LIMIT_VARIABLE}=1 lifts this limit")
 
 
 class Expansion:

@@ -16,6 +16,7 @@ from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.change import BLANK_STAT, Change, Present, keep_near_counters, named_denied
 from znoded.cli.subtree.dump_format import BadDump, read_dump, tree_order
+from znoded.cli.subtree.limits import require_length, require_target
 from znoded.cli.subtree.plan import Difference, Refusal, State, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
 from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, require_outside_system
@@ -72,8 +73,11 @@ def apply(
     as_json: bool,
 ) -> None:
     """Make a subtree equal to a directory of files or to a dump. SOURCE - reads a dump from standard input."""
+    prefix = path.rstrip("/")
+    require_target(connection.chroot + prefix)
     exclusions = Exclusions(path, globs)
     content = _read_source(source, path, exclusions, tracked, assume_complete)
+    require_target(connection.chroot + prefix, [each.removeprefix(prefix) for each in content.entries])
     new_acl, undo = parse_arguments(entries), None
     deleted = set(map(checked_path, unwanted))
     if not all(is_within(each, path) for each in deleted):
@@ -132,6 +136,8 @@ def _read_dump(source: str, root: str, exclusions: Exclusions) -> Source:
     except (BadDump, OSError) as error:
         reason = getattr(error, "strerror", error)
         raise Refusal(f"'{source}': {reason}", "SOURCE is a directory or a dump") from error
+
+    require_length(root, len(dump.entries) + len(dump.implied))
 
     def at_root(by_path: Mapping[str, T]) -> dict[str, T]:
         moved = ((root.rstrip("/") + path or "/", by_path[path]) for path in sorted(by_path, key=tree_order))

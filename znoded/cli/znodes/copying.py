@@ -10,6 +10,7 @@ from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.change import Change, Present, keep_near_counters, named_denied
 from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST
+from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.plan import WAY_IN, Difference, Refusal, State, stat_of
 from znoded.cli.subtree.plan_text import print_difference
 from znoded.cli.subtree.tree_reader import Znode, about_typed, is_within, require_outside_system
@@ -45,6 +46,7 @@ def cp(
     """Copy a znode or a subtree, with values and ACLs. TO is the path of the copy, not of its parent."""
     if source == target or (recursive and (is_within(target, source) or is_within(source, target))):
         raise Refusal(f"{source} and {target} overlap", "use `znoded dump` and `znoded load`")
+    require_target(connection.chroot + target)
     with connection.open(writes=not dry_run) as client:
         present, depth, undo = Present(connection, client), None if recursive else 0, None
         originals = _read_source(present, source, depth)
@@ -83,6 +85,7 @@ def mv(
     if is_within(target, source) or is_within(source, target):
         raise Refusal(f"{source} and {target} overlap", "TO is the whole new path, and lies outside FROM")
     require_outside_system(connection, source, "move")
+    require_target(connection.chroot + target)
     with connection.open(writes=not dry_run) as client:
         present = Present(connection, client)
         originals = _read_source(present, source, None)
@@ -128,6 +131,7 @@ def _copies(
 ) -> tuple[dict[str, Znode], dict[str, Znode]]:
     """Return the persistent znodes under their new paths, and those of the `existing` ones that they replace."""
     require_outside_system(connection, target, "write to")
+    require_target(connection.chroot + target, [path[len(source) :] for path in originals])
     if existing and not existing[target].stat:
         raise failure(target, NoAuthError())
     if existing and not overwrite:

@@ -19,6 +19,7 @@ from znoded.cli.output import json_option, print_json, print_line, printable, wa
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
+from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.znodes.writing import create_path, write_each
 from znoded.login_schemes import DIGEST
@@ -67,6 +68,7 @@ def load(
     except BadDump as error:
         raise click.ClickException(printable(f"{getattr(file, 'name', '-')}: {error}")) from error
     prefix = path.rstrip("/")
+    require_target(connection.chroot + prefix, [*dump.implied, *(each.path for each in dump.entries)])
     for denied in dump.denied:
         warn(f"warning: {prefix}{denied} and its children are not loaded: `dump --skip-denied` left them out")
     entries = [each._replace(path=prefix + each.path or "/") for each in dump.entries if not each.is_ephemeral]

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from znoded.cli.subtree.dump_format import Entry, tree_order
-from znoded.cli.subtree.limits import Expansion, require_depth
+from znoded.cli.subtree.limits import Expansion, require_depth, require_length
 from znoded.cli.subtree.plan import Refusal
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.source import Source
@@ -88,6 +88,7 @@ class _Reader:
                 if os.path.lexists(visit.file) or not self._checkout.is_listed(visit.file):
                     raise Refusal(f"cannot read {shown}: {error.strerror}") from error
                 self._gaps[path] = NOT_CHECKED_OUT
+            require_length(self._prefix, len(self._entries))
             if len(self._entries) > MAX_ZNODES or self._total_bytes > MAX_BYTES:
                 limits = f"{MAX_ZNODES} files or {MAX_BYTES} bytes"
                 raise Refusal(f"{self._directory} has more than {limits}", "apply its parts")

@@ -23,6 +23,7 @@ from znoded.cli.progress import count_progress
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.deletion_notice import deletion_notice
+from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.tree_reader import (
     SYSTEM,
     LiveTree,
@@ -94,6 +95,8 @@ def create(
     path = checked_path(path + "0")[:-1] if sequential and path else checked_path(path)
     content, acl = _value(value, file, is_null), parse_arguments(entries)
     parent = path.rpartition("/")[0]
+    if parents:
+        require_target(connection.chroot + path)
     with connection.open(writes=True) as client, about(path):
         is_lost = threading.Event()
         client.add_listener(lambda state: is_lost.set() if state == KazooState.LOST else None)

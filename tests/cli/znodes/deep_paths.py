@@ -1,0 +1,36 @@
+"""The limits on a command's target. A test class inherits these and supplies the fixture `hosts`."""
+
+import sys
+
+import pytest
+
+from tests.cli.running import Znoded
+from tests.cli.znodes.tree_commands import Chrooted
+from znoded.cli.subtree import limits
+
+
+class DeepPaths(Chrooted):
+    @pytest.mark.parametrize("path", ["/d" * 20_000, ("/" + "n" * 400) * 300], ids=["deep", "long"])
+    def test_a_huge_target_or_chroot_is_refused(self, znoded, chrooted, client, tmp_path, path):
+        dump = znoded("dump", client.create("/a")).raw
+        for run, target in (znoded, path), (Znoded(chrooted + path), "/b"):
+            commands = [("create", target, "-p"), ("cp", "/a", target), ("mv", "/a", target), ("load", target)]
+            commands += [("apply", target, "-"), ("apply", target, tmp_path)]
+            commands += [("lock", target, "true")] * (sys.platform == "linux")
+            for command in commands:
+                assert "the limit" in run.fails(*command, stdin=dump), command[0]
+        assert client.get_children("/") == ["a"]
+
+    def test_a_deep_tree_can_go_to_a_shallow_place_only(self, znoded, client, monkeypatch):
+        monkeypatch.setattr(limits, "MAX_DEPTH", 40)
+        client.create("/a" * 50, makepath=True)
+        dump, deep = znoded("dump", "/a").raw, "/d" * 39
+        for command in ("cp", "-r", "/a", deep), ("mv", "/a", deep), ("load", deep), ("apply", deep, "-"):
+            assert "89 levels" in znoded.fails(*command, stdin=dump)
+        znoded.ok("create", "-p", deep)
+        znoded.ok("mv", "/a", "/b")
+        znoded.ok("rm", "-r", "/b")
+        znoded.ok("load", "/a", stdin=dump)
+        monkeypatch.setenv(limits.NO_LIMIT_VARIABLE, "1")
+        znoded.ok("mv", "/a", deep + "/a")
+        assert client.exists(deep + "/a" * 50)

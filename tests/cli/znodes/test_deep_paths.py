@@ -1,0 +1,29 @@
+"""The limits on a command's target, on znoded."""
+
+import pytest
+
+from tests.cli.znodes.deep_paths import DeepPaths
+from tests.support.server_process import ServerProcess
+from znoded.cli.subtree.limits import MAX_DEPTH, require_target
+from znoded.cli.subtree.plan import Refusal
+
+
+@pytest.mark.parametrize(
+    ("root", "count"),
+    [("/d" * MAX_DEPTH, 0), ("/" + "n" * 99_999, 159), ("/" + "n" * 2047, 10**5)],
+    ids=["deep", "long", "many"],
+)
+def test_the_largest_targets(root, count):
+    require_target(root, ["/a"] * count)
+    with pytest.raises(Refusal):
+        require_target(root + "/d", ["/a"] * count)
+
+
+@pytest.fixture(scope="module")
+def hosts(tmp_path_factory):
+    with ServerProcess(tmp_path_factory.mktemp("deep"), "client.drain_ms = 0") as server:
+        yield server.address
+
+
+class TestOnZnoded(DeepPaths):
+    pass
