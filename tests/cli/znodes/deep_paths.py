@@ -1,8 +1,11 @@
 """The limits on a command's target. A test class inherits these and supplies the fixture `hosts`."""
 
+import json
 import sys
+from unittest.mock import patch
 
 import pytest
+from kazoo.client import KazooClient
 
 from tests.cli.running import Znoded
 from tests.cli.znodes.tree_commands import Chrooted
@@ -34,3 +37,13 @@ class DeepPaths(Chrooted):
         monkeypatch.setenv(limits.NO_LIMIT_VARIABLE, "1")
         znoded.ok("mv", "/a", deep + "/a")
         assert client.exists(deep + "/a" * 50)
+
+    def test_a_load_creates_each_parent_once_and_a_hint_reads_few(self, znoded):
+        znodes = [{"path": "/dir" * 60 + f"/{number}/leaf"} for number in range(5)]
+        dump = json.dumps({"format": "znoded-dump", "version": 1, "root": "/", "znodes": znodes}).encode()
+        with patch.object(KazooClient, "_call", autospec=True, side_effect=KazooClient._call) as requests:
+            znoded.ok("load", "/", stdin=dump)
+            assert requests.call_count < 250
+            requests.reset_mock()
+            assert f"did you mean {'/dir' * 60}?" in znoded.fails("get", "/dirr" + "/dir" * 58 + "/dirr")
+            assert requests.call_count < 40

@@ -26,4 +26,10 @@ def hosts(tmp_path_factory):
 
 
 class TestOnZnoded(DeepPaths):
-    pass
+    @pytest.mark.parametrize("flags", [(), ("--deleted-only",)])
+    def test_revert_brings_back_deep_parents_and_names_its_limit(self, znoded, client, flags):
+        path, stat = client.create("/d" * 20, makepath=True, include_data=True)
+        client.delete("/d/d", recursive=True)
+        znoded.ok("revert", path, "--to", stat.czxid, "--yes", *flags)
+        assert client.exists(path)
+        assert "20000 levels" in znoded.fails("revert", "/d" * 20_000, "--to", stat.czxid, "--yes", *flags)

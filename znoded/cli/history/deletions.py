@@ -56,9 +56,15 @@ class Deletions:
                     advance(1)
         return found
 
-    def of_path(self, path: str) -> Znode | None:
-        """The last znode that was deleted at this path, if it may be read."""
-        return next((self._znode(path, change) for each, change in self._newest_first(path) if each == path), None)
+    def of_ancestors(self, paths: set[str]) -> Iterator[Znode]:
+        """Yield the last znode that was deleted at each of these ancestors of one znode, if it may be read."""
+        left = set(paths)
+        for path, change in self._newest_first(min(paths)) if paths else ():
+            if path in left:
+                left.remove(path)
+                yield self._znode(path, change)
+            if not left:
+                return
 
     def _newest_first(self, root: str) -> Iterator[tuple[str, Any]]:
         """Each path with its change. znoded 0.5 ignores `deleted_after`, and sends all changes."""

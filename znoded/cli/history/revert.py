@@ -36,6 +36,7 @@ from znoded.cli.subtree.tree_reader import (
     PastTree,
     TreeReader,
     Znode,
+    existing_depth,
     parent_path,
     path_hint,
     require_outside_system,
@@ -240,10 +241,15 @@ def _states(
                 raise Refusal(reason, f"{WAY_IN}; --skip-denied brings back the others")
             warn(reason)
     now = read_subtree(present, path)
-    while then and not now and path != "/" and not list(present.read([path := parent_path(path)])):
-        if (parent := deletions.of_path(path) if deletions else next(_readable(target, path), None)) is None:
-            raise Refusal(f"the parent {path} is missing, and this identity may not read what it was", WAY_IN)
-        then = {path: parent, **then}
+    if then and not now and path != "/":
+        count = path.count("/") - existing_depth(present, path) - len(list(present.read(["/"])))  # a chroot may be gone
+        missing = [path := parent_path(path) for _ in range(count)]
+        old = deletions.of_ancestors(set(missing)) if deletions else target.read(missing, full=True)
+        parents = {each.path: each for each in old if each.stat or deletions}
+        for each in missing:
+            if each not in parents:
+                raise Refusal(f"the parent {each} is missing, and this identity may not read what it was", WAY_IN)
+        then = dict(sorted(parents.items())) | then
     return then, now
 
 

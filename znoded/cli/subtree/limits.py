@@ -8,8 +8,6 @@ from __future__ import annotations
 import os
 from collections.abc import Collection
 
-from znoded.cli.subtree.plan import Refusal
-
 MAX_DEPTH = 1_000
 MAX_IMPLIED_ZNODES = 100_000
 MAX_IMPLIED_CHARACTERS = 16_000_000
@@ -30,18 +28,24 @@ def require_target(root: str, below: Collection[str] = ()) -> None:
 def require_depth(path: str) -> None:
     """Raise Refusal if a path has more than MAX_DEPTH levels."""
     if (depth := path.count("/")) > MAX_DEPTH:
-        _refuse(path, f"is {depth} levels deep, and the limit is {MAX_DEPTH}")
+        _refuse_unless_lifted(path, f"is {depth} levels deep, and the limit is {MAX_DEPTH}")
 
 
 def require_length(root: str, count: int) -> None:
     """Raise Refusal if `root` is too long to be repeated in the paths of `count` znodes."""
     if len(root) > (limit := max(SHORT_CHARACTERS, MAX_IMPLIED_CHARACTERS // max(count, 1))):
-        _refuse(root, f"has {len(root)} characters, and the limit for {count} znodes is {limit}")
+        _refuse_unless_lifted(root, f"has {len(root)} characters, and the limit for {count} znodes is {limit}")
 
 
-def _refuse(path: str, reason: str) -> None:
+def _refuse_unless_lifted(path: str, reason: str) -> None:
     if os.environ.get(NO_LIMIT_VARIABLE) != "1":
-        raise Refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", f"{NO_LIMIT_VARIABLE}=1 lifts this limit")
+        raise _refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", f"{NO_LIMIT_VARIABLE}=1 lifts this limit")
+
+
+def _refusal(reason: str, way_out: str) -> Exception:
+    from znoded.cli.subtree.plan import Refusal  # at the top, it would slow each start of `lock` by a third
+
+    return Refusal(reason, way_out)
 
 
 class Expansion:
@@ -62,4 +66,4 @@ class Expansion:
         self._characters += len(path)
         if self._znodes > MAX_IMPLIED_ZNODES or self._characters > MAX_IMPLIED_CHARACTERS:
             limits = f"{MAX_IMPLIED_ZNODES} znodes or {MAX_IMPLIED_CHARACTERS} characters of paths"
-            raise Refusal(f"{self._cause} more than the limit of {limits}", self._way_out)
+            raise _refusal(f"{self._cause} more than the limit of {limits}", self._way_out)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial, wraps
@@ -24,6 +25,10 @@ from znoded.cli.suggestions import similar_name
 from znoded.jute.stat import Stat
 
 PAGE_CHILDREN = 10_000
+#: How many names of one path a hint corrects.
+MAX_SLIPS = 10
+#: The admin listener closes the connection at about this length of a request line.
+MAX_QUERY_CHARACTERS = 16_000
 SUBTREE_ROUTE = "/znode/subtree"
 #: The subtree that the server owns.
 SYSTEM = "/zookeeper"
@@ -157,6 +162,9 @@ class PastTree:
             ask = partial(self._admin.json, "GET", f"{route}?{query}", timeout_s=self.connection.timeout_s)
             return when_available(self.connection, ask)
         except AdminError as error:
+            if not error.status and len(query) > MAX_QUERY_CHARACTERS:
+                size = f"{len(path)} characters and {path.count('/')} levels"
+                raise AdminError(f"a path of {size} is beyond the limit of the admin listener") from error
             if error.code == "no_node":
                 raise NoNodeError from error
             if error.code == "no_auth":
@@ -225,18 +233,24 @@ def is_missing(tree: TreeReader, path: str) -> bool:
     return False
 
 
+def existing_depth(tree: TreeReader, path: str) -> int:
+    """Return how many levels of a path exist, by bisection. A denied znode counts as existing."""
+    parts = path.split("/")
+    return bisect_left(range(2, len(parts) + 1), True, key=lambda end: not list(tree.read(["/".join(parts[:end])])))
+
+
 def similar_path(tree: TreeReader, path: str) -> str | None:
     """A readable znode that `path` looks like a slip for. It lists with the caller's rights, and never fails."""
     with suppress(click.ClickException, *ERRORS):
-        found = "/"
-        for name in path.split("/")[1:]:
-            if not list(tree.read([child_path(found, name)])):
-                is_narrow = read_one(tree, found)[1].num_children <= PAGE_CHILDREN
-                if not is_narrow or (similar := similar_name(name, tree.children(found))) is None:
-                    return None
-                name = similar
-            found = child_path(found, name)
-        return read_one(tree, found)[0].path if found != path else None
+        parts = path.split("/")
+        for _ in range(MAX_SLIPS + 1):
+            if (wrong := existing_depth(tree, found := "/".join(parts)) + 1) == len(parts):
+                return read_one(tree, found)[0].path if found != path else None
+            parent = "/".join(parts[:wrong]) or "/"
+            is_narrow = read_one(tree, parent)[1].num_children <= PAGE_CHILDREN
+            if not is_narrow or (similar := similar_name(parts[wrong], tree.children(parent))) is None:
+                return None
+            parts[wrong] = similar
     return None
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import secrets
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -163,11 +164,13 @@ class _Loader:
 
     def _with_parents(self) -> Iterator[Entry]:
         """The entries to write. A parent that the dump does not list is created just before its first child."""
-        known = {each.path for each in self._entries}
+        known, previous = {each.path for each in self._entries}, "/"
         for entry in self._written:
             parent = parent_path(entry.path)
             if parent not in known:
-                create_path(self._tree.connection, self._tree.client, parent)
+                existing = posixpath.commonpath([previous, parent or "/"])
+                create_path(self._tree.connection, self._tree.client, parent, existing)
+                previous = parent or "/"
                 known.add(parent)
             yield entry
 

@@ -123,12 +123,13 @@ def create(
             raise click.ClickException(f"{printable(created)} is gone: the session expired")
 
 
-def create_path(connection: Connection, client: Any, path: str) -> None:
-    """Create whatever is missing of `path` and of the chroot. An empty `path` is the root."""
+def create_path(connection: Connection, client: Any, path: str, existing: str = "") -> None:
+    """Create whatever is missing of `path` and of the chroot, below an `existing` ancestor. "" is the root."""
     chroot, client.chroot = client.chroot, ""
     try:
         parts = server_path(connection, path).split("/")
-        for each in ("/".join(parts[:length]) for length in range(2, len(parts) + 1)):
+        first = 2 + ((chroot + existing).count("/") if existing.strip("/") else 0)
+        for each in ("/".join(parts[:length]) for length in range(first, len(parts) + 1)):
             with about(each):
                 try:
                     repeated_result(connection, client, partial(client.create_async, each))
