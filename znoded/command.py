@@ -15,6 +15,7 @@ from click.shell_completion import CompletionItem
 
 from znoded import __version__
 from znoded.cli.completion import register_shells
+from znoded.cli.help_sections import use_help_sections
 from znoded.cli.signals import no_lost_interrupts
 from znoded.cli.suggestions import with_suggestion
 from znoded.platforms import IS_POSIX, UnsupportedPlatform, require_posix
@@ -97,6 +98,7 @@ def _load(name: str) -> click.Command:
         refuse = partial(require_posix, f"znoded {name}")
         return click.Command(name, any_arguments, refuse, help="Needs Linux or macOS.")
     command: click.Command = resolve_name(SUBCOMMANDS[name])
+    use_help_sections(command)
     return command
 
 

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Mapping
 from contextlib import redirect_stderr, suppress
 from dataclasses import replace
-from functools import wraps
+from functools import partial, wraps
 from typing import Any
 
 import click
@@ -22,6 +22,7 @@ from znoded.cli.connection.servers import OtherCluster
 from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.connection.trust import Origin, Proof, Trust, trust
 from znoded.cli.connection.zk_client import DEFAULT_HOSTS, Command, Connection, checked_path
+from znoded.cli.help_sections import ConnectionOption
 from znoded.cli.output import stacked, warn
 from znoded.cli.seconds import Seconds
 
@@ -91,12 +92,13 @@ def _keep(context: click.Context, option: click.Parameter, value: object) -> Non
 
 def connection_flags(*left_out: str) -> Callable[[Any], Any]:
     """Give a click command or group the options. Their values are in `given_flags`."""
+    option = partial(click.option, cls=ConnectionOption, expose_value=False, callback=_keep)
     options = []
     for name, (text, settings) in zip(FLAGS, _OPTIONS.values(), strict=True):
         if name in ("profile", "auth", *_ADDRESSES):
             text += f"  [env var: {_VARIABLES[name]}]"
         if name not in left_out:
-            options.append(click.option(FLAGS[name], name, help=text, expose_value=False, callback=_keep, **settings))
+            options.append(option(FLAGS[name], name, help=text, **settings))
     return stacked(*options)
 
 

@@ -7,6 +7,7 @@ import secrets
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from http import HTTPStatus
 from typing import Any
 
@@ -16,6 +17,7 @@ from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.admin_listener import TIMEOUT_S
 from znoded.cli.connection.options import by_admin, connection_flags, connection_of, connection_options, given_flags
 from znoded.cli.connection.zk_client import Connection
+from znoded.cli.help_sections import ConnectionOption
 from znoded.cli.output import failing_on, json_option, print_json, print_line, stacked, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds
@@ -121,18 +123,19 @@ class Report(ExitStack):
 
 
 def _side_options(side: str, role: str) -> Callable[[Any], Any]:
+    credential = partial(click.option, cls=ConnectionOption)
     return stacked(
         click.option(f"--{side}", f"{side}_url", metavar="URL", help=f"The admin listener of a member of the {role}."),
         click.option(f"--{side}-profile", metavar="NAME", help=f"Or the profile of the {role}."),
-        click.option(
+        credential(
             f"--{side}-auth",
             metavar="digest:USER:PASSWORD",
             envvar=f"ZNODED_{side.upper()}_AUTH",
             show_envvar=True,
-            help="Its superuser, in place of --auth.",
+            help=f"The {role}'s superuser, in place of --auth.",
         ),
-        click.option(f"--{side}-data-dir", metavar="DIRECTORY", help="Or its data directory, for the operator token."),
-        *(click.option(f"--{side}-{each}", metavar="FILE", help=f"In place of --admin-{each}.") for each in _TLS_FILES),
+        credential(f"--{side}-data-dir", metavar="DIRECTORY", help="Or its data directory, for the operator token."),
+        *(credential(f"--{side}-{each}", metavar="FILE", help=f"In place of --admin-{each}.") for each in _TLS_FILES),
     )
 
 
