@@ -560,6 +560,8 @@ VALUES = {
     "crlf": (b"\xef\xbb\xbfa\r\nb\r\n", "!"),
     "mixed": (b"a\r\nb\nc\r", " 21"),
     "json": (b'\n{"a":1.0,  "b":12345678901234567890}', "!"),
+    "latin-1": ("straße".encode("latin-1"), " 21"),
+    "utf-16": ("a\r\n".encode("utf-16"), " 21"),
     "null": (None, "!"),
     "large": ((b"x" * 99 + b"\n") * 10_480, "!"),
 }
@@ -588,6 +590,46 @@ def test_the_diff_of_a_long_text_has_just_the_changes(page, expect, editable, ot
     press(page, "Review")
     expect(page.locator(".added")).to_have_text(["+ first", "+ second", "+ last"])
     expect(page.locator(".removed")).to_have_text(["- line 0", "- line 700", "- line 1499"])
+
+
+def test_the_changed_parts_of_a_long_line_are_marked_and_in_sight(page, expect, editable, other):
+    def check(diff):
+        expect(diff.locator(".removed mark")).to_have_text(["true", "😀", "]"])
+        expect(diff.locator(".added mark")).to_have_text([MARKUP, "😁", ""])
+        for mark in diff.locator("mark").all():
+            expect(mark).to_be_in_viewport()
+        assert diff.locator("img").count() == 0
+
+    filler = ",".join(f'"host-{number}"' for number in range(3000))
+    other.create("/wide", f'[{filler},true,{filler},"😀",{filler}]'.encode())
+    edit(page, url(editable, "tree/wide"), f'a new line\n[{filler},{MARKUP},{filler},"😁",{filler}')
+    press(page, "Review")
+    check(page.locator(".diff"))
+    press(page, "Back")
+    save(page)
+    page.goto(url(editable, "tree/wide?view=history"))
+    check(page.locator(".diff").first)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "warnings"),
+    [
+        ("{}", '{\n"a" 1}', ["line 2 column 5"]),
+        ("\ufeff[]", "\ufeff[NaN]", ["NaN"]),
+        ("[]", "\ufeff[]", ["byte order mark"]),
+        ("\ufeff[]", "\ufeff[1e999]", []),
+        ("1.2", "1.2.1", []),
+    ],
+)
+def test_broken_json_gets_a_warning_and_can_be_saved(page, expect, editable, other, old, new, warnings):
+    path = other.create("/json-", old.encode(), sequence=True)
+    edit(page, url(editable, f"tree{path}"), new)
+    press(page, "Review")
+    expect(page.locator(".diff")).to_be_visible()
+    expect(page.locator(".warn-text")).to_have_text([re.compile(each) for each in warnings])
+    press(page, "Save")
+    page.locator(".editor").wait_for(state="detached")
+    assert other.get(path)[0] == new.encode()
 
 
 def test_a_child_gets_no_acl_that_its_parent_has_lost(page, expect, editable, other):

@@ -2,6 +2,7 @@
 
 import { h, note } from "./dom.js";
 import { count } from "./format.js";
+import { addRanges, markedLine } from "./marks.js";
 
 const SHOWN_LINES = 500;
 const LINE_CLASSES = { "+": "added", "-": "removed" };
@@ -30,7 +31,7 @@ function middle(old, fresh) {
   return [...lines, ...marked("-", old.slice(i)), ...marked("+", fresh.slice(j))];
 }
 
-/** Pairs of a mark (" ", "-", "+") and a line. A run of equal lines far from any change becomes one "…". */
+/** For each line: a mark (" ", "-", "+"), its text, and for a long one the changed ranges. A run of equal lines far from any change becomes one "…". */
 export function diff(before, after) {
   const [old, fresh] = [before, after].map((text) => (text ? text.split("\n") : []));
   const shorter = Math.min(old.length, fresh.length);
@@ -41,11 +42,17 @@ export function diff(before, after) {
   const changed = middle(old.slice(head, old.length - tail), fresh.slice(head, fresh.length - tail));
   const lines = [...same(old.slice(0, head)), ...changed, ...same(old.slice(old.length - tail))];
   const isNear = lines.map((_, index) => lines.slice(Math.max(index - CONTEXT, 0), index + CONTEXT + 1).some(([mark]) => mark !== " "));
-  return lines.flatMap((line, index) => (isNear[index] ? [line] : !index || isNear[index - 1] ? [[" ", "…"]] : []));
+  const near = lines.flatMap((line, index) => (isNear[index] ? [line] : !index || isNear[index - 1] ? [[" ", "…"]] : []));
+  addRanges(near.slice(0, SHOWN_LINES));
+  return near;
+}
+
+function lineView([mark, line, ranges]) {
+  return h("div", { class: LINE_CLASSES[mark] }, `${mark} `, ranges || mark === " " ? markedLine(line, ranges ?? []) : line);
 }
 
 export function diffView(lines) {
-  const shown = lines.slice(0, SHOWN_LINES).map(([mark, line]) => h("div", { class: LINE_CLASSES[mark] }, `${mark} ${line}`));
+  const shown = lines.slice(0, SHOWN_LINES).map(lineView);
   return [shown.length > 0 && h("pre.diff", { tabindex: 0 }, shown),
     lines.length > shown.length && note(`${count(lines.length - shown.length)} more lines are not shown.`)];
 }

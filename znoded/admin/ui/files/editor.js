@@ -5,7 +5,7 @@ import { Refused, get, identity, write } from "./data.js";
 import { diff, diffView } from "./diff.js";
 import { h, href, note, update } from "./dom.js";
 import { ENCODINGS, base64Of, comparable, fits } from "./encodings.js";
-import { bytesOf, permissions, plural } from "./format.js";
+import { brokenJson, bytesOf, permissions, plural } from "./format.js";
 
 const button = (label, onclick) => h("button", { type: "button", onclick }, label);
 const select = (choices, chosen) => h("select", Object.keys(choices).map((name) => h("option", { selected: name === chosen }, name)));
@@ -35,7 +35,9 @@ export function openEditor(action, path, znode) {
 
   /** Show the fields, or the diff that the next click saves. */
   function show(isReview) {
+    const jsonError = isReview && !isDelete && brokenJson(stored(), typed());
     update(preview, isReview && changes(base ? `Version ${base.version}` : `New znode ${key()}`, stored(), typed()),
+      jsonError && h("p.warn-text", { role: "alert" }, `Warning: the value was JSON, but the new one is not: ${jsonError}. You can still save it.`),
       isReview && !base && note(`ACL: ${acls[acl.value].map(aclEntry).map(({ scheme, id, perms }) => `${scheme}:${id} (${perms.join(", ")})`).join("; ")}`));
     update(submit, isDelete ? "Delete" : isReview ? "Save" : "Review");
     update(problem, base?.session && `This ephemeral belongs to session ${base.session}, which may hold a lock with it.`);

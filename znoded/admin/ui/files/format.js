@@ -65,6 +65,24 @@ export function indented(text) {
   });
 }
 
+function jsonError(text) {
+  if (text.startsWith("\ufeff")) return "it begins with a byte order mark";
+  try {
+    JSON.parse(text);
+    return null;
+  } catch (error) {
+    return error.message;
+  }
+}
+
+/** The JSON error in the bytes `after`, if `before` was a JSON object, array or string; else null. A bare 1.2 may well become 1.2.1. */
+export function brokenJson(before, after) {
+  const [old, fresh] = [textOf(before) ?? "", textOf(after)];
+  const body = (text) => (old.startsWith("\ufeff") ? text.replace(/^\ufeff/, "") : text);
+  if (!/^\s*[{["]/.test(old) || jsonError(body(old))) return null;
+  return fresh === null ? "it has a control character, or is not UTF-8" : jsonError(body(fresh));
+}
+
 /** A value in its most readable form: {kind, text}. */
 export function readable(base64) {
   const bytes = bytesOf(base64);

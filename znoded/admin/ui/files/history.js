@@ -4,14 +4,17 @@ import { author, authorsNote, heldWhileSelected, kindBadge, revertCommand } from
 import { getConfirmedOrLocal } from "./data.js";
 import { diff, diffView } from "./diff.js";
 import { card, empty, facts, h, href, note, refusal } from "./dom.js";
-import { plural, readable, time } from "./format.js";
+import { bytesOf, plural, readable, textOf, time } from "./format.js";
 
 const PAGE_CHANGES = 20;
 
 function difference({ previous, current }) {
   const [before, after] = [previous, current].map((version) => version?.value_base64 ?? "");
   if (before === after) return [];
-  const lines = diff(readable(before).text, readable(after).text);
+  const forms = [before, after].map(readable);
+  // Indenting only one of two texts would make every line differ.
+  const isHalfJson = before && after && ["JSON", "Text"].every((kind) => forms.some((form) => form.kind === kind));
+  const lines = diff(...(isHalfJson ? [before, after].map(bytesOf).map(textOf) : forms.map((form) => form.text)));
   return lines.some(([mark]) => mark !== " ") ? lines : [[" ", "(only the white space changed)"]];
 }
 

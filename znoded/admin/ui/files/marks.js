@@ -1,0 +1,91 @@
+// Finds and marks the changed parts of a diff's long lines.
+
+import { h } from "./dom.js";
+import { count } from "./format.js";
+
+const LONG_LINE = 40; // characters, as are the next three
+const ANCHOR = 16;
+const CONTEXT = 80;
+const MAX_UNCHANGED = 300;
+const MAX_DEPTH = 8;
+const MAX_CANDIDATES = 10;
+
+const splitsCharacter = (text, index) => text.codePointAt(index - 1) > 0xffff;
+
+/** The lengths of the equal beginning and the equal end of two texts. */
+function equalEnds(old, fresh) {
+  const shorter = Math.min(old.length, fresh.length);
+  let [head, tail] = [0, 0];
+  while (head < shorter && old[head] === fresh[head]) head++;
+  if (splitsCharacter(old, head)) head--;
+  while (head + tail < shorter && old.at(-1 - tail) === fresh.at(-1 - tail)) tail++;
+  if (splitsCharacter(old, old.length - tail)) tail--;
+  return [head, tail];
+}
+
+/** The offsets in both texts of a piece that they share, or null if a few samples find none. */
+function anchor(old, fresh) {
+  for (const share of [0.5, 0.25, 0.75]) {
+    const at = Math.floor(old.length * share);
+    const piece = old.slice(at, at + ANCHOR);
+    const found = [fresh.indexOf(piece, at), fresh.lastIndexOf(piece, at)].filter((index) => index >= 0);
+    const [nearest] = found.sort((a, b) => Math.abs(a - at) - Math.abs(b - at));
+    if (found.length && piece.length === ANCHOR && piece.isWellFormed()) return [at, nearest];
+  }
+  return null;
+}
+
+/** Where two texts differ: for each change, its [start, end] in both. The texts begin at `oldAt` and `freshAt` of their lines. */
+function changes(old, fresh, oldAt = 0, freshAt = 0, depth = 0) {
+  if (old === fresh) return [];
+  const [head, tail] = equalEnds(old, fresh);
+  [old, fresh] = [old, fresh].map((text) => text.slice(head, text.length - tail));
+  [oldAt, freshAt] = [oldAt + head, freshAt + head];
+  const shared = depth < MAX_DEPTH && anchor(old, fresh);
+  if (!shared) return [{ removed: [oldAt, oldAt + old.length], added: [freshAt, freshAt + fresh.length] }];
+  const [i, j] = shared;
+  return [...changes(old.slice(0, i), fresh.slice(0, j), oldAt, freshAt, depth + 1),
+    ...changes(old.slice(i), fresh.slice(j), oldAt + i, freshAt + j, depth + 1)];
+}
+
+/** Pair the removed and added lines of one block, the most alike first, and append the changed ranges to each long pair. */
+function pairLines(block) {
+  const [removed, added] = ["-", "+"].map((wanted) => block.filter(([sign]) => sign === wanted));
+  const pairs = removed.flatMap((old, index) => added.slice(Math.max(index - MAX_CANDIDATES, 0), index + MAX_CANDIDATES).map((fresh) => {
+    const [head, tail] = equalEnds(old[1], fresh[1]);
+    return { old, fresh, likeness: head + tail };
+  }));
+  const paired = new Set();
+  for (const { old, fresh } of pairs.sort((a, b) => b.likeness - a.likeness)) {
+    if (paired.has(old) || paired.has(fresh)) continue;
+    paired.add(old).add(fresh);
+    if (Math.max(old[1].length, fresh[1].length) < LONG_LINE) continue;
+    const found = changes(old[1], fresh[1]);
+    old.push(found.map((change) => change.removed));
+    fresh.push(found.map((change) => change.added));
+  }
+}
+
+/** Append its changed ranges to each [sign, text] of a diff that is a long line with a counterpart. */
+export function addRanges(lines) {
+  const blocks = [[]];
+  for (const line of lines) {
+    if (line[0] === " ") blocks.push([]);
+    else blocks.at(-1).push(line);
+  }
+  blocks.forEach(pairLines);
+}
+
+/** Unchanged text as nodes. A long one loses its middle, which would push the change out of sight. */
+function shortened(text) {
+  if (text.length <= MAX_UNCHANGED) return [text];
+  const [start, end] = [CONTEXT, text.length - CONTEXT].map((index) => (splitsCharacter(text, index) ? index + 1 : index));
+  return [text.slice(0, start), h("span.skipped", ` … ${count(end - start)} unchanged characters … `), text.slice(end)];
+}
+
+/** A line as nodes, with its changed ranges marked. */
+export function markedLine(text, ranges) {
+  const ends = [0, ...ranges.map(([, end]) => end)];
+  const parts = ranges.flatMap(([start, end], index) => [...shortened(text.slice(ends[index], start)), h("mark", text.slice(start, end))]);
+  return [...parts, ...shortened(text.slice(ends.at(-1)))];
+}
