@@ -125,7 +125,7 @@ def migration_problems(config: Config) -> Iterator[Problem]:
     try:
         ensemble = read_ensemble(config.migrate.zoo_cfg)
     except EnsembleError as error:
-        yield Problem(KEY, str(error))
+        yield Problem(KEY, str(error), is_missing_file=isinstance(error.__cause__, FileNotFoundError))
         return
     required = ensemble.service.result("auth.require")
     if required and not config.auth.require and not is_znoded_directory(config.data_dir):

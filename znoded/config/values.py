@@ -11,7 +11,7 @@ import re
 import stat
 from collections.abc import Callable
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from twisted.internet.endpoints import serverFromString
@@ -51,6 +51,8 @@ class Problem:
 
     key: str
     message: str
+    #: Whether the key names a file that does not exist on this machine.
+    is_missing_file: bool = False
 
     def __str__(self) -> str:
         return f"{self.key}: {self.message}"
@@ -67,7 +69,8 @@ def _reader(convert: Callable[[object], object], expected: str, *, secret: bool 
         try:
             return convert(value)
         except ValueError as error:
-            problems.append(wrong(key, "the given value" if secret else shown(value), str(error) or expected))
+            problem = wrong(key, "the given value" if secret else shown(value), str(error) or expected)
+            problems.append(replace(problem, is_missing_file=isinstance(error.__cause__, FileNotFoundError)))
             return None
 
     return read
@@ -119,6 +122,12 @@ def place_of(endpoint: str) -> Place | None:
     places: list[Place] = []
     serverFromString(_PlaceFinder(), endpoint).listen(Factory()).addCallback(places.append)
     return places[0]
+
+
+def places_of(listen: object) -> list[Place]:
+    """Parse the unchecked value of a key `listen`. Entries that are invalid or have no port are left out."""
+    endpoints = [endpoint(each, "listen", []) for each in (listen if isinstance(listen, list) else [listen])]
+    return [place for each in endpoints if each and (place := place_of(each))]
 
 
 # ---- readers with parameters

@@ -35,10 +35,12 @@ REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 class AdminError(click.ClickException):
     """A request failed. `status` is that of the answer, 0 if none came; `code` its error code, if it has one."""
 
-    def __init__(self, message: str, status: int = 0, code: str = "") -> None:
+    def __init__(self, message: str, status: int = 0, code: str = "", reason: str = "") -> None:
         super().__init__(printable(message, "\n"))
         self.status = status
         self.code = code
+        #: The server's own message, without the URL and the status.
+        self.reason = printable(reason, "\n")
 
 
 class Listener:
@@ -111,7 +113,7 @@ class Listener:
         if response.status in REFUSALS and self.authorization == "":
             reason = f"it needs your login, but has no TLS; --admin {self.url} sends the login there in clear text"
         route = path.partition("?")[0]
-        raise AdminError(f"{self.url}{route} answers {response.status}: {reason}", response.status, code)
+        raise AdminError(f"{self.url}{route} answers {response.status}: {reason}", response.status, code, reason)
 
     def get(self, path: str, login: bool = True) -> Any:
         """The JSON of a route that answers at once. Raises AdminError."""
@@ -172,7 +174,7 @@ class Listener:
         option = self._option
         if isinstance(error, ssl.SSLCertVerificationError):
             return f"; {option} gives its URL, and {option}-ca the CA of its certificate"
-        if "WRONG_VERSION" in str(error):
+        if isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER":
             return f"; this listener does not use TLS: give {option} a URL with http://"
         if cause := refused_certificate(str(error), f"{option}-cert"):
             return f"; {cause}"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import difflib
 import os
-import re
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
@@ -69,22 +68,23 @@ def read_profile(name: str, options: Mapping[str, click.Option]) -> dict[str, An
 
 def _server_profile(config: Any, directory: Path) -> dict[str, object]:
     """The keys of a profile for the server with these tables. Raises ValueError or OSError."""
-    from znoded.net.tls.certificate_hosts import host_names  # these imports take long
+    from znoded.config.values import places_of  # these imports take long
+    from znoded.net.tls.certificate_hosts import host_names
     from znoded.net.tls.key_stores import pem_certificates
 
     try:
         tls = config["client"]["tls"]
-        port = re.findall(r"(?:'tcp6?:|:(?=\d+'))(\d+)", listen := repr(tls["listen"]))[0]
+        port, interface = places_of(tls["listen"])[0]
         names = host_names(next(pem_certificates((directory / tls["certificate"]).read_bytes())))
         own = config.get("cluster", {}).get("members", {}).get(str(config.get("member")), {})
         named = host_of(own.get("peer") or config.get("proxy", {}).get("name", ""))
-        host = max(names, key=lambda each: (f"'{each}:" in listen, each == named))  # other servers may share a name
+        host = max(names, key=lambda each: (each == interface, each == named))  # other servers may share a name
         files = {"tls_ca": tls["client_ca"], "tls_cert": tls["certificate"], "tls_key": tls["private_key"]}
         if "data_dir" in config and os.access(directory / config["data_dir"] / "operator-token", os.R_OK):
             files["data_dir"] = config["data_dir"]
     except (LookupError, TypeError, AttributeError, StopIteration) as error:
         raise ValueError("[client.tls] needs listen, and certificate, private_key and client_ca as PEM") from error
-    return {"hosts": str(Address(host, int(port))), **files}
+    return {"hosts": str(Address(host, port)), **files}
 
 
 def is_installed_default(default: Address) -> bool:
@@ -92,7 +92,9 @@ def is_installed_default(default: Address) -> bool:
     with suppress(ValueError, LookupError, TypeError, OSError):
         config: Any = read_tables(INSTALLED)
         _server_profile(config, Path(INSTALLED).parent)
-        if str(default.port) in str(config["client"]["listen"]):
+        from znoded.config.values import places_of  # slow, so only where a server is installed
+
+        if any(place.port == default.port for place in places_of(config["client"]["listen"])):
             return False
         with suppress(ConnectionRefusedError), socket.create_connection(default, DIAGNOSIS_TIMEOUT_S):
             return False

@@ -17,6 +17,7 @@ from cryptography.x509 import Certificate
 from znoded.input_files import MAX_STORE_BYTES, read_text
 from znoded.net.tls.key_stores import (
     AS_CLIENT,
+    PasswordError,
     TlsFilesError,
     choose_keys,
     is_binary_store,
@@ -26,9 +27,7 @@ from znoded.net.tls.key_stores import (
 )
 
 
-def client_context(
-    ca: str | None, ca_password: str, certificate: str | None, key: str | None, password: str
-) -> ssl.SSLContext:
+def client_context(ca: str | None, ca_password: str) -> ssl.SSLContext:
     """It trusts only `ca`, or without one the system's CAs. Raises TlsFilesError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Java, a trusted certificate need not be a root
@@ -40,12 +39,11 @@ def client_context(
                 context.load_verify_locations(path)
             except ssl.SSLError as error:
                 raise TlsFilesError(f"{ca} is not a PEM file of certificates, a PKCS12 or a JKS store") from error
-    if certificate is not None:
-        _load_identity(context, certificate, key, password)
     return context
 
 
-def _load_identity(context: ssl.SSLContext, certificate: str, key: str | None, password: str) -> None:
+def load_identity(context: ssl.SSLContext, certificate: str, key: str | None, password: str) -> None:
+    """Give the context the client's certificate and key. Raises TlsFilesError."""
     if is_binary_store(certificate):
         entry = choose_keys(load_keys(certificate, password), AS_CLIENT, datetime.now(UTC))[0]
         password = secrets.token_hex(32)
@@ -72,10 +70,11 @@ def _load_identity(context: ssl.SSLContext, certificate: str, key: str | None, p
             cause = f"{certificate} has no certificate as PEM, and is not a PKCS12 or JKS store"
         elif b"PRIVATE KEY-----" not in private:
             cause = f"{key or certificate} has no private key as PEM"
-        elif "MISMATCH" in str(error):
+        elif error.args[0] in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH"):
             cause = f"the key in {key or certificate} does not belong to {certificate}"
         elif b"ENCRYPTED" in private:
             cause = f"the key in {key or certificate} is encrypted, and its password is missing or wrong"
+            raise PasswordError(cause) from error
         else:
             cause = f"{certificate} or the key in {key or certificate} is cut short, damaged or too weak"
         raise TlsFilesError(cause) from error

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
@@ -40,9 +41,7 @@ class TlsSettings:
         try:
             return self._current()
         except ValueError as error:
-            store = self.ca if self.ca.path and str(error).startswith(self.ca.path) else self.own
-            advice = f"; {store.password_variable} gives the password" if "password" in str(error) else ""
-            raise click.ClickException(printable(f"cannot load {store.option}: {error}{advice}")) from error
+            raise click.ClickException(printable(str(error))) from error
 
     @cached_property
     def _current(self) -> Callable[[], ssl.SSLContext]:
@@ -52,14 +51,33 @@ class TlsSettings:
         return Reloaded(paths if all(map(os.path.isfile, paths)) else (), self._load).current  # a pipe is read once
 
     def _load(self) -> ssl.SSLContext:
-        from znoded.cli.connection.tls_files import client_context
-        from znoded.net.tls.key_stores import Password
+        from znoded.cli.connection.tls_files import client_context, load_identity
 
         ca, own = self.ca, self.own
-        ca_password, password = (
-            Password(os.environ.get(each.password_variable, ""), each.password_file).read() for each in (ca, own)
-        )
-        ca_password = ca_password or (password if ca.path == own.path else "")
-        context = client_context(ca.path, ca_password, own.path, own.key, password)
+        ca_password, password = _password(ca), _password(own)
+        with _loading(ca):
+            context = client_context(ca.path, ca_password or (password if ca.path == own.path else ""))
+        if own.path is not None:
+            with _loading(own):
+                load_identity(context, own.path, own.key, password)
         context.check_hostname = not self.any_name
         return context
+
+
+def _password(store: Store) -> str:
+    from znoded.net.tls.key_stores import Password
+
+    with _loading(store):
+        return Password(os.environ.get(store.password_variable, ""), store.password_file).read()
+
+
+@contextmanager
+def _loading(store: Store) -> Iterator[None]:
+    """Add the store's option to a ValueError of the block, and the password's variable if that may help."""
+    from znoded.net.tls.key_stores import PasswordError
+
+    try:
+        yield
+    except ValueError as error:
+        advice = f"; {store.password_variable} gives the password" if isinstance(error, PasswordError) else ""
+        raise ValueError(f"cannot load {store.option}: {error}{advice}") from error

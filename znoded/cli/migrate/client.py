@@ -44,7 +44,7 @@ class MigrationClient:
         try:
             yield self._connect()
         except AdminError as error:
-            refusal = error.message.partition(f" answers {HTTPStatus.CONFLICT}: ")[2]  # shown without the URL
+            refusal = error.reason if error.status == HTTPStatus.CONFLICT else ""
             raise RequestFailed(refusal or error.message, error.status) from error
         except click.UsageError:
             raise

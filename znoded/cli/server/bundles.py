@@ -17,7 +17,7 @@ from znoded.cli.server.cluster_file import GROUPS, Cluster, Server, Table
 from znoded.cli.server.pki import ANY_PROXY, CA, METRICS_CA
 from znoded.config import Config
 from znoded.config.fields import OnProxy, declared_as
-from znoded.installer.configuration import ports_of
+from znoded.config.values import places_of
 
 CLIENT_PORT, ADMIN_PORT, METRICS_PORT, API_PORT = 2281, 8080, 7000, 2380
 ADMIN, PROMETHEUS = "admin", "prometheus"
@@ -290,6 +290,6 @@ def _addresses(cluster: Cluster, kind: str, *table: str) -> dict[str, str]:
     """Where the servers of a kind have the first listener of this table, by bundle."""
     addresses = {}
     for server in sorted(getattr(cluster, GROUPS[kind]).values()):
-        if ports := ports_of(keys_of(cluster, server).get((*table, "listen"), [])):
-            addresses[server.bundle] = str(Address(server.names[0], ports[0]))
+        if places := places_of(keys_of(cluster, server).get((*table, "listen"), [])):
+            addresses[server.bundle] = str(Address(server.names[0], places[0].port))
     return addresses

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import errno
 import hashlib
-import os
 import re
 import shlex
 import tomllib
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
@@ -24,7 +23,7 @@ from znoded.cli.server.generated_files import GeneratedFiles, checksum
 from znoded.cli.server.git_repository import IGNORE_FILE, committed_lines, warn_of_exposed_secrets, with_ignore_rules
 from znoded.cli.server.pki import ANY_PROXY, CA, HOW_TO_GET_KEYS, METRICS_CA, Pki, write_file
 from znoded.config import ConfigError, parse
-from znoded.input_files import read_tables
+from znoded.input_files import read_tables, read_text
 from znoded.installer.configuration import parse_configuration
 from znoded.installer.facts import DEPLOYED, HISTORY
 from znoded.installer.system import read
@@ -52,12 +51,27 @@ def read_cluster(directory: Path, text: str = "") -> Cluster:
             try:
                 parse(bundles.nested(bundles.keys_of(cluster, server)), source=str(directory / name / CONFIG_FILE))
             except ConfigError as error:
-                if problems := [str(each) for each in error.problems if os.strerror(errno.ENOENT) not in each.message]:
+                if problems := [str(each) for each in error.problems if not each.is_missing_file]:
                     raise ValueError(f"the settings of {name}: {'; '.join(problems)}") from error
     except (ValueError, click.UsageError) as error:
-        advice = "; write its keys below [settings], as admin.KEY = VALUE" if "'admin') twice" in str(error) else ""
+        with suppress(OSError):
+            text = text or read_text(str(path))
+        advice = "; write its keys below [settings], as admin.KEY = VALUE" if _has_second_admin_table(text) else ""
         raise click.ClickException(printable(f"{path}: {error}{advice}")) from error
     return cluster
+
+
+def _has_second_admin_table(text: str) -> bool:
+    """Whether a table header that clashes with keys such as `admin.edit` is all that keeps a text from being TOML."""
+    return not _is_toml(text) and _is_toml(text.replace(".admin]", ".renamed]"))
+
+
+def _is_toml(text: str) -> bool:
+    try:
+        tomllib.loads(text)
+    except (ValueError, RecursionError):
+        return False
+    return True
 
 
 def check_is_not_a_clone(directory: Path) -> None:

@@ -139,7 +139,10 @@ def _is_same_toml(old: str, new: str) -> bool:
 def _with_servers(old: str, new: str, hosts: Collection[str]) -> str:
     """An edited profile or Prometheus job with the new lists of servers; empty if its lists are not ours."""
     old_lists, new_lists = _SERVER_LIST.findall(old), _SERVER_LIST.findall(new)
-    addresses = re.findall(r"[^\"', ]{2,}", " ".join(each[1:-1] for each in old_lists))
-    is_ours = all(host_of(each) in hosts and f":{each.rpartition(':')[2]}" in new for each in addresses)
+    addresses, new_addresses = (
+        re.findall(r"[^\"', ]{2,}", " ".join(each[1:-1] for each in lists)) for lists in (old_lists, new_lists)
+    )
+    ports = {each.rpartition(":")[2] for each in new_addresses}
+    is_ours = all(host_of(each) in hosts and each.rpartition(":")[2] in ports for each in addresses)
     fits = is_ours and 0 < len(old_lists) == len(new_lists)
     return _SERVER_LIST.sub(lambda _: new_lists.pop(0), old) if fits else ""

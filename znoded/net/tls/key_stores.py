@@ -88,6 +88,10 @@ class TlsFilesError(ValueError):
     """A certificate, private key or CA file cannot be used. The text names it and says why."""
 
 
+class PasswordError(TlsFilesError):
+    """A key or store does not open, and a missing or wrong password may be the cause."""
+
+
 @dataclass(frozen=True, slots=True)
 class Password:
     """The password of a store. As in ZooKeeper, the one in the file `path` counts if there are both."""
@@ -127,7 +131,7 @@ def load_keys(path: str, password: str = "") -> list[KeyEntry]:
     """The keys of a binary store that open with the store's password; at least one. Raises TlsFilesError."""
     keys = _load(path, password, _jks_keys, _pkcs12_keys)
     if not keys:
-        raise TlsFilesError(f"{path} has no private key with a certificate, or its password is missing")
+        raise PasswordError(f"{path} has no private key with a certificate, or its password is missing")
     return keys
 
 
@@ -173,7 +177,8 @@ def _load(
     except OSError as error:
         raise TlsFilesError(f"{path} cannot be read: {error.strerror}") from error
     except (ValueError, TypeError, UnsupportedAlgorithm, InvalidVersion) as error:
-        raise TlsFilesError(f"{path} cannot be used for TLS: {error}") from error
+        kind = PasswordError if isinstance(error, PasswordError) else TlsFilesError
+        raise kind(f"{path} cannot be used for TLS: {error}") from error
     except (IndexError, StopIteration, RuntimeError, struct.error) as error:
         raise TlsFilesError(f"{path} cannot be used for TLS: it is not a well-formed store") from error
 
@@ -184,7 +189,10 @@ def _load(
 def _pkcs12(data: bytes, password: str) -> tuple[list[KeyEntry], list[Certificate]]:
     """Its keys, and all its certificates."""
     check_iterations(pkcs12_bags.iteration_counts(data))
-    first, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
+    try:
+        first, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
+    except ValueError as error:
+        raise PasswordError(str(error)) from error
     certificates = [own, *others] if own else others
     keys = [first] if first else []
     for encoded, is_encrypted in list(pkcs12_bags.private_keys(data))[len(keys) :]:
@@ -238,7 +246,7 @@ def _jks(data: bytes, password: str) -> tuple[list[Certificate], list[tuple[byte
     """Its trusted entries, and its encrypted keys with their chains. As in Java, no password means no checksum."""
     secret, body = password.encode("utf-16-be"), data[:-_SHA1_BYTES]
     if password and not hmac.compare_digest(_sha1(secret + _JKS_SALT + body), data[-_SHA1_BYTES:]):
-        raise ValueError("the password is wrong, or the file is damaged")
+        raise PasswordError("the password is wrong, or the file is damaged")
     stream = BytesIO(body[len(_JKS_MAGIC) :])
     has_types = _number(stream, 4) > 1
 
@@ -271,7 +279,7 @@ def _jks_keys(data: bytes, password: str) -> list[KeyEntry]:
     secret = password.encode("utf-16-be")
     keys = [KeyEntry(key, chain) for protected, chain in locked if (key := _jks_key(protected, secret))]
     if password and locked and not keys:
-        raise ValueError("its key has another password than the store")
+        raise PasswordError("its key has another password than the store")
     return keys
 
 
