@@ -21,6 +21,7 @@ MUTANTS = [
         "variables = {}",
         'variables = {"auth": variables.get("auth")}',
     ),
+    Mutant("edit-cuts-binary-data", "znodes/edited_value.py", 'old_encoding is None and encoding != "utf-8"', "False"),
     Mutant("lock-exits-0-after-a-failed-command", "lock/watchdog.py", "code if code >= 0", "0 if code >= 0"),
     Mutant(
         "set-ignores-the-version", "znodes/writing.py", "set_async(path, content, version)", "set_async(path, content)"
@@ -34,6 +35,7 @@ MUTANTS = [
     Mutant("pre-stop-gives-up-the-quorum", "cluster/pre_stop.py", "len(unfit) >= quorum", "len(unfit) >= quorum - 1"),
 ]
 TESTS = [
+    "tests/cli/znodes/test_edited_value.py",
     "tests/cli/server/test_team.py",
     "tests/cli/connection/test_discovery.py",
     "tests/cli/connection/test_profiles.py",

@@ -17,9 +17,10 @@ import click
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.output import as_text, is_terminal, json_option, print_json, printable, warn
+from znoded.cli.output import is_terminal, json_option, print_json, printable, warn
 from znoded.cli.subtree.conditional_writes import Action, Write, Writer
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, about_typed, stat_fields
+from znoded.cli.znodes.edited_value import broken_json, without_added_newline
 from znoded.cli.znodes.writing import VALUE_BYTES_MOST
 from znoded.jute.stat import Stat
 from znoded.platforms import IS_POSIX
@@ -41,11 +42,10 @@ def edit(connection: Connection, path: str, keep_newline: bool, as_json: bool) -
             file = Path(tempfile.mkdtemp(prefix="znoded-edit-"), re.sub(r"[^A-Za-z0-9.]", "_", path)[-100:])
             file.touch(0o600)
             file.write_bytes(old)
-            _run_editor(file)
-            new = file.read_bytes() if keep_newline else _without_added_newline(old, file.read_bytes())
+            new = _edited(path, file, old, keep_newline)
             if new != old:
                 Writer(tree, stats).run([Write(Action.SET_VALUE, Znode(path, None, new))])
-    except (click.ClickException, KeyboardInterrupt) as error:
+    except (click.ClickException, click.Abort, KeyboardInterrupt) as error:
         if file and file.exists():
             if isinstance(error, click.ClickException):
                 raise click.ClickException(printable(f"{error.message}; your text is kept in {file}")) from error
@@ -56,6 +56,24 @@ def edit(connection: Connection, path: str, keep_newline: bool, as_json: bool) -
         print_json({"path": path, "changed": new != old, "stat": stat_fields(stats[path])})
     elif new == old:
         warn(f"{path}: unchanged, so nothing was written")
+
+
+def _edited(path: str, file: Path, old: bytes, keep_newline: bool) -> bytes:
+    """Run the editor, and return the value to store. Warn of broken JSON, and on a terminal ask what to do with it."""
+    while True:
+        _run_editor(file)
+        new = file.read_bytes() if keep_newline else without_added_newline(old, file.read_bytes())
+        if not (error := broken_json(old, new)):
+            return new
+        warn(f"warning: {path} was JSON, but the new value is not: {error}")
+        if not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
+            return new
+        choices = click.Choice(["y", "n", "e"], case_sensitive=False)
+        answer = click.prompt("Save it anyway? y: yes, n: no, e: edit again", "e", type=choices, show_choices=False)
+        if answer == "y":
+            return new
+        if answer == "n":
+            raise click.ClickException("nothing was written")
 
 
 def _run_editor(file: Path) -> None:
@@ -71,12 +89,3 @@ def _run_editor(file: Path) -> None:
         raise click.ClickException(f"nothing was written: '{editor}' ($VISUAL or $EDITOR) ended with status {status}")
     if file.stat().st_size > VALUE_BYTES_MOST:
         raise click.ClickException(f"nothing was written: the value is larger than {VALUE_BYTES_MOST} bytes")
-
-
-def _without_added_newline(old: bytes, new: bytes) -> bytes:
-    """Remove the newline with which most editors end a file. In changed binary data it may be the user's byte."""
-    if old.endswith(b"\n"):
-        return new
-    if new == old + b"\n":
-        return old
-    return new if as_text(new) is None else re.sub(rb"\r?\n\Z", b"", new)
