@@ -1,8 +1,11 @@
 """The examples of docs/reference/command-line.md and docs/operate/failover-drill.md, on a real cluster."""
 
 import json
+import os
 import re
 import signal
+import subprocess
+import sys
 import threading
 import urllib.request
 
@@ -12,6 +15,7 @@ from tests.cli.running import Znoded, connected
 from tests.docs.shell_blocks import ShellBlocks, profile_of
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ROOT, free_port
+from tests.support.waiting import wait_until
 from znoded.cli.cluster.drill import longest_gap_s
 
 
@@ -19,6 +23,20 @@ from znoded.cli.cluster.drill import longest_gap_s
 def cell(tmp_path):
     with CellProcesses(tmp_path, lambda _number: "") as processes:
         yield processes
+
+
+def check_nested_command(page, cell, directory):
+    """The example's first run fails, since the znode is missing. Only the profile names the cluster."""
+    script = page.script("workers.txt", {"prod": profile_of(cell[0], cell.addresses)})
+    env = {"PATH": f"{os.path.dirname(sys.executable)}:{os.defpath}", "PYTHONPATH": str(ROOT)}
+    file = directory / "workers.txt"
+    with subprocess.Popen(f"exec env {script}", shell=True, cwd=directory, env=env, stderr=subprocess.PIPE) as watch:
+        try:
+            assert b"retrying in 1 s\n" in watch.stderr
+            Znoded(cell.addresses).ok("create", "-p", "/app/workers/first")
+            wait_until(lambda: file.exists() and file.read_text() == "first\n")
+        finally:
+            watch.terminate()
 
 
 def test_command_line(cell, tmp_path, monkeypatch):
@@ -43,6 +61,7 @@ def test_command_line(cell, tmp_path, monkeypatch):
     assert "tolerates 1 more failure" in page.run("znoded status", places)
     page.run("_ZNODED_COMPLETE", places)
     assert re.fullmatch(r"my token is \d+\n", page.run("ZNODED_TOKEN", places))
+    check_nested_command(page, cell, tmp_path)
     with connected(cell[1].address) as client:
         is_done = threading.Event()
 

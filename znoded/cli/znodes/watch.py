@@ -19,6 +19,7 @@ from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError,
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KazooState, KeeperState
 
+from znoded.backoff import Backoff
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
@@ -36,6 +37,7 @@ EVERYTHING = ""
 POLL_S, STOP_TIMEOUT_S = 0.02, 5.0
 #: A change that an ACL hides uses a watch up without an event, so --exec also reads again at this interval.
 REREAD_S = 10.0
+FIRST_RETRY_S, MAX_RETRY_S = 1.0, 10.0
 
 
 class Event(NamedTuple):
@@ -49,17 +51,48 @@ class Event(NamedTuple):
     is_value_unknown: bool = False
 
 
+class Retries:
+    """Schedules the repeats of a failed run."""
+
+    def __init__(self) -> None:
+        self._backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
+        self._due_s = 0.0
+        self.is_pending = False
+
+    def record(self, status: int) -> None:
+        """Take a run's exit status. A failure schedules a retry, and a success resets the back-off."""
+        self.is_pending = status != 0
+        if self.is_pending:
+            delay_s = self._backoff.next()
+            self._due_s = time.monotonic() + delay_s
+            warn(f"retrying in {delay_s:g} s")
+        else:
+            self._backoff.reset()
+
+    def is_due(self) -> bool:
+        return self.is_pending and time.monotonic() >= self._due_s
+
+
 @click.command()
 @path_argument()
 @click.option("-r", "--recursive", is_flag=True, help="Print every change in the subtree, with values.")
 @click.option("-n", "--count", type=click.IntRange(1), help="Exit after so many changes.")
 @click.option("--exec", "command", metavar="COMMAND", help="Run it now and after changes, with the value as its input.")
+@click.option("--retry", is_flag=True, help="With --exec: repeat a failed run, with a back-off, until one succeeds.")
 @json_option
 @session_options
 def watch(
-    connection: Connection, path: str, recursive: bool, count: int | None, command: str | None, as_json: bool
+    connection: Connection,
+    path: str,
+    recursive: bool,
+    count: int | None,
+    command: str | None,
+    retry: bool,
+    as_json: bool,
 ) -> int:
     """Print the state of a znode, then each change of it and of its list of children. It need not exist yet."""
+    if retry and command is None:
+        raise click.UsageError("--retry needs --exec")
     if connection.named_by is NamedBy.DEFAULTS:  # another program may have the default admin port, and get the login
         connection = connection.afresh(named_by=NamedBy.HOSTS)
     with connection.open(waits=True) as client, about(path):
@@ -70,6 +103,8 @@ def watch(
         if command is not None:
             for newest in watcher.newest_states(count):
                 status = _execute(command, newest, as_json)
+                if retry:
+                    watcher.retries.record(status)
             return int(status != 0)
         _print(state, as_json)
         for event in islice(watcher.changes(), count):
@@ -153,6 +188,7 @@ class Watcher:
         self._past = PastValues(connection)
         #: By path: the revision of a value that was printed before its own change. No older value may follow it.
         self._ahead: dict[str, int] = {}
+        self.retries = Retries()
         client.add_listener(self._state_changed)
 
     def begin(self) -> Event:
@@ -173,16 +209,22 @@ class Watcher:
             yield from self._next_changes()
 
     def newest_states(self, count: int | None) -> Iterator[Event]:
-        """The root's present state: at once, and then after each batch of changes, until there were `count` changes."""
+        """Yield the root's present state: at once, after each batch of changes, and when a retry is due.
+
+        Ends when there were `count` changes and no retry is pending.
+        """
         last, changed, total, read_s = None, {EVERYTHING}, 0, time.monotonic()
         while True:
             if not self._watch and time.monotonic() > read_s + REREAD_S:
                 read_s = time.monotonic()
                 self._stale.put(self._root)
-            if changed and self._client.connected and (state := self._read_root(last)):
-                if not last or state.revision != last.revision or changed != {self._root}:
+            is_retry_due = self.retries.is_due()
+            if (changed or is_retry_due) and self._client.connected and (state := self._read_root(last)):
+                if last and self.retries.is_pending and (state.revision is None) == (last.revision is None):
+                    state = state._replace(kind=last.kind)  # the command has yet to handle that event
+                if is_retry_due or not last or state.revision != last.revision or changed != {self._root}:
                     yield (last := state)
-                if count and total >= count:
+                if count and total >= count and not self.retries.is_pending:
                     return
                 changed.clear()
             for event in self._next_changes():
