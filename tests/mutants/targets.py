@@ -8,6 +8,7 @@ from typing import NamedTuple
 from tests.mutants import (
     access,
     age_and_depth,
+    apply_source,
     catch_up,
     cli,
     client,
@@ -176,6 +177,7 @@ TARGETS += [
     Target("znoded/fencing", fencing.SNAPSHOTS, ["tests/fencing/test_snapshots.py"]),
     Target("znoded/access", access.MUTANTS, access.TESTS),
     Target("znoded/net/tls", access.REMOVED_CAS, ["tests/net/tls/test_removed_cas.py"]),
+    Target("znoded/cli", apply_source.MUTANTS, apply_source.TESTS),
     Target("znoded/cli", cli.MUTANTS, cli.TESTS),
     Target("znoded/cli", age_and_depth.MUTANTS, age_and_depth.TESTS),
     Target("znoded", rollout.MUTANTS, rollout.TESTS),

@@ -238,7 +238,7 @@ def test_branching_links_are_refused_and_a_few_are_followed(tmp_path):
             (tmp_path / f"{level}/{name}").symlink_to(f"../{level - 1}")
         if level == 5:
             assert len(values(read(tmp_path))) == 63
-    with pytest.raises(Refusal, match="repeat more than the limit"):
+    with pytest.raises(Refusal, match="links to directories repeat"):
         read(tmp_path)
 
 
@@ -252,7 +252,8 @@ def test_nested_directories_have_a_limit(tmp_path, monkeypatch):
 def test_only_the_implied_parents_of_a_dump_are_limited():
     assert len(parse_dump(dump_of(["/d" * MAX_DEPTH])).implied) == MAX_DEPTH
     assert len(parse_dump(dump_of("/d" * depth or "/" for depth in range(1500))).entries) == 1500
-    for paths in ["/d" * (MAX_DEPTH + 1)], [f"/{number}" + "/d" * 900 for number in range(50)]:
+    assert len(parse_dump(dump_of(f"/{number}/a/b/c/leaf" for number in range(5000))).implied) == 20_001
+    for paths in ["/d" * (MAX_DEPTH + 1)], [f"/{number}" + "/d" * 99 for number in range(500)], [f"/{0:099}" * 999]:
         with pytest.raises(Refusal, match="the limit"):
             parse_dump(dump_of(paths))
 
@@ -267,6 +268,8 @@ class TestCommand(Chrooted):
             client.create("/a/stale")
             done = znoded("apply", "/a", "-", "--prune", *login, stdin=dump)
             assert (state(client, "/a"), "/a/secret (left out" in done.err) == (was, True)
+        for old, new in (b"permission", b"redacted"), (b"2147483647", b"0"):
+            assert parse_dump(dump.replace(old, new)).denied == ["/secret"]
         done = znoded("load", "/b", stdin=dump)
         assert (client.get_children("/b"), "/b/secret" in done.err) == (["open"], True)
         znoded.ok("apply", "/a", "-", "--prune", "--delete", "/a/secret/child", *ANN, stdin=dump)

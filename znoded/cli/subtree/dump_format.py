@@ -17,7 +17,11 @@ VERSION = 1
 SEQUENCE_MOST = (1 << 31) - 1
 MAX_FILE_BYTES = 4 << 30
 CHUNK_BYTES = 1 << 20
-#: An unreadable znode is listed as an ephemeral with this value. Older releases skip that, but refuse a new key.
+#: A dump may leave out this many parents, and more for each znode that it lists.
+MAX_IMPLIED_PARENTS = 10_000
+PARENTS_PER_ENTRY = 8
+#: An unreadable znode is listed as an ephemeral, since older releases skip those but refuse a new key. It has this
+#: value and the counter SEQUENCE_MOST. Either marks it, in case a script has rewritten all values or all counters.
 DENIED_VALUE = b"znoded-dump: permission denied; left out with its children"
 _FILE_KEYS = {"format", "version", "root", "partial", "znodes"}
 _ZNODE_KEYS = {"path", "value", "value_base64", "acl", "ephemeral", "next_sequence"}
@@ -117,15 +121,20 @@ def parse_dump(content: bytes, *, with_acls: bool = True) -> Dump:
         parent = entries.get(path.rpartition("/")[0])
         if parent is not None and parent.is_ephemeral:
             raise BadDump(f"{root}{path} is the child of an ephemeral znode")
-    denied = [path for path, entry in entries.items() if entry.is_ephemeral and entry.value == DENIED_VALUE]
+    denied = [path for path, entry in entries.items() if _is_denied(entry)]
     for path in denied:
         del entries[path]
     return Dump([entries[path] for path in sorted(entries, key=tree_order)], _implied(entries), denied, is_partial)
 
 
+def _is_denied(entry: Entry) -> bool:
+    return entry.is_ephemeral and (entry.value == DENIED_VALUE or entry.next_sequence == SEQUENCE_MOST)
+
+
 def _implied(entries: Mapping[str, Entry]) -> set[str]:
     """Return the missing ancestors of the persistent entries. A dump that lists all of them may have any depth."""
-    expansion = Expansion("the parents that the dump leaves out are", "list them, or split the dump", entries)
+    max_parents = MAX_IMPLIED_PARENTS + PARENTS_PER_ENTRY * len(entries)
+    expansion = Expansion("parents that the dump leaves out", max_parents, PARENTS_PER_ENTRY * sum(map(len, entries)))
     implied: set[str] = set()
     for path, entry in entries.items():
         parent = path

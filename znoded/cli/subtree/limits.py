@@ -9,7 +9,6 @@ import os
 from collections.abc import Collection
 
 MAX_DEPTH = 1_000
-MAX_IMPLIED_ZNODES = 100_000
 MAX_IMPLIED_CHARACTERS = 16_000_000
 #: A target within these takes a source of any depth and size, so that every tree that exists can be copied or restored.
 SHALLOW_DEPTH = 32
@@ -39,31 +38,25 @@ def require_length(root: str, count: int) -> None:
 
 def _refuse_unless_lifted(path: str, reason: str) -> None:
     if os.environ.get(NO_LIMIT_VARIABLE) != "1":
-        raise _refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", f"{NO_LIMIT_VARIABLE}=1 lifts this limit")
+        from znoded.cli.subtree.plan import Refusal  # at the top, it would slow each start of `lock` by a third
 
-
-def _refusal(reason: str, way_out: str) -> Exception:
-    from znoded.cli.subtree.plan import Refusal  # at the top, it would slow each start of `lock` by a third
-
-    return Refusal(reason, way_out)
+        raise Refusal(f"{path[:SHOWN_CHARACTERS]}... {reason}", f"{NO_LIMIT_VARIABLE}=1 lifts this limit")
 
 
 class Expansion:
     """Counts the znodes that an input implies without listing them, so that a small one cannot stand for a huge tree.
 
-    The `listed` paths raise the limits by their own number and length. `cause` begins the refusal.
+    `kind` names these znodes in the refusal.
     """
 
-    def __init__(self, cause: str, way_out: str, listed: Collection[str] = ()) -> None:
-        self._cause = cause
-        self._way_out = way_out
-        self._znodes = -len(listed)
-        self._characters = -sum(map(len, listed))
+    def __init__(self, kind: str, max_znodes: int, extra_characters: int = 0) -> None:
+        self._znodes_left = max_znodes
+        self._characters_left = MAX_IMPLIED_CHARACTERS + extra_characters
+        self._limit = f"{max_znodes} {kind}, with {self._characters_left} characters of paths"
 
     def add(self, path: str) -> None:
         """Count an implied znode. Raises Refusal at a limit."""
-        self._znodes += 1
-        self._characters += len(path)
-        if self._znodes > MAX_IMPLIED_ZNODES or self._characters > MAX_IMPLIED_CHARACTERS:
-            limits = f"{MAX_IMPLIED_ZNODES} znodes or {MAX_IMPLIED_CHARACTERS} characters of paths"
-            raise _refusal(f"{self._cause} more than the limit of {limits}", self._way_out)
+        self._znodes_left -= 1
+        self._characters_left -= len(path)
+        if self._znodes_left < 0 or self._characters_left < 0:
+            _refuse_unless_lifted(path, f"is beyond the limit of {self._limit}")

@@ -19,6 +19,7 @@ from znoded.cli.znodes.writing import VALUE_BYTES_MOST
 from znoded.tree.paths import check_name
 
 MAX_ZNODES = 1_000_000
+MAX_REPEATED_ZNODES = 50_000
 MAX_BYTES = 1 << 30
 MAX_READS = 10
 #: In a Kubernetes volume, this links to a dated directory with the files. An update replaces the link.
@@ -63,7 +64,7 @@ class _Reader:
         self._assume_complete = assume_complete
         self._top = os.path.realpath(directory)
         self._checkout = Checkout(self._top, tracked_only=tracked_only)
-        self._expansion = Expansion(f"the links in {directory} repeat", "apply its parts, or use --exclude")
+        self._expansion = Expansion("znodes that links to directories repeat", MAX_REPEATED_ZNODES)
         self._waiting = deque([_Visit("", self._top, ())])
         self._total_bytes = 0
         #: The targets of the links that an update replaces.

@@ -7,7 +7,6 @@ import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from functools import partial
 from itertools import islice
 from typing import Any, BinaryIO
 
@@ -16,7 +15,7 @@ from kazoo.exceptions import ConnectionLoss, NoAuthError, NodeExistsError, NoNod
 from kazoo.protocol.states import KazooState
 
 from znoded.cli.connection.options import path_argument, session_options
-from znoded.cli.connection.repeats import BatchSize, repeated, repeated_result, wait_for_reconnect
+from znoded.cli.connection.repeats import BatchSize, repeated, wait_for_reconnect
 from znoded.cli.connection.zk_client import Command, Connection, RequestFailed, about, checked_path, failure, pipelined
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
@@ -129,10 +128,11 @@ def create_path(connection: Connection, client: Any, path: str, existing: str = 
     try:
         parts = server_path(connection, path).split("/")
         first = 2 + ((chroot + existing).count("/") if existing.strip("/") else 0)
-        for each in ("/".join(parts[:length]) for length in range(first, len(parts) + 1)):
+        levels = ("/".join(parts[:length]) for length in range(first, len(parts) + 1))
+        for each, (request,), _ in repeated(connection, client, levels, lambda level: [client.create_async(level)]):
             with about(each):
                 try:
-                    repeated_result(connection, client, partial(client.create_async, each))
+                    connection.result(request)
                 except NodeExistsError:
                     continue
                 except NoAuthError:  # the parent's ACL is checked before existence

@@ -1,0 +1,24 @@
+"""Faults of `apply`'s source: pruning on a guess, a published secret, and input without a bound."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+CHECKOUT, DIRECTORY, SOURCE = "znodes/source_checkout.py", "znodes/source_directory.py", "znodes/source.py"
+
+MUTANTS = [
+    Mutant("apply-prunes-a-gap", SOURCE, "kept = excluded | unknown", "kept = set(excluded)"),
+    Mutant("apply-prunes-an-excluded-znode", SOURCE, "kept = excluded | unknown", "kept = unknown"),
+    Mutant("dump-forgets-a-denied-znode", "znodes/dump.py", "yield znode, False", "pass"),
+    Mutant("temporary-dump-looks-complete", "subtree/dump_writer.py", "is_partial=True", "is_partial=False"),
+    Mutant("sparse-checkout-looks-complete", CHECKOUT, ' or tag != "H"', ""),
+    Mutant("sparse-checkout-looks-complete-without-git", CHECKOUT, "if _is_sparse(directory):", "if False:"),
+    Mutant("empty-submodule-looks-complete", CHECKOUT, "set(os.listdir(directory)) <= {GIT}", "False"),
+    Mutant("apply-writes-a-placeholder", DIRECTORY, "not self._assume_complete and", "False and"),
+    Mutant("apply-follows-a-link-to-an-untracked-file", DIRECTORY, "not self._checkout.is_listed(real)", "False"),
+    Mutant("apply-copies-a-mounted-secret", DIRECTORY, "if MOUNT_LINK in files", "if False"),
+    Mutant("apply-misses-the-update-of-a-mount", DIRECTORY, "os.path.realpath(link) == target", "True"),
+    Mutant("links-repeat-without-a-limit", DIRECTORY, "self._expansion.add(child)", "pass"),
+    Mutant("dump-implies-parents-without-a-limit", "subtree/dump_format.py", "expansion.add(parent)", "pass"),
+]
+TESTS = ["tests/cli/znodes/test_apply_source.py"]
