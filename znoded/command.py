@@ -47,7 +47,7 @@ COMMANDS_BY_TASK = {
         "edit": "znoded.cli.znodes.edit:edit",
         "cp": "znoded.cli.znodes.copying:cp",
         "mv": "znoded.cli.znodes.copying:mv",
-        "rm": "znoded.cli.znodes.writing:rm",
+        "rm": "znoded.cli.znodes.removal:rm",
         "acl": "znoded.cli.znodes.acl:acl",
         "apply": "znoded.cli.znodes.apply:apply",
     },

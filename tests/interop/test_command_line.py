@@ -8,6 +8,8 @@ import pytest
 
 from tests.cli.lock.lock_command import LockCommand
 from tests.cli.running import Znoded
+from tests.cli.subtree.random_commands import RandomCommands
+from tests.cli.subtree.undo_commands import UndoCommands
 from tests.cli.znodes.deep_paths import DeepPaths
 from tests.cli.znodes.older_than import OlderThanCases
 from tests.cli.znodes.subtree_commands import SubtreeCommands
@@ -25,7 +27,8 @@ def zookeeper(parts, tmp_path_factory):
         "tickTime=2000\n"
     )
     java = parts.program("java", "default-jre-headless")
-    command = [java, "-Xmx128m", "-cp", class_path(parts, "debian"), "org.apache.zookeeper.server.ZooKeeperServerMain"]
+    options = "-Xmx128m", "-Dzookeeper.extendedTypesEnabled=true", "-Dznode.container.checkIntervalMs=86400000"
+    command = [java, *options, "-cp", class_path(parts, "debian"), "org.apache.zookeeper.server.ZooKeeperServerMain"]
     with subprocess.Popen([*command, directory / "zoo.cfg"], stdin=subprocess.DEVNULL) as process:
         try:
             deadline_s = time.monotonic() + 120
@@ -62,6 +65,12 @@ class TestUserProgramsOnZooKeeper(UserPrograms):
 
 
 class TestSubtreesOnZooKeeper(SubtreeCommands):
+    @pytest.fixture
+    def hosts(self, zookeeper):
+        return zookeeper
+
+
+class TestUndoOnZooKeeper(UndoCommands, RandomCommands):
     @pytest.fixture
     def hosts(self, zookeeper):
         return zookeeper

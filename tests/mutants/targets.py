@@ -30,6 +30,7 @@ from tests.mutants import (
     rollout,
     timeouts,
     tree,
+    undo,
     voters,
 )
 from tests.mutants.mutant import Mutant
@@ -180,6 +181,7 @@ TARGETS += [
     Target("znoded/cli", apply_source.MUTANTS, apply_source.TESTS),
     Target("znoded/cli", cli.MUTANTS, cli.TESTS),
     Target("znoded/cli", age_and_depth.MUTANTS, age_and_depth.TESTS),
+    Target("znoded/cli", undo.MUTANTS, undo.TESTS),
     Target("znoded", rollout.MUTANTS, rollout.TESTS),
     Target("znoded/migrate", migrate.MUTANTS, migrate.TESTS),
 ]

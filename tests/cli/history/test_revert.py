@@ -28,7 +28,7 @@ from znoded.cli.history import deletions, revert
 from znoded.cli.output import time_text
 from znoded.cli.subtree import conditional_writes, history_limit, tree_reader
 from znoded.cli.subtree.conditional_writes import Writer, multi
-from znoded.cli.znodes import writing
+from znoded.cli.znodes import removal
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest, CreateTtlRequest
 from znoded.testing.certificates import make_certificates
@@ -207,7 +207,8 @@ def test_rm_prints_a_command_that_needs_no_environment(server, client):
     bare, hosts = Znoded(), ("--hosts", server.address + client.chroot)
     was = bare.ok("dump", root, *hosts, *ANN)
     past = "--admin", f"127.0.0.1:{server.admin_port}", "--at", "now"
-    assert bare("rm", "-rn", root, *hosts).err == ""
+    assert bare("rm", "-rn", root, *hosts, *ANN).err == ""
+    assert "/w/5/deep cannot be read" in bare("rm", "-rn", root, *hosts).err
     done = bare("rm", "-r", root, *hosts, *ANN)
     assert "ZNODED_AUTH" in done.err
     assert "pw" not in done.err
@@ -225,6 +226,8 @@ def test_a_partly_denied_rm_is_undone_by_the_same_identity(znoded, client):
     client.create("/a/later")
     client.create("/a/later/secret", acl=ONLY_ANN)
     left = znoded.json(*printed(done.err), "-y")["leave"]
+    assert {each["path"] for each in left} == {"/a/secret"}
+    left = znoded.json(*printed(done.err)[:4], "--skip-denied", "-y")["leave"]
     assert {each["path"] for each in left} == {"/a/secret", "/a/later", "/a/later/secret"}
     client.delete("/a/later", recursive=True)
     assert state(client) == was
@@ -605,7 +608,7 @@ class TestHistoryLimit:
 
     def test_rm_withdraws_its_command_after_the_writes_of_others(self, znoded, client):
         client.create("/small")
-        with before(writing, "write_each", lambda: self.fill(client, 25)):
+        with before(removal, "write_each", lambda: self.fill(client, 25)):
             assert "cannot be undone after all" in znoded("rm", "-r", "/small").err.splitlines()[-1]
 
     @pytest.mark.parametrize(("count", "is_kept"), [(10, True), (25, False)])
@@ -634,7 +637,7 @@ def test_what_is_too_large_for_a_proxy_is_undone_at_a_member(start_server, tmp_p
         assert state(client) == was
 
         client.create("/small", b"kept")
-        with before(writing, "write_each", lambda: [client.set("/a", bytes(100_000)) for _ in range(25)]):
+        with before(removal, "write_each", lambda: [client.set("/a", bytes(100_000)) for _ in range(25)]):
             _, dropped, message = znoded("rm", "-r", "/small").err.partition("this proxy's history no longer has")
         assert dropped
         Znoded(proxy.address, member.admin_port).ok(*printed(message), "-y")

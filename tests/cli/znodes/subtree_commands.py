@@ -141,7 +141,8 @@ class SubtreeCommands(Chrooted):
         client.delete("/a/me")
         for change in lambda: client.create("/a/late"), lambda: client.set("/a/late", bytes(600_000)):
             with meanwhile(Writer, "_commit", change):
-                assert "by another client" in znoded.fails("mv", "/a", "/b", *ANN)
+                done = znoded("mv", "/a", "/b", *ANN)
+            assert (done.status, "by another client" in done.err, "nothing to undo" in done.err) == (1, True, True)
         client.set("/a", bytes(600_000))
         assert "too large for one multi" in znoded.fails("mv", "/a", "/b", *ANN)
         client.set("/a", bytes(440_000))

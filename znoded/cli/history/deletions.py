@@ -14,7 +14,7 @@ from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.repeats import when_available
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.progress import count_progress
-from znoded.cli.subtree.moment import history_reach
+from znoded.cli.subtree.moment import BeyondHistory, history_reach
 from znoded.cli.subtree.tree_reader import (
     SYSTEM,
     PastTree,
@@ -75,7 +75,7 @@ class Deletions:
             if page is None:
                 raise click.ClickException(f"{self._admin.url} is too old: --deleted-only needs znoded 0.5")
             if page["oldest_revision"] > self._after:
-                raise click.ClickException(f"the history was compacted meanwhile: {history_reach(self._admin)}")
+                raise BeyondHistory(f"the history was compacted meanwhile: {history_reach(self._admin)}")
             self.has_hidden |= page["has_hidden"]
             for change in page["changes"]:
                 if change["revision"] <= self._after:

@@ -6,7 +6,7 @@ import json
 import posixpath
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -23,14 +23,16 @@ from znoded.cli.history.deletions import Deletions, hint_with_deleted
 from znoded.cli.output import is_terminal, json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
 from znoded.cli.subtree.access_rights import Rights
-from znoded.cli.subtree.change import read_subtree
+from znoded.cli.subtree.change import fits_one_multi
 from znoded.cli.subtree.change_size import revert_bytes
-from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST, Writer
+from znoded.cli.subtree.conditional_writes import BATCH_BYTES, SEQUENCE_STEPS_MOST, Writer
 from znoded.cli.subtree.dump_writer import temporary_dump
+from znoded.cli.subtree.footprint import Footprint, only_arguments, only_option
 from znoded.cli.subtree.history_limit import HistoryLimit
-from znoded.cli.subtree.moment import FORMS, Moment, MomentType, Point, history_reach, point_of
+from znoded.cli.subtree.moment import FORMS, BeyondHistory, Moment, MomentType, Point, history_reach, point_of
 from znoded.cli.subtree.plan import WAY_IN, Difference, Plan, Refusal, State, only_deleted, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_difference, summary, warn_of_stop
+from znoded.cli.subtree.present import read_paths, read_subtree
 from znoded.cli.subtree.tree_reader import (
     LiveTree,
     PastTree,
@@ -41,8 +43,10 @@ from znoded.cli.subtree.tree_reader import (
     path_hint,
     require_outside_system,
     server_path,
+    with_ancestors,
 )
 from znoded.cli.subtree.undo_command import UndoNotice, present_revision, print_command, revert_command
+from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.platforms import require_posix
 from znoded.units import counted
 
@@ -58,6 +62,7 @@ ALLOW_REUSE = "--allow-sequence-reuse"
 @click.option("--from-backup", "backup", metavar="FILE", help="Anything that `znoded restore` takes.")
 @source_options
 @click.option("--deleted-only", is_flag=True, help="Only bring back the znodes deleted since, as they last were.")
+@only_option
 @click.option("-y", "--yes", is_flag=True, help="Do not ask.")
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
 @click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
@@ -80,6 +85,7 @@ def revert(
     identity: str | None,
     s3_endpoint: str | None,
     deleted_only: bool,
+    only: Footprint | None,
     yes: bool,
     dry_run: bool,
     skip_denied: bool,
@@ -115,6 +121,8 @@ def revert(
         live = LiveTree(connection, client)
         with _before_the_first_write(history):
             when_available(connection, partial(connection.require_same_cluster, client))
+            if only:
+                only.require_same_tree(connection)
             if backup is not None and len({stored.cluster_id, connection.cluster.cluster_id} - {""}) > 1:
                 which = f"{name} is of cluster {stored.cluster_id}, and this is {_cluster_name(connection)}"
                 warn(f"warning: different clusters (a restore or a recovery makes a new one): {which}")
@@ -125,18 +133,20 @@ def revert(
             revision, rights = point.revision, Rights.of(connection, client)
             present = present_revision(connection, client)
             deletions = Deletions(connection, history, revision, present) if deleted_only and backup is None else None
-            then, now = _states(target, deletions, past(present), path, skip_denied)
-            top = min([path, *then], key=len)
-            if deleted_only:
-                difference = only_deleted(then, now, top, rights, skip_denied=skip_denied)
+            if only and not deleted_only:
+                then, now = _undo_states(only, target, past(present), live, path)
+                difference = undo_difference(only, path, then, now, rights, skip_denied=skip_denied)
             else:
-                difference = Difference(then, now, skip_denied=skip_denied)
+                then, now = _states(target, deletions, past(present), path, skip_denied)
+                difference = _difference(then, now, path, rights, deleted_only, only, skip_denied)
             counters = _Counters(history, connection, max_sequence_steps, allow_sequence_reuse)
             counters.plan(difference, revision, is_backup=backup is not None)
-        plan = Plan(difference, rights, path, next(_readable(live, parent_path(top)), None))
+        plan = Plan(
+            difference, rights, path, next(_readable(live, parent_path(min([path, *then], key=len)) or "/"), None)
+        )
         if not as_json:
             print_difference(difference)
-            print_line(_headline(difference, plan, path, name + point.when, dry_run, deleted_only))
+            print_line(_headline(difference, plan, path, name + point.when, dry_run, deleted_only, bool(only)))
         if not (then or now):
             warn(f"{path}: no such znode{path_hint(target, path) or hint_with_deleted(connection, history, path)}")
         if deleted_only and backup is not None:
@@ -151,14 +161,19 @@ def revert(
                 _ask(connection)
                 with _before_the_first_write(history):
                     present = present_revision(connection, client)
-                    if not deleted_only:  # a create cannot overwrite what others have written
+                    if not (deleted_only or only):  # for those, it is enough that each write checks its own znode
                         _require_unchanged(now, _read_again(past(present), live, path))
             has_begun = True
-            if deleted_only:
-                top = posixpath.commonpath([*difference.created, *difference.acls, *difference.counters])
-                warn(f"an undo also takes back what others write in {top} from now on")
-            notice.begin("to undo this", top, present, ["--skip-denied"] * skip_denied)
-            again = revert_command(connection, history.url, path, [*source, *flags, *counters.options])
+            footprint = Footprint.of(difference, rights, connection, present)
+            top = posixpath.commonpath(list(footprint.paths) or [path])
+            notice.begin("to undo this", top, footprint, ["--skip-denied"] * skip_denied)
+
+            def again() -> str | None:
+                if backup is None and limit.keeps(revision) is False:
+                    return None
+                options = [*source, *(only_arguments(only) if only else ()), *flags, *counters.options]
+                return revert_command(connection, history.url, path, options)
+
             # The history also holds the change that is reverted, which is about as large.
             saved = _save(difference) if backup is None and not limit.has_room(2 * change_bytes) else None
             with notice.checked_afterwards():
@@ -166,8 +181,9 @@ def revert(
                     live,
                     plan,
                     difference,
-                    guarded=difference.acls if deleted_only else difference.now,
-                    again=lambda: None if backup is None and limit.keeps(revision) is False else again,
+                    notice,
+                    is_move=bool(only and only.moved),
+                    again=again,
                     has_copy=bool(saved) or backup not in (None, "-"),
                 )
             if saved:
@@ -179,6 +195,7 @@ def revert(
     elif plan and not dry_run:
         left = f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
         result = f"has back {counted(len(difference.created), 'znode')} deleted since" if deleted_only else "is back at"
+        result = "is without that command's changes after" if only and not deleted_only else result
         print_line(f"{path} {result} {name}{left}" + ("" if is_terminal() or not undo else f"; to undo this: {undo}"))
 
 
@@ -202,12 +219,11 @@ def _before_the_first_write(history: AdminClient) -> Iterator[None]:
     except Refusal:
         raise
     except click.ClickException as error:
-        reason = error.message
+        reason, is_too_old = error.message, isinstance(error, BeyondHistory)
         if isinstance(error, AdminError) and error.code == "compacted":
-            reason = reason.partition("answers 410: ")[2]
+            reason, is_too_old = "that revision was compacted", True
             with suppress(AdminError):
                 reason += f" ({history_reach(history)})"
-        is_too_old = "reaches back" in reason or "compacted" in reason
         way_out = "another member may keep more, and --from-backup takes an older state" if is_too_old else ""
         raise Refusal(reason, way_out) from error
 
@@ -253,6 +269,29 @@ def _states(
     return then, now
 
 
+def _undo_states(
+    only: Footprint, target: TreeReader, present: PastTree, live: LiveTree, root: str
+) -> tuple[State, State]:
+    """Read the znodes of a footprint and their ancestors, as they were and as they are."""
+    old = read_paths(target, root, with_ancestors([root, *only.paths.difference(only.created)]))
+    if only.deletes_all:
+        old |= read_subtree(target, root)
+    existing = live.read(
+        with_ancestors([*old, *only.paths_to_read])
+    )  # the history takes a request for each missing znode
+    return old, read_paths(present, root, [each.path for each in existing])
+
+
+def _difference(
+    then: State, now: State, root: str, rights: Rights, deleted_only: bool, only: Footprint | None, skip_denied: bool
+) -> Difference:
+    if not deleted_only:
+        return Difference(then, now, skip_denied=skip_denied)
+    if only and not only.deletes_all:
+        then = {path: then[path] for path in with_ancestors(only.deleted) if path in then}
+    return only_deleted(then, now, min([root, *then], key=len), rights, skip_denied=skip_denied)
+
+
 class _Counters:
     """Decides how far the sequence counters are advanced."""
 
@@ -290,7 +329,7 @@ class _Counters:
                 return {}, None
             oldest = answer["oldest_revision"]
             if after and oldest > after:
-                raise click.ClickException(f"the history was compacted meanwhile: {history_reach(self._history)}")
+                raise BeyondHistory(f"the history was compacted meanwhile: {history_reach(self._history)}")
             for key, counter in answer["counters"].items():
                 path = key.removeprefix(connection.chroot) or "/"
                 if counter is None:
@@ -319,12 +358,16 @@ def _parts(paths: Sequence[str]) -> Iterator[list[str]]:
         yield part
 
 
-def _headline(difference: Difference, plan: Plan, path: str, name: str, is_dry_run: bool, deleted_only: bool) -> str:
+def _headline(
+    difference: Difference, plan: Plan, path: str, name: str, is_dry_run: bool, deleted_only: bool, is_undo: bool
+) -> str:
     start, left = "dry run: " if is_dry_run else "", ", but for what is left" if difference.left else ""
     if deleted_only and plan:
         return f"{start}{path}, deleted since {name}: {summary(difference)}"
     if deleted_only:
         return f"nothing to do: {path} lacks no persistent znode that was deleted since {name}{left}"
+    if is_undo and not plan:
+        return f"nothing to do: {path} has none of that command's changes{left}"
     if not (difference.then or difference.now or difference.left):
         return f"nothing to do: {path} exists neither now nor in {name}"
     if not plan:
@@ -372,22 +415,25 @@ def _write(
     live: LiveTree,
     plan: Plan,
     difference: Difference,
+    notice: UndoNotice,
     *,
-    guarded: Iterable[str],
+    is_move: bool,
     again: Callable[[], str | None],
     has_copy: bool,
 ) -> None:
-    """Make the writes. They stop at a `guarded` znode that another client has changed.
+    """Make the writes. Those that take back a move are one transaction, if they fit.
 
     If they stop, `again` gives the command for the rest, or None if its source is gone.
     """
     sys.stdout.flush()
-    writer = Writer(live, {path: stat_of(difference.now[path]) for path in guarded})
+    writer = Writer(live, {path: stat_of(difference.now[path]) for path in difference.guarded})
+    batch_bytes = None if is_move and fits_one_multi(live, writer, plan) else BATCH_BYTES
     try:
         with count_progress("reverting", len(plan)) as advance:
-            writer.run(plan, advance)
+            writer.run(plan, advance, batch_bytes)
     except (click.ClickException, KeyboardInterrupt):
         warn_of_stop(plan, writer.done)
+        notice.correct(writer.written)
         if writer.done and not has_copy:
             _save(difference)
         if command := again():
@@ -403,7 +449,7 @@ def _save(difference: Difference) -> str | None:
     paths = with_acl.union(difference.values)
     if not paths:
         return None
-    root = next(iter(difference.then))
+    root = posixpath.commonpath(list(paths))
     old = ((each, path in with_acl) for path, each in difference.then.items() if path in paths)
     try:
         name = temporary_dump("revert", root, old)

@@ -45,14 +45,19 @@ class Rights:
         if not self._is_complete and any(entry.id.scheme not in (DIGEST.text, WORLD.text) for entry in acl):
             return []
         stored = stored_acl(acl) if needed else ()
-        wanted = (Perm.CREATE, Perm.DELETE, Perm.WRITE, Perm.ADMIN)
+        wanted = (Perm.CREATE, Perm.DELETE, Perm.READ, Perm.WRITE, Perm.ADMIN)
         return [perm for perm in wanted if perm & needed and not allowed(stored, perm, self._matching)]
+
+    @property
+    def logins(self) -> list[Any]:
+        """The identities that name a user, as ids for an ACL."""
+        return [
+            Id(of.decode(), name.decode(errors="replace")) for of, name in self._identities if scheme_of(of).is_user
+        ]
 
     def resolved(self, acl: Sequence[Any]) -> list[Any]:
         """The ACL as the server would store it, with this caller's logins for the scheme `auth`."""
-        logins = [
-            Id(of.decode(), name.decode(errors="replace")) for of, name in self._identities if scheme_of(of).is_user
-        ]
+        logins = self.logins
         return [
             ACL(perms, each) for perms, who in acl for each in (logins if logins and who.scheme == AUTH.text else [who])
         ]
@@ -69,6 +74,11 @@ class Rights:
 def stored_acl(acl: Sequence[Any]) -> Acls:
     """In the server's form."""
     return tuple(Acl(entry.perms, entry.id.scheme.encode(), (entry.id.id or "").encode()) for entry in acl)
+
+
+def is_open(acl: Sequence[Any]) -> bool:
+    """Whether an ACL allows everybody everything."""
+    return _granted(acl, _ANYONE) == Perm.ALL
 
 
 def without_hashes(acl: Sequence[Any]) -> set[tuple[int, str, str]]:

@@ -107,6 +107,13 @@ class Writer:
         # In a multi, ZooKeeper 3.4 refuses create2, and later versions may answer it without the Stat.
         self._create_op = Op.CREATE2 if tree.connection.is_znoded else Op.CREATE
         self.done: Counter[Action] = Counter()
+        self._confirmed: set[str] = set()
+        self._unanswered: list[Write] = []
+
+    @property
+    def written(self) -> set[str]:
+        """The paths that were written, or may have been."""
+        return self._confirmed.union(each.znode.path for each in self._unanswered)
 
     def run(
         self,
@@ -151,19 +158,18 @@ class Writer:
 
     def _write(self, batch: list[Write]) -> None:
         connection, client = self._tree.connection, self._tree.client
-        is_in_doubt, losses = False, 0
+        losses = 0
         while True:
             try:
                 connection.result(client.sync_async("/"))
-                if is_in_doubt:
-                    batch, is_in_doubt = self._not_applied(batch), False
-                batch = self._checked(batch)
-                is_in_doubt = True
+                if self._unanswered:
+                    batch, self._unanswered = self._not_applied(batch), []
+                batch = self._unanswered = self._checked(batch)
                 if batch:
                     (self._set_acls if batch[0].action is Action.SET_ACL else self._commit)(batch)
                 return
             except _Swept:
-                is_in_doubt = False
+                continue
             except CONNECTION_LOST:
                 if (losses := losses + 1) > MAX_REPEATS:
                     raise
@@ -191,6 +197,7 @@ class Writer:
         operations = [(write, operation) for write in batch for operation in self._operations(write)]
         results = multi(self._tree.connection, self._tree.client, tuple(operation for _, operation in operations))
         if isinstance(error := results[-1], Exception):
+            self._unanswered = []
             failed, _ = operations[len(results) - 1]
             if failed.may_be_swept and isinstance(error, exceptions.NoNodeError):
                 self._swept.add(failed.znode.path)
@@ -281,6 +288,7 @@ class Writer:
         before = [self._stats.get(write.znode.path) for write, _ in applied]
         for write, stat in applied:
             self._confirm(write, stat)
+        self._unanswered = []
         for (write, stat), read in zip(applied, before, strict=True):
             if stat and read and write.action is Action.SET_VALUE:
                 _require_same(write.znode.path, read, stat._replace(mzxid=read.mzxid))
@@ -289,6 +297,7 @@ class Writer:
 
     def _confirm(self, write: Write, stat: Stat | None) -> None:
         self.done[write.action] += 1
+        self._confirmed.add(write.znode.path)
         if write.action in (Action.CREATE, Action.SET_ACL):
             self._own_acls.add(write.znode.path)
         if stat is not None and write.action is not Action.STEP:

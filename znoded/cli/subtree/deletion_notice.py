@@ -2,38 +2,66 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from functools import cache
 
 from znoded.cli.subtree.change_size import deletion_bytes
+from znoded.cli.subtree.footprint import Footprint
 from znoded.cli.subtree.history_limit import HistoryLimit
 from znoded.cli.subtree.tree_reader import LiveTree
 from znoded.cli.subtree.undo_command import UndoNotice, present_revision
 
 
-@contextmanager
-def deletion_notice(tree: LiveTree, path: str, size_bytes: int = 0) -> Iterator[Callable[[list[str]], None]]:
-    """Warn if the subtree is too large for the history. The block gets a function to call before its deletions.
+class Deletion:
+    """The progress of a command that deletes some `paths`, or without them the whole subtree at `root`."""
 
-    That prints the command with the given flags, and again if they have changed. Nothing is printed for ZooKeeper.
-    `size_bytes` is for a deletion of only a part of the subtree.
+    def __init__(self, tree: LiveTree, notice: UndoNotice | None, root: str, paths: Sequence[str]) -> None:
+        self._tree = tree
+        self._notice = notice
+        self._root, self._paths = root, paths
+        #: The revision before the first deletion; None until `begin`.
+        self.revision: int | None = None
+        #: The command adds the paths that it has deleted, or may have.
+        self.written: set[str] = set()
+        #: The command sets it at its end, if it has deleted just what it announced.
+        self.is_as_planned = False
+
+    def begin(self, has_denied: bool = False) -> None:
+        """Print the undo before deletions. A later call prints it again only if it has changed."""
+        if self._notice is not None:
+            connection = self._tree.connection
+            self.revision = self.revision or present_revision(connection, self._tree.client)
+            footprint = Footprint(
+                connection.cluster.cluster_id,
+                connection.chroot,
+                self.revision,
+                deleted=self._paths,
+                deletes_all=not self._paths,
+            )
+            heading = f"the subtree is whole at revision {self.revision}; to get it back"
+            self._notice.begin(heading, self._root, footprint, ["--skip-denied"] * has_denied)
+
+
+@contextmanager
+def deletion_notice(tree: LiveTree, root: str, paths: Sequence[str] = (), size_bytes: int = 0) -> Iterator[Deletion]:
+    """Warn if a deletion is too large for the history, and correct its undo when the block ends.
+
+    `paths` and their `size_bytes` are for a deletion of only a part of the subtree. Nothing is printed for ZooKeeper.
     """
     connection = tree.connection
     servers = [each for each in connection.cluster.sources.values() if each.is_znoded or each.listeners]
     if not servers:
-        yield lambda _flags: None
+        yield Deletion(tree, None, root, paths)
         return
     admin = connection.admin_if_found()
     limit = HistoryLimit(admin, connection.timeout_s, servers[0])
     url = admin.url if admin else connection.admin_urls or next(servers[0].admin_urls(), "")
-    notice = UndoNotice(connection, url, limit, size_bytes or deletion_bytes(tree, path, admin, limit.size_bytes))
+    notice = UndoNotice(connection, url, limit, size_bytes or deletion_bytes(tree, root, admin, limit.size_bytes))
     notice.warn()
-    first_revision = cache(lambda: present_revision(connection, tree.client))
-
-    def show(flags: list[str]) -> None:
-        revision = first_revision()
-        notice.begin(f"the subtree is whole at revision {revision}; to get it back", path, revision, flags)
-
+    deletion = Deletion(tree, notice, root, paths)
     with notice.checked_afterwards():
-        yield show
+        try:
+            yield deletion
+        finally:
+            if not deletion.is_as_planned:
+                notice.correct(deletion.written)

@@ -9,6 +9,7 @@ from typing import Any, BinaryIO, NamedTuple
 
 from znoded.cli.subtree.acl_text import lacks_hash, parse_entries
 from znoded.cli.subtree.limits import Expansion, require_depth
+from znoded.cli.subtree.tree_reader import tree_order
 from znoded.input_files import decode
 from znoded.tree.paths import check_path
 
@@ -52,11 +53,6 @@ class Dump(NamedTuple):
     denied: list[str]
     #: Whether it lists only chosen znodes, and says nothing of the others.
     is_partial: bool
-
-
-def tree_order(path: str) -> str:
-    """Return a sort key that puts each subtree right after its parent."""
-    return path.replace("/", "\0")
 
 
 def read_dump(file: BinaryIO, *, with_acls: bool = True) -> Dump:

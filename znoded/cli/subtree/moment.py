@@ -39,6 +39,10 @@ _PRINTED = (
 _WITHOUT_YEAR = ("%b %d %H:%M:%S", "%b %d %H:%M:%S.%f", "%b %d %H:%M")
 
 
+class BeyondHistory(click.ClickException):
+    """The history does not reach back far enough."""
+
+
 class Moment(NamedTuple):
     """An age counts back from the server's clock, which stamps the changes."""
 
@@ -150,7 +154,7 @@ def point_of(admin: AdminClient, moment: Moment) -> Point:
         asked = _in_both_zones(answer["time_ms"])
         if answer["time_ms"] > answer["now_ms"]:
             raise click.ClickException(f"{asked} is in the future: the server's time is {time_text(answer['now_ms'])}")
-        raise click.ClickException(f"{asked} is too long ago: {_reach_text(answer)}")
+        raise BeyondHistory(f"{asked} is too long ago: {_reach_text(answer)}")
     return Point(answer["revision"], answer["time_ms"], f" ({_time_and_age(answer['time_ms'], answer['now_ms'])})")
 
 

@@ -22,6 +22,8 @@ from znoded.tree.znode import created_count
 T = TypeVar("T")
 #: By path, parents first. The children of a znode that cannot be read are missing.
 State = Mapping[str, Znode]
+#: Of a znode that does not exist yet.
+BLANK_STAT = Stat(*[0] * len(Stat._fields))
 WAY_IN = "give --auth with an identity that may, or --data-dir to be the superuser"
 
 
@@ -74,6 +76,8 @@ class Difference:
                 raise Refusal(f"{path} had an ACL too long for the history to keep", "use --from-backup")
         #: By path: the sequence counter that it would have without steps, and the one that it needs.
         self.counters: dict[str, tuple[int, int]] = {}
+        #: The writes stop at one of these znodes if another client has changed it meanwhile.
+        self.guarded = list(now)
         #: The znodes that have been deleted since, whether or not their path exists again.
         self.replaced = [path for path, znode in self.then.items() if path not in now or not _is_same(now[path], znode)]
 
@@ -105,30 +109,37 @@ def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denie
     It has only these and their ancestors up to `top`, so no other znode can be in its way. Raises Refusal.
     """
     old = {path: znode for path, znode in old.items() if not (znode.stat and znode.stat.ephemeral_owner)}
-    then = {path: znode for path, znode in old.items() if path not in now or _is_unfinished(now[path], znode, rights)}
+    then = {path: znode for path, znode in old.items() if path not in now or is_unfinished(now[path], znode, rights)}
     parents = [path for path in set(map(parent_path, then)) if path in old and path not in then]
     for path in list(then):
         while path != top and (path := parent_path(path)) not in then:
             then[path] = now.get(path, Znode(path, None))  # in neither state if its deletion is hidden
-    for path in parents:  # one that was created again needs its old counter, or new names would meet restored ones
-        if (stat := now[path].stat) and (was := old[path].stat):
-            stat = stat._replace(cversion=was.cversion, num_children=was.num_children, ephemeral_owner=0)
-            then[path] = now[path]._replace(stat=stat)
+    then |= {path: with_counter_of(now[path], old[path]) for path in parents}
     then = dict(sorted(then.items(), key=lambda each: each[0].split("/")))
     difference = Difference(then, {path: now[path] for path in then if path in now}, skip_denied=skip_denied)
+    difference.guarded = difference.acls
     difference.replaced += [path for path in parents if path in difference.then]
     for path in sorted((old.keys() & now.keys()).difference(difference.acls)):
         is_untouched = now[path].stat and old[path].stat and _is_same(now[path], old[path])
-        if not is_untouched and _content(now[path]) != _content(old[path]):
+        if not is_untouched and content_of(now[path]) != content_of(old[path]):
             difference.left.setdefault(path, "it exists again, and keeps its present value and ACL")
     return difference
 
 
-def _content(znode: Znode) -> object:
+def with_counter_of(parent: Znode, old: Znode) -> Znode:
+    """Return a parent with its old sequence counter. If it was created again, new names would meet restored ones."""
+    if not (parent.stat and old.stat):
+        return parent
+    stat = parent.stat._replace(cversion=old.stat.cversion, num_children=old.stat.num_children, ephemeral_owner=0)
+    return parent._replace(stat=stat)
+
+
+def content_of(znode: Znode) -> object:
+    """Return the value, the ACL without password hashes, and the owner, for a comparison."""
     return znode.value, without_hashes(znode.acl), znode.stat and znode.stat.ephemeral_owner
 
 
-def _is_unfinished(now: Znode, then: Znode, rights: Rights) -> bool:
+def is_unfinished(now: Znode, then: Znode, rights: Rights) -> bool:
     """Whether an interrupted revert has left a znode with its temporary ACL."""
     is_new = now.stat is not None and not (now.stat.version or now.stat.aversion) and now.value == then.value
     is_temporary = is_new and set(now.acl) == {*then.acl, *rights.own_entries()}
@@ -180,8 +191,8 @@ class Plan:
     grant, and entries for the caller. That is an ordinary difference for the next run, if this one is interrupted.
     """
 
-    def __init__(self, difference: Difference, rights: Rights, root: str, above: Znode | None) -> None:
-        """`above` is the parent of the difference's top znode, if it can be read."""
+    def __init__(self, difference: Difference, rights: Rights, root: str, *above: Znode | None) -> None:
+        """`above` has the parent of each top znode of the difference, or None if it cannot be read."""
         self._difference = difference
         then, now = difference.then, difference.now
         needs: dict[str, int] = {}
@@ -207,9 +218,10 @@ class Plan:
             if rights.missing(old, needed) or (needed & WRITE and not has_no_other_readers(old, new)):
                 self._first[path] = [*intersection(old, new), *rights.own_entries()]
                 self.temporary.append(path)
+        outside = {each.path: each for each in above if each}
         for path, needed in needs.items():
             if path in now or path not in then:
-                if existing := now.get(path, above):
+                if existing := now.get(path, outside.get(path)):
                     _require(rights, existing, needed)
             elif len(path) < len(root):  # a later run would not come by here to remove a temporary entry
                 _require(rights, then[path], needed)

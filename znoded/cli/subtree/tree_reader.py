@@ -194,6 +194,21 @@ def is_within(path: str, top: str) -> bool:
     return f"{path}/".startswith(child_path(top, ""))
 
 
+def tree_order(path: str) -> str:
+    """Return a sort key that puts each subtree right after its parent."""
+    return path.replace("/", "\0")
+
+
+def with_ancestors(paths: Iterable[str]) -> list[str]:
+    """Return the paths and all their ancestors, in the order of a walk."""
+    found: set[str] = set()
+    for path in paths:
+        while path and path not in found:
+            found.add(path)
+            path = parent_path(path)
+    return sorted(found, key=tree_order)
+
+
 def require_outside_system(connection: Connection, path: str, verb: str) -> None:
     """Raise ClickException for a path in the server's own subtree."""
     if is_within(server_path(connection, path), SYSTEM):

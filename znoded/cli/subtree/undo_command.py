@@ -11,14 +11,15 @@ from contextlib import contextmanager
 from itertools import groupby
 from typing import Any
 
-from znoded.cli.connection.admin_listener import DEFAULT_URL
+from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import FLAGS, given_flags
 from znoded.cli.connection.repeats import repeated_result
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import warn
+from znoded.cli.subtree.footprint import Footprint, only_arguments
 from znoded.cli.subtree.history_limit import HistoryLimit
 
-_NOT_REPEATED = ("auth", "add_auth", "admin_urls", "timeout_s")
+_NOT_REPEATED = ("auth", "add_auth", "admin_urls", "cluster_id", "timeout_s")
 
 
 def present_revision(connection: Connection, client: Any) -> int:
@@ -33,8 +34,13 @@ def revert_command(connection: Connection, admin_url: str, path: str, source: Se
 
 
 def command_line(connection: Connection, arguments: Sequence[str], admin_url: str = "") -> str:
-    """A command with the running one's profile and flags, or without a profile all its options; but no password."""
+    """A command for the running one's cluster: with its profile and flags, or else all its options; but no password."""
     words, defaults = ["znoded", *arguments], Connection()
+    if cluster_id := _pinned_id(connection):
+        words += ["--cluster-id", cluster_id]
+    is_by_admin = connection.named_by is NamedBy.ADMIN
+    if not (connection.hosts or connection.profile or is_by_admin):
+        words += ["--hosts", str(connection.addresses[0])]
     names = {"profile", *given_flags()} if connection.profile else FLAGS
     for name, flag in FLAGS.items():
         value = getattr(connection, name)
@@ -42,9 +48,19 @@ def command_line(connection: Connection, arguments: Sequence[str], admin_url: st
             words += [flag] if value is True else [flag, value]
     if connection.auth == "kerberos" and "auth" in names:
         words += ["--auth", "kerberos"]
-    if admin_url and "admin_urls" in names and (connection.hosts or connection.admin_urls or admin_url != DEFAULT_URL):
-        words += ["--admin", connection.admin_urls if not connection.hosts and connection.admin_urls else admin_url]
+    if "admin_urls" in names and (urls := connection.admin_urls if is_by_admin and admin_url else admin_url):
+        words += ["--admin", urls]
     return subprocess.list2cmdline(words) if sys.platform == "win32" else " ".join(map(_quoted, words))
+
+
+def _pinned_id(connection: Connection) -> str:
+    """Return the id for `--cluster-id`, unless that would refuse a host or release a login that a profile held back."""
+    cluster = connection.cluster
+    is_held_back = any(
+        name in connection.from_profile and not getattr(connection, name) for name in ("auth", "add_auth")
+    )
+    is_shown = all(each.cluster_id for each in cluster.servers.values())
+    return cluster.cluster_id if is_shown and not is_held_back else cluster.pinned_id
 
 
 def _quoted(word: str) -> str:
@@ -68,6 +84,16 @@ def print_command(connection: Connection, heading: str, command: str) -> None:
     warn(f"  {command}")
 
 
+def corrected(footprint: Footprint, written: set[str]) -> Footprint | None:
+    """Withdraw the undo of a command that has not made all its changes, and return the footprint for a new one."""
+    if not written:
+        warn("no znode was changed, so there is nothing to undo")
+    elif footprint.deletes_all or not footprint.paths <= written:
+        warn("not all changes were made as planned; the next command takes back just those that were")
+        return footprint.limited_to(written)
+    return None
+
+
 class UndoNotice:
     """Prints the command that undoes a change only if the history has room for the change, and otherwise a warning."""
 
@@ -80,8 +106,8 @@ class UndoNotice:
         if limit.is_of_proxy and not self._has_room:
             self._use_member()
         self._heading = self._path = ""
-        self._options: list[str] = []
-        self._revision = 0
+        self._flags: Sequence[str] = ()
+        self._footprint = Footprint()
         #: None before the change, and if it cannot be undone.
         self.command: str | None = None
 
@@ -90,13 +116,17 @@ class UndoNotice:
         if not self._has_room:
             warn(self._warning)
 
-    def begin(self, heading: str, path: str, revision: int, flags: Sequence[str]) -> None:
+    def begin(self, heading: str, path: str, footprint: Footprint, flags: Sequence[str]) -> None:
         """Note the command before a write, and print it if it is new and there is room."""
-        self._heading, self._path, self._revision = heading, path, revision
-        self._options = ["--to", str(revision), *flags]
+        self._heading, self._path, self._footprint, self._flags = heading, path, footprint, flags
         previous, self.command = self.command, self._make_command()
         if self._has_room and self.command != previous:
             self._print(self.command)
+
+    def correct(self, written: set[str]) -> None:
+        """Replace the command after a change that has written only these paths."""
+        if self.command and (footprint := corrected(self._footprint, written)):
+            self.begin("to undo this", self._path, footprint, self._flags)
 
     @contextmanager
     def checked_afterwards(self) -> Iterator[None]:
@@ -111,14 +141,15 @@ class UndoNotice:
     def _check(self) -> None:
         if self.command is None:
             return
-        is_kept = self._limit.keeps(self._revision)
+        revision = self._footprint.revision
+        is_kept = self._limit.keeps(revision)
         if is_kept is False and self._limit.is_of_proxy:
-            warn(f"this proxy's history no longer has revision {self._revision}, but a member may keep more")
+            warn(f"this proxy's history no longer has revision {revision}, but a member may keep more")
             self._use_member()
             self.command = self._make_command()
             self._print(self.command, is_certain=False)
         elif is_kept is False:
-            warn(f"this cannot be undone after all: the server's history no longer has revision {self._revision}")
+            warn(f"this cannot be undone after all: the server's history no longer has revision {revision}")
             self.command = None
         elif not self._has_room:
             self._print(self.command, is_certain=bool(is_kept))
@@ -128,7 +159,8 @@ class UndoNotice:
         self._admin_url, self._limit = "", HistoryLimit(None, self._connection.timeout_s)
 
     def _make_command(self) -> str:
-        return revert_command(self._connection, self._admin_url, self._path, self._options)
+        options = ["--to", str(self._footprint.revision), *only_arguments(self._footprint), *self._flags]
+        return revert_command(self._connection, self._admin_url, self._path, options)
 
     def _print(self, command: str, is_certain: bool = True) -> None:
         option = "--admin" if self._connection.profile else "ZNODED_ADMIN"

@@ -14,12 +14,22 @@ from znoded.cli.connection.zk_client import Connection, about, checked_path
 from znoded.cli.output import json_option, print_json, print_line, warn
 from znoded.cli.subtree.access_rights import Rights
 from znoded.cli.subtree.acl_text import parse_arguments
-from znoded.cli.subtree.change import BLANK_STAT, Change, Present, keep_near_counters, named_denied
-from znoded.cli.subtree.dump_format import BadDump, read_dump, tree_order
+from znoded.cli.subtree.change import Change, keep_near_counters
+from znoded.cli.subtree.dump_format import BadDump, read_dump
+from znoded.cli.subtree.footprint import Footprint, only_option
 from znoded.cli.subtree.limits import require_length, require_target
-from znoded.cli.subtree.plan import Difference, Refusal, State, hides_hashes, stat_of
+from znoded.cli.subtree.plan import BLANK_STAT, Difference, Refusal, State, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import difference_fields, print_changed_lines, print_difference, summary
-from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, require_outside_system
+from znoded.cli.subtree.present import Present, named_denied, read_paths
+from znoded.cli.subtree.tree_reader import (
+    Znode,
+    is_within,
+    parent_path,
+    require_outside_system,
+    tree_order,
+    with_ancestors,
+)
+from znoded.cli.subtree.undo_plan import undo_difference
 from znoded.cli.znodes.exclusions import Exclusions
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.cli.znodes.source import Entries, Source, exposing_links, scope_of
@@ -52,6 +62,7 @@ SHOWN_NAMES = 50
     help="For new znodes, in place of their parent's ACL; repeatable.",
 )
 @click.option("--skip-denied", is_flag=True, help="Leave what cannot be read as it is, instead of refusing.")
+@only_option
 @sequence_steps_option
 @click.option("-n", "--dry-run", is_flag=True, help="Only show the difference.")
 @json_option
@@ -68,6 +79,7 @@ def apply(
     allow_empty: bool,
     entries: Sequence[str],
     skip_denied: bool,
+    only: Footprint | None,
     max_sequence_steps: int,
     dry_run: bool,
     as_json: bool,
@@ -75,6 +87,8 @@ def apply(
     """Make a subtree equal to a directory of files or to a dump. SOURCE - reads a dump from standard input."""
     prefix = path.rstrip("/")
     require_target(connection.chroot + prefix)
+    if only and (prune or unwanted or globs or entries):
+        raise click.UsageError("--only cannot be used with --prune, --delete, --exclude or --acl")
     exclusions = Exclusions(path, globs)
     content = _read_source(source, path, exclusions, tracked, assume_complete)
     require_target(connection.chroot + prefix, [each.removeprefix(prefix) for each in content.entries])
@@ -86,36 +100,43 @@ def apply(
         require_outside_system(connection, each, "write to")
     with connection.open(writes=not dry_run) as client, about(path):
         present = Present(connection, client)
-        before, (parents, above) = present.read(path), present.parents(path)
-        denied = named_denied(before)
-        given, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
-        wanted = _wanted(dict.fromkeys(parents) | given, now, above, new_acl, present.rights)
-        difference = Difference(wanted, now, skip_denied=skip_denied)
-        difference.left |= spared
-        if prune and difference.deleted and not allow_empty and _is_empty(given, path):
-            count = counted(len(difference.deleted), "znode")
-            raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
-        _warn_of_gaps(content, path, prune)
-        _warn_of_exposure(content, before, wanted, extra)
+        parents, above = present.parents(path)
+        if only:
+            given, denied, extra = content.entries, [], list[str]()
+            difference = _undo_difference(present, only, path, given, skip_denied)
+        else:
+            denied = named_denied(before := present.read(path))
+            given, now, spared, extra = scope_of(content, before, exclusions, deleted, prune=prune)
+            wanted = _wanted(dict.fromkeys(parents) | given, now, above, new_acl, present.rights)
+            difference = Difference(wanted, now, skip_denied=skip_denied)
+            difference.left |= spared
+            if prune and difference.deleted and not allow_empty and _is_empty(given, path):
+                count = counted(len(difference.deleted), "znode")
+                raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
+            _warn_of_gaps(content, path, prune)
+            _warn_of_exposure(content, before, wanted, extra)
         if any(entry and entry.next_sequence for entry in given.values()):
             keep_near_counters(difference, max_sequence_steps)
         change = Change(present, difference, path, above)
         if not as_json:
-            print_difference(difference)
-            print_changed_lines(difference)
-            how = "in one transaction" if change.is_atomic else "in several steps"
-            left = ", but for what is left" if difference.left else ""
-            headline = f"{summary(difference)}, {how}" if change.plan else f"nothing to do{left}"
-            print_line(f"{'dry run: ' if dry_run else ''}{path}: {headline}")
-            sys.stdout.flush()
-            if extra:
-                warn(f"--prune would delete what the source lacks: {counted(len(extra), 'znode')}, such as {extra[0]}")
+            _print_plan(difference, change, f"dry run: {path}" if dry_run else path, extra)
         if not dry_run:
-            undo = change.print_undo(bool(denied))
+            undo = change.undo.announce(shows_values=True)
             change.write("applying", "once the cause is mended, repeat the command to do the rest")
     if as_json:
         outcome = {"dry_run": dry_run, "changed": bool(change.plan), "atomic": change.is_atomic, "undo": undo}
         print_json({"path": path, **outcome, **difference_fields(difference), "extra": extra, "denied": denied})
+
+
+def _print_plan(difference: Difference, change: Change, subject: str, extra: Sequence[str]) -> None:
+    print_difference(difference)
+    print_changed_lines(difference)
+    how = "in one transaction" if change.is_atomic else "in several steps"
+    left = ", but for what is left" if difference.left else ""
+    print_line(f"{subject}: {summary(difference)}, {how}" if change.plan else f"{subject}: nothing to do{left}")
+    sys.stdout.flush()
+    if extra:
+        warn(f"--prune would delete what the source lacks: {counted(len(extra), 'znode')}, such as {extra[0]}")
 
 
 def _read_source(source: str, root: str, exclusions: Exclusions, tracked: bool, assume_complete: bool) -> Source:
@@ -177,6 +198,23 @@ def _warn_of(text: str, names: Sequence[str]) -> None:
     if shown := sorted(names, key=lambda name: (name.count("/"), name))[:SHOWN_NAMES]:
         more = f" and {len(names) - len(shown)} more" if len(shown) < len(names) else ""
         warn(f"warning: {text}: {', '.join(shown)}{more}")
+
+
+def _undo_difference(present: Present, only: Footprint, root: str, saved: Entries, skip_denied: bool) -> Difference:
+    """Return the difference that takes back one command's changes, from the znodes that it has saved."""
+    only.require_same_tree(present.live.connection)
+    old = {
+        path: Znode(
+            path,
+            BLANK_STAT._replace(cversion=each.next_sequence, num_children=each.next_sequence),
+            each.value,
+            each.acl,
+        )
+        for path, each in saved.items()
+        if each
+    }
+    now = read_paths(present.live, root, with_ancestors(only.paths_to_read))
+    return undo_difference(only, root, old, now, present.rights, skip_denied=skip_denied)
 
 
 def _is_empty(given: Entries, root: str) -> bool:

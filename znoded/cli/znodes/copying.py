@@ -8,11 +8,13 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, stacked, warn
-from znoded.cli.subtree.change import Change, Present, keep_near_counters, named_denied
+from znoded.cli.subtree.change import Change, keep_near_counters
 from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.plan import WAY_IN, Difference, Refusal, State, stat_of
+from znoded.cli.subtree.new_parents import new_parent
+from znoded.cli.subtree.plan import WAY_IN, Difference, Refusal, State, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import print_difference
+from znoded.cli.subtree.present import Present, named_denied
 from znoded.cli.subtree.tree_reader import Znode, about_typed, is_within, require_outside_system
 from znoded.cli.znodes.load import sequence_steps_option
 from znoded.units import counted
@@ -54,7 +56,7 @@ def cp(
             raise Refusal(f"{source} is ephemeral", "`znoded get` and `znoded create` copy its value")
         existing = present.read(target, depth)
         copies, replaced = _copies(connection, originals, source, target, existing, overwrite)
-        parents, above = present.parents(target)
+        parents, above = _parents(present, target)
         difference = _whole_difference(parents | copies, replaced)
         if recursive or not stat_of(originals[source]).num_children:
             keep_near_counters(difference, max_sequence_steps)
@@ -64,7 +66,7 @@ def cp(
         if skipped := len(originals) - len(copies):
             warn(f"{counted(skipped, 'ephemeral znode')} left out")
         if not dry_run:
-            undo = change.print_undo(not all(each.stat for each in existing.values())) if replaced else None
+            undo = change.undo.announce() if replaced else None
             change.write("copying", "once the cause is mended, repeat the command with --overwrite")
     _report(difference, dry_run, as_json, atomic=change.is_atomic, skipped_ephemeral=skipped, undo=undo)
 
@@ -87,7 +89,7 @@ def mv(
     require_outside_system(connection, source, "move")
     require_target(connection.chroot + target)
     with connection.open(writes=not dry_run) as client:
-        present = Present(connection, client)
+        present, undo = Present(connection, client), None
         originals = _read_source(present, source, None)
         for path, znode in originals.items():
             if stat_of(znode).ephemeral_owner:
@@ -95,18 +97,24 @@ def mv(
         copies, replaced = _copies(connection, originals, source, target, present.read(target), overwrite)
         # Without its kind, a container that vanishes meanwhile is a conflict, as any other znode is.
         now = {path: znode._replace(kind=None) for path, znode in originals.items()} | replaced
-        difference = _whole_difference(present.parents(target)[0] | copies, now)
+        parents, above = _parents(present, target)
+        difference = _whole_difference(parents | copies, now)
+        outside = [above, present.parents(source)[1]] if dry_run else []  # else the server judges the one multi
         if not allow_sequence_reuse:
             difference.keep_counters({}, SEQUENCE_STEPS_MOST)
         steps = sum(wanted - reached for reached, wanted in difference.counters.values())
-        if steps > SEQUENCE_STEPS_MOST or not (change := Change(present, difference, target, None)).fits:
+        if steps > SEQUENCE_STEPS_MOST or not (change := Change(present, difference, target, *outside)).fits:
             counters = f"; --allow-sequence-reuse saves {counted(steps, 'step')} of sequence counters" if steps else ""
             raise Refusal(f"{source} is too large for one multi", _BY_COPY + counters)
         for path in (*difference.acls, *change.plan.temporary):
             raise Refusal(f"the ACL of {path} would have to be set, which a multi cannot do", _BY_COPY)
         if not dry_run:
+            try:
+                undo = change.undo.announce(moved=(source, target))
+            except OSError as error:
+                warn(f"no undo can be saved in a temporary file: {error.strerror}")
             change.write("moving", f"check {source} and {target}")
-    _report(difference, dry_run, as_json, deleted=len(difference.deleted), atomic=True)
+    _report(difference, dry_run, as_json, deleted=len(difference.deleted), atomic=True, undo=undo)
 
 
 def _read_source(present: Present, root: str, depth: int | None) -> State:
@@ -117,6 +125,14 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
     if denied := named_denied(found):
         raise Refusal(f"{counted(len(denied), 'znode')} cannot be read", f"{WAY_IN}, or use `dump --skip-denied`")
     return found
+
+
+def _parents(present: Present, target: str) -> tuple[dict[str, Znode], Znode | None]:
+    """Return the parents to create, and the znode above them if it can be read."""
+    missing, above = present.parents(target)
+    if missing and (above is None or hides_hashes(above)):
+        warn(f"the ACL above {missing[0]} cannot be read whole, so others may lack access to this new parent")
+    return {path: new_parent(path, above, present.rights) for path in missing}, above
 
 
 def _whole_difference(wanted: State, now: State) -> Difference:

@@ -6,7 +6,7 @@ import fnmatch
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 
 import click
 from kazoo.exceptions import BadVersionError, NoAuthError, NoNodeError, NotEmptyError
@@ -20,7 +20,7 @@ from znoded.cli.signals import killed_by_signals
 from znoded.cli.subtree.age import Age
 from znoded.cli.subtree.change_size import record_bytes
 from znoded.cli.subtree.deletion_notice import deletion_notice
-from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, about_typed, require_outside_system
+from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, about_typed, require_outside_system, tree_order
 from znoded.cli.subtree.undo_command import present_revision
 from znoded.cli.znodes.older_than import OlderThan
 from znoded.cli.znodes.scan import Scan
@@ -104,7 +104,7 @@ def find(
             if delete and stat and each != "/" and not stat.num_children and (ephemeral or not stat.ephemeral_owner)
         }
         try:
-            deleted.extend(_delete(tree, leaves, refused, has_denied=bool(denied)))
+            deleted.extend(_delete(tree, leaves, refused))
         finally:  # an interrupted run tells what it has deleted
             if not as_json:
                 for each in deleted if delete else matches:
@@ -153,40 +153,45 @@ def _search(
                 matches[path] = None if data is None else data.stat
             count += 1
             advance(1)
-    return dict(sorted(matches.items(), key=lambda each: each[0].replace("/", "\0"))), count, sorted(scan.denied)
+    return dict(sorted(matches.items(), key=lambda each: tree_order(each[0]))), count, sorted(scan.denied)
 
 
-def _delete(tree: LiveTree, leaves: Mapping[str, Stat], refused: list[str], has_denied: bool) -> Iterator[str]:
+def _delete(tree: LiveTree, leaves: Mapping[str, Stat], refused: list[str]) -> Iterator[str]:
     """Delete the znodes that still have their Stat, and yield their paths. Those that an ACL keeps join `refused`."""
     if not (paths := list(leaves)):
         return
     size_bytes = sum(record_bytes(tree, path) + stat.data_length for path, stat in leaves.items())
-    with deletion_notice(tree, posixpath.commonpath(paths), size_bytes) as show_undo:
+    with deletion_notice(tree, posixpath.commonpath(paths), paths, size_bytes) as deletion:
         if not all(stat.ephemeral_owner for stat in leaves.values()):
-            show_undo(["--deleted-only", *["--skip-denied"] * has_denied])
+            deletion.begin()
         with count_progress("deleting", len(paths)) as advance:
             for start in range(0, len(paths), WINDOW):
                 batch = {each: leaves[each] for each in paths[start : start + WINDOW]}
-                yield from _delete_batch(tree, batch, refused)
+                yield from _delete_batch(tree, batch, refused, deletion.written)
                 advance(len(batch))
 
 
-def _delete_batch(tree: LiveTree, left: dict[str, Stat], refused: list[str]) -> Iterator[str]:
-    """A version does not show that a znode was created again or had a child, so each attempt compares the Stats."""
+def _delete_batch(tree: LiveTree, left: dict[str, Stat], refused: list[str], written: set[str]) -> Iterator[str]:
+    """A version does not show that a znode was created again or had a child, so each attempt compares the Stats.
+
+    `written` gets the paths that this command has deleted, or may have.
+    """
     connection, client = tree.connection, tree.client
     for repeats_left in reversed(range(MAX_REPEATS)):
         present_revision(connection, client)  # a follower may be behind
         found = {znode.path: znode.stat for znode in tree.read(left)}
         yield from (path for path in left if path not in found)
         left = {path: stat for path, stat in left.items() if found.get(path) == stat}
+        written.update(left)
         try:
             for path, request in [(path, client.delete_async(path, stat.version)) for path, stat in left.items()]:
                 try:
-                    with suppress(BadVersionError, NotEmptyError, NoNodeError):
-                        connection.result(request)
-                        yield path
-                except NoAuthError:
-                    refused.append(path)
+                    connection.result(request)
+                    yield path
+                except (BadVersionError, NotEmptyError, NoNodeError, NoAuthError) as error:
+                    written.remove(path)
+                    if isinstance(error, NoAuthError):
+                        refused.append(path)
                 del left[path]
             return
         except CONNECTION_LOST:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import posixpath
 import secrets
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
+from functools import partial
 from typing import Any, BinaryIO
 
 import click
@@ -18,9 +19,11 @@ from znoded.cli.connection.repeats import repeated, repeated_result
 from znoded.cli.connection.zk_client import Connection, about
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
+from znoded.cli.subtree.access_rights import has_no_other_readers, intersection
 from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
+from znoded.cli.subtree.new_parents import open_acl_warning
 from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.znodes.writing import create_path, write_each
 from znoded.login_schemes import DIGEST
@@ -77,8 +80,8 @@ def load(
         raise click.ClickException(f"refusing to load {SYSTEM}: it belongs to the server")
     with connection.open(writes=True) as client, about(path):
         tree = LiveTree(connection, client)
-        existing = {znode.path for znode in tree.read(each.path for each in entries)}
-        if not (overwrite or skip_existing) and (conflicts := existing - {"/"}):
+        existing = {znode.path: znode.acl for znode in tree.read((each.path for each in entries), full=overwrite)}
+        if not (overwrite or skip_existing) and (conflicts := existing.keys() - {"/"}):
             advice = "nothing was loaded; use --overwrite or --skip-existing"
             raise click.ClickException(f"{printable(min(conflicts))} exists already: {advice}")
         counts = {
@@ -87,8 +90,9 @@ def load(
             "skipped_existing": 0 if overwrite else len(existing),
             "skipped_ephemeral": len(dump.entries) - len(entries),
         }
-        if not dry_run:
-            _Loader(tree, entries, existing, overwrite).run(max_sequence_steps)
+        with open_acl_warning(tree, {each.path: each.acl for each in entries if each.path not in existing}):
+            if not dry_run:
+                _Loader(tree, entries, existing, overwrite).run(max_sequence_steps)
     if as_json:
         print_json(counts)
     else:
@@ -101,9 +105,12 @@ class _Loader:
 
     The ACL of a parent may forbid creating its children. Opening it meanwhile would expose its value, so it gets one
     more entry, for a random identity that only this process has, until its children are there.
+    So does an existing znode whose present readers may not see its new value: it is closed to them first.
     """
 
-    def __init__(self, tree: LiveTree, entries: Sequence[Entry], existing: set[str], overwrite: bool) -> None:
+    def __init__(
+        self, tree: LiveTree, entries: Sequence[Entry], existing: Mapping[str, Sequence[Any]], overwrite: bool
+    ) -> None:
         self._tree = tree
         self._entries = entries
         self._existing = existing
@@ -113,14 +120,21 @@ class _Loader:
         self._behind = [
             each for each in self._written if each.next_sequence > (0 if each.path in existing else parents[each.path])
         ]
-        self._guarded = {
-            each.path: each.acl
+        self._too_open = {
+            each.path
             for each in self._written
-            if each.acl and each.acl != OPEN_ACL_UNSAFE and (each.path in parents or each.next_sequence)
+            if each.acl and not has_no_other_readers(existing.get(each.path, ()), each.acl)
+        }
+        self._guarded = {
+            each.path
+            for each in self._written
+            if each.acl
+            and each.acl != OPEN_ACL_UNSAFE
+            and (each.path in parents or each.next_sequence or each.path in self._too_open)
         }
         self._password = secrets.token_hex(16)
-        #: The parents that may have the extra entry now.
-        self._extended: dict[str, None] = {}
+        #: The znodes that may have the extra entry now, each with the ACL to give it in the end.
+        self._extended: dict[str, Sequence[Any]] = {}
 
     def run(self, max_steps: int) -> None:
         connection, client = self._tree.connection, self._tree.client
@@ -145,7 +159,7 @@ class _Loader:
                 self._tree,
                 "setting ACLs",
                 paths,
-                lambda each: client.set_acls_async(each, self._guarded[each]),
+                lambda each: client.set_acls_async(each, self._extended[each]),
                 missing_is_done=True,
                 may_repeat=True,
                 is_done=self._lacks_extra_entry,
@@ -172,13 +186,23 @@ class _Loader:
                 create_path(self._tree.connection, self._tree.client, parent, existing)
                 previous = parent or "/"
                 known.add(parent)
+            if entry.path in self._too_open:
+                self._close(entry)
             yield entry
+
+    def _close(self, entry: Entry) -> None:
+        """Leave a znode only what both its present and its new ACL grant. Raises ClickException."""
+        connection, client = self._tree.connection, self._tree.client
+        acl = [*intersection(self._existing[entry.path], entry.acl), make_digest_acl(USER, self._password, all=True)]
+        self._extended[entry.path] = self._existing[entry.path]
+        with about(entry.path):
+            repeated_result(connection, client, partial(client.set_acls_async, entry.path, acl))
 
     def _send(self, entry: Entry) -> list[Any]:
         client, acl = self._tree.client, list(entry.acl)
         if entry.path in self._guarded:
             acl.append(make_digest_acl(USER, self._password, all=True))
-            self._extended[entry.path] = None
+            self._extended[entry.path] = entry.acl
         if entry.path not in self._existing and entry.path != "/":
             return [client.create_async(entry.path, entry.value, acl or None)]
         return [client.set_async(entry.path, entry.value), *([client.set_acls_async(entry.path, acl)] if acl else [])]

@@ -1,0 +1,101 @@
+"""Undo commands on znoded, with its history and without."""
+
+import shlex
+from unittest.mock import patch
+
+import pytest
+
+from tests.cli.running import Znoded, connected
+from tests.cli.subtree.random_commands import RandomCommands
+from tests.cli.subtree.undo_commands import UndoCommands, last_undo
+from tests.cli.znodes.subtree_commands import meanwhile, state, undo, write_files
+from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
+from tests.support.server_process import ServerProcess
+from znoded.cli.connection import zk_client
+from znoded.cli.connection.discovery import Discovery
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.znodes import find, removal
+
+TOML = "client.drain_ms = 0\ntree.sweep_interval_ms = 86400000"
+
+
+@pytest.fixture(scope="module")
+def hosts(tmp_path_factory):
+    with ServerProcess(tmp_path_factory.mktemp("undo"), TOML) as process:
+        yield process.address
+
+
+@pytest.fixture(scope="module")
+def other(tmp_path_factory):
+    with ServerProcess(tmp_path_factory.mktemp("other"), TOML) as process:
+        yield process
+
+
+class TestWithHistory(UndoCommands, RandomCommands):
+    def test_the_undo_of_rm_spares_a_restarted_application(self, znoded, client):
+        client.create("/a", b"top", ONLY_ANN)
+        client.create("/a/config", b"old")
+        was, done = state(client, "/a"), znoded("rm", "-r", "/a", *ANN)
+        client.delete(client.create("/a/finished", makepath=True))
+        client.create("/a/waiting")
+        undo(znoded, last_undo(done), *ANN)
+        client.delete("/a/waiting")
+        assert state(client, "/a") == was
+
+    @pytest.mark.parametrize("step", ["write_each", "_delete_leaves", "_delete_batch"])
+    def test_an_undo_brings_back_no_job_that_a_worker_took_during_the_command(self, znoded, client, step):
+        for name in "123":
+            client.create(f"/q/{name}", makepath=True)
+        owner, *words = (find, "find", "--empty", "--delete") if step == "_delete_batch" else (removal, "rm", "-r")
+        with (
+            patch.object(removal, "BATCH_CHILDREN", 3 if step == "_delete_leaves" else 9),
+            meanwhile(owner, step, lambda: client.delete("/q/2")),
+        ):
+            done = znoded(*words, "/q")
+        undo(znoded, last_undo(done))
+        assert sorted(client.get_children("/q")) == ["1", "3"]
+
+    def test_an_undo_reads_many_paths_beside_an_unreadable_znode(self, znoded, client):
+        with client.transaction() as transaction:
+            for number in range(120):
+                transaction.create(f"/{number}")
+        client.create("/5-secret", b"s", ONLY_ANN)
+        undo(znoded, last_undo(znoded("find", "--empty", "--delete")))
+        assert len(client.get_children("/")) == 121
+
+    def test_an_undo_stays_at_its_cluster(self, hosts, other, monkeypatch):
+        monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", hosts)
+        znoded = Znoded("", other.admin_port)
+        znoded.ok("create", "/trial", "kept")
+        words = shlex.split(last_undo(znoded("rm", "-r", "/trial")))[1:]
+        assert "different clusters" in znoded.fails(*words, "--hosts", other.address, "--admin", other.admin_url, "-y")
+        Znoded(other.address, other.admin_port).ok(*words, "-y")
+        assert Znoded(hosts).ok("get", "/trial") == "kept"
+
+    def test_an_undo_sends_no_login_that_the_profile_has_held_back(self, hosts, other, tmp_path):
+        (profile := tmp_path / "p.toml").write_text(
+            f"hosts = '{hosts}'\nauth = 'digest:ann:pw'\nadd_auth = ['digest:bob:pw']"
+        )
+        Znoded(other.address).ok("create", "/held")
+        words = shlex.split(last_undo(Znoded()("rm", "-r", "/held", "--profile", profile, "--hosts", other.address)))
+        assert "digest" not in Znoded().ok("whoami", *words[words.index("--profile") :])
+        assert "ran on another cluster" in Znoded().fails(*words[1:], "--hosts", hosts, "-y")
+        assert "--cluster-id" not in words
+        Znoded().ok(*words[1:], "-y")
+
+
+class TestWithoutHistory(UndoCommands, RandomCommands):
+    @pytest.fixture(autouse=True)
+    def no_admin_listener(self, monkeypatch):
+        monkeypatch.setattr(Connection, "admin_if_found", lambda _: None)
+
+    def test_without_an_id_a_znode_tells_the_clusters_apart(self, hosts, other, tmp_path, monkeypatch):
+        monkeypatch.setattr(Discovery, "cluster_id", "")
+        for address in hosts, other.address:
+            Znoded(address).ok("create", "-p", "/twin/f", "old")
+            command = last_undo(Znoded(address)("apply", "/twin", write_files(tmp_path, {"f": b"new"})))
+        assert "may be another cluster" in Znoded().fails(*shlex.split(command)[1:], "--hosts", hosts)
+        undo(Znoded(hosts), command)
+        for address, value in (hosts, b"new"), (other.address, b"old"):
+            with connected(address) as client:
+                assert client.get("/twin/f")[0] == value

@@ -1,0 +1,21 @@
+"""Faults of an undo, and of the ACLs that commands give to znodes."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+PLAN = "subtree/undo_plan.py"
+MUTANTS = [
+    Mutant("undo-overwrites-a-later-value", PLAN, "now.value != old.value and not", "False and not"),
+    Mutant("undo-exposes-an-old-value", PLAN, "has_no_other_readers(now.acl, old.acl)", "True"),
+    Mutant("undo-deletes-an-edited-znode", PLAN, "self._is_new(now) and self._has_written_value(now)", "True"),
+    Mutant("undo-overwrites-a-new-znode", PLAN, "elif _is_placeholder(now) or", "elif True or"),
+    Mutant("undo-of-mv-refills-a-queue", PLAN, "and self._was_deleted_after_move(path)", "and False"),
+    Mutant("undo-ignores-the-landmark", PLAN, "stat.ctime != ctime", "False"),
+    Mutant("undo-runs-on-any-cluster", "subtree/footprint.py", 'self.cluster_id not in ("",', 'not ("",'),
+    Mutant("undo-releases-a-login", "subtree/undo_command.py", " and not is_held_back", ""),
+    Mutant("undo-is-never-corrected", "subtree/deletion_notice.py", "if not deletion.is_as_planned", "if False"),
+    Mutant("new-parent-locks-its-creator-out", "subtree/new_parents.py", "CREATE | DELETE | READ", "0"),
+    Mutant("load-writes-before-it-protects", "znodes/load.py", "self._close(entry)", "pass"),
+]
+TESTS = ["tests/cli/subtree/test_undo.py"]

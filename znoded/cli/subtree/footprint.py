@@ -1,0 +1,148 @@
+"""Records which znodes a command changes, so that its undo touches no others. It is the value of `--only`."""
+
+from __future__ import annotations
+
+import base64
+import json
+import tempfile
+import zlib
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+import click
+
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.output import printable
+from znoded.cli.subtree.access_rights import Rights, intersection, without_hashes
+from znoded.cli.subtree.plan import Difference, Refusal
+
+#: The version of the encoding, which is compressed JSON in base64.
+PREFIX = "1."
+#: A longer footprint goes into a file, since terminals cut a line at 4,096 characters.
+MAX_INLINE_CHARACTERS = 3000
+MAX_DECODED_BYTES = 1 << 30
+
+
+@dataclass(frozen=True)
+class Footprint:
+    """The changes of one command. It has paths and checksums; the old values are in the history or in a dump."""
+
+    cluster_id: str = ""
+    chroot: str = ""
+    #: The last revision before the command.
+    revision: int = 0
+    created: Sequence[str] = ()
+    deleted: Sequence[str] = ()
+    #: Whether the command deletes its whole subtree, which `deleted` then does not list.
+    deletes_all: bool = False
+    #: For each znode that is created or changed: the checksum of its value, and those of its final and temporary ACL.
+    values: Mapping[str, str] = field(default_factory=dict)
+    acls: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    #: The existing znodes that get another ACL.
+    changed_acls: Sequence[str] = ()
+    #: FROM and TO of a move.
+    moved: Sequence[str] = ()
+    #: The creation time of a znode that stays, by its path. It identifies a cluster that has no id.
+    landmarks: Mapping[str, int] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, difference: Difference, rights: Rights, connection: Connection, revision: int) -> Footprint:
+        """Return the footprint of the writes that remove a difference."""
+        then, now, own = difference.then, difference.now, rights.own_entries()
+        acls = {path: [then[path].acl] for path in (*difference.created, *difference.values, *difference.acls)}
+        for path in difference.created:
+            acls[path].append([*then[path].acl, *own])
+        for path in difference.acls:
+            acls[path].append([*intersection(now[path].acl, then[path].acl), *own])
+        return cls(
+            connection.cluster.cluster_id,
+            connection.chroot,
+            revision,
+            created=difference.created,
+            deleted=difference.deleted,
+            values={path: value_checksum(then[path].value) for path in acls},
+            acls={path: list(map(acl_checksum, each)) for path, each in acls.items()},
+            changed_acls=difference.acls,
+        )
+
+    @property
+    def paths(self) -> set[str]:
+        """All paths that the footprint lists."""
+        return {*self.deleted, *self.values}
+
+    @property
+    def paths_to_read(self) -> set[str]:
+        """The paths whose present state an undo needs, without their ancestors."""
+        return {*self.paths, *self.landmarks, *(map(self.moved_to, self.deleted) if self.moved else ())}
+
+    def moved_to(self, path: str) -> str:
+        """Return the new path of a znode that a move has deleted."""
+        source, target = self.moved
+        return target + path.removeprefix(source)
+
+    def require_same_tree(self, connection: Connection) -> None:
+        """Raise Refusal if the paths would name other znodes than they did for the command."""
+        if self.cluster_id not in ("", connection.cluster.cluster_id):
+            raise Refusal(f"that command ran on another cluster, {self.cluster_id}", "give --hosts as it had them")
+        if self.chroot != connection.chroot:
+            raise Refusal(f"that command ran in the chroot {self.chroot or '/'}", "give --hosts as it had them")
+
+    def limited_to(self, paths: Collection[str]) -> Footprint:
+        """Return the footprint of the changes at these paths."""
+        return replace(
+            self,
+            created=[path for path in self.created if path in paths],
+            deleted=sorted(paths) if self.deletes_all else [path for path in self.deleted if path in paths],
+            deletes_all=False,
+            values={path: each for path, each in self.values.items() if path in paths},
+            acls={path: each for path, each in self.acls.items() if path in paths},
+            changed_acls=[path for path in self.changed_acls if path in paths],
+        )
+
+
+def value_checksum(value: bytes | None) -> str:
+    """Return a short hash of a value. Null differs from an empty value."""
+    return "null" if value is None else sha256(value).hexdigest()[:8]
+
+
+def acl_checksum(acl: Sequence[Any]) -> str:
+    """Return a short hash of an ACL. It leaves out password hashes, which not every reader is shown."""
+    return value_checksum(json.dumps(sorted(without_hashes(acl))).encode())
+
+
+def only_arguments(footprint: Footprint, *, is_secret: bool = False) -> list[str]:
+    """Return `--only` with its value. A long or secret footprint goes into a private file, if one can be written."""
+    fields = {name: value for name, value in vars(footprint).items() if value}
+    text = PREFIX + base64.urlsafe_b64encode(zlib.compress(json.dumps(fields, separators=(",", ":")).encode())).decode()
+    if is_secret or len(text) > MAX_INLINE_CHARACTERS:
+        with suppress(OSError), tempfile.NamedTemporaryFile("w", prefix="znoded-undo-", delete=False) as file:
+            file.write(text)
+            return ["--only", file.name]
+    return ["--only", text]
+
+
+def parse_footprint(text: str) -> Footprint:
+    """Read a footprint from the value of `--only`, or from the file that it names. Raises BadParameter."""
+    way_out = "without --only, the command also takes back what others have written"
+    try:
+        if not text.startswith(PREFIX):
+            with Path(text).open() as file:
+                text = PREFIX + file.read() if file.read(len(PREFIX)) == PREFIX else ""
+        packed = base64.urlsafe_b64decode(text.removeprefix(PREFIX))
+        return Footprint(**json.loads(zlib.decompressobj().decompress(packed, MAX_DECODED_BYTES)))
+    except OSError as error:
+        raise click.BadParameter(printable(f"cannot read {text}: {error.strerror}; {way_out}")) from error
+    except (ValueError, TypeError, zlib.error) as error:
+        raise click.BadParameter(f"it is cut off, or not from an undo command; {way_out}") from error
+
+
+only_option = click.option(
+    "--only",
+    metavar="CHANGES",
+    type=parse_footprint,
+    help="Take back only one command's changes. That command prints this value.",
+)

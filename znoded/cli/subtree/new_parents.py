@@ -1,0 +1,50 @@
+"""Protects the parents that a command creates, or warns where it leaves them open."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from itertools import filterfalse
+from typing import Any
+
+from kazoo.security import ACL
+
+from znoded.cli.output import warn
+from znoded.cli.subtree.access_rights import Rights, is_open
+from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.plan import BLANK_STAT, Refusal
+from znoded.cli.subtree.tree_reader import LiveTree, Znode, parent_path, with_ancestors
+from znoded.jute.ops import Perm
+from znoded.tree.acl import CREATE, DELETE, READ
+
+
+def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
+    """Return an empty znode with the ACL of the znode `above` it, as far as that was read. Raises Refusal.
+
+    If the caller could not use it then, its logins are added. Others share an address, so that is the last resort.
+    """
+    acl = list(filterfalse(lacks_hash, above.acl if above else ()))
+    if rights.missing(acl, CREATE | DELETE | READ):
+        acl += [ACL(int(Perm.ALL), each) for each in rights.logins]
+    if not acl:
+        acl = [ACL(int(Perm.ALL), each.id) for each in rights.own_entries()]
+    if not acl:  # ZooKeeper before 3.7 names no identities
+        raise Refusal(f"the ACL above {path} cannot be read", "create it first, or give --auth with any digest login")
+    return Znode(path, BLANK_STAT, b"", acl)
+
+
+@contextmanager
+def open_acl_warning(tree: LiveTree, acls: Mapping[str, Sequence[Any]]) -> Iterator[None]:
+    """Warn after the block if it gives a znode the open ACL by default, below a protected one.
+
+    `acls` has the znodes to create, each with the ACL that was given for it, if any. Missing parents have none.
+    """
+    paths = with_ancestors(acls)
+    existing = {each.path: each.acl for each in tree.read((path for path in paths if path not in acls), full=True)}
+    known = existing | {path: acl for path, acl in acls.items() if acl}
+    protected = {path for path, acl in known.items() if not is_open(acl)}
+    yield
+    if opened := [path for path in paths if path not in known and parent_path(path) in protected]:
+        more = f" (and {len(opened) - 1} more)" if opened[1:] else ""
+        reason = f"{opened[0]}{more} gets the open ACL, although {parent_path(opened[0])} is protected"
+        warn(f"warning: {reason}; `znoded acl` sets another")

@@ -1,0 +1,94 @@
+"""Reads the znodes from which a change is planned."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from kazoo.exceptions import NoAuthError
+
+from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection.zk_client import Connection, failure
+from znoded.cli.output import warn
+from znoded.cli.progress import count_progress
+from znoded.cli.subtree.access_rights import Rights
+from znoded.cli.subtree.acl_text import lacks_hash
+from znoded.cli.subtree.plan import Refusal, State
+from znoded.cli.subtree.tree_reader import (
+    LiveTree,
+    PastTree,
+    TreeReader,
+    Walk,
+    Znode,
+    parent_path,
+)
+from znoded.cli.subtree.undo_command import present_revision
+
+#: From so many paths on, it is faster to read a history in pages.
+PAGED_PATHS = 100
+
+
+def read_subtree(tree: TreeReader, root: str, depth: int | None = None) -> dict[str, Znode]:
+    """Read a subtree with its values and ACLs, and show progress. It is empty if it does not exist."""
+    found: dict[str, Znode] = {}
+    if list(tree.read([root])):
+        with count_progress("reading", None) as advance:
+            for znode, _ in Walk(tree, root, full=True, depth=depth, system=False):
+                found[znode.path] = znode
+                advance(1)
+    return found
+
+
+def read_paths(tree: TreeReader, root: str, paths: Sequence[str]) -> dict[str, Znode]:
+    """Read those of the znodes that exist. The paths are in the order of a walk, and most are within `root`."""
+    if isinstance(tree, PastTree) and len(paths) >= PAGED_PATHS and any(each.stat for each in tree.read([root])):
+        tree.read_ahead(root)
+    return {znode.path: znode for znode in tree.read(paths, full=True)}
+
+
+class Present:
+    """Reads subtrees before a change. A history gives them at one revision, with their containers and TTL znodes."""
+
+    def __init__(self, connection: Connection, client: Any) -> None:
+        self.live = LiveTree(connection, client)
+        self.rights = Rights.of(connection, client)
+        self.revision = present_revision(connection, client)
+        #: None once the history has failed to serve a read.
+        self.history = connection.admin_if_found() if connection.is_znoded else None
+
+    def read(self, root: str, depth: int | None = None) -> dict[str, Znode]:
+        """Return a subtree; empty if it does not exist."""
+        connection = self.live.connection
+        if self.history is not None:
+            with suppress(AdminError):
+                connection.require_same_cluster(self.live.client)
+                found = read_subtree(PastTree(connection, self.history, self.revision, own_hash=True), root, depth)
+                unclear = [path for path, each in found.items() if not each.stat or any(map(lacks_hash, each.acl))]
+                # The client port may know more of the caller's identities.
+                if not any(
+                    each.stat and not any(map(lacks_hash, each.acl)) for each in self.live.read(unclear, full=True)
+                ):
+                    return found
+            self.history = None
+        return read_subtree(self.live, root, depth)
+
+    def parents(self, path: str) -> tuple[list[str], Znode | None]:
+        """Return the missing ancestors, parents first, and the one above them if it can be read."""
+        missing: list[str] = []
+        while path := parent_path(path):
+            for znode in self.live.read([path], full=True):
+                if znode.stat and znode.stat.ephemeral_owner:
+                    raise Refusal(f"{path} is ephemeral, and cannot have children")
+                return missing, znode if znode.stat else None
+            missing.insert(0, path)
+        if not list(self.live.read(["/"])):
+            raise Refusal(f"the chroot {self.live.connection.chroot} does not exist", "create it first")
+        return missing, None
+
+
+def named_denied(state: State) -> list[str]:
+    """Return the paths that could not be read, and name them on standard error."""
+    for path in (denied := [path for path, znode in state.items() if not znode.stat]):
+        warn(failure(path, NoAuthError()).message)
+    return denied

@@ -1,0 +1,137 @@
+"""Plans an undo: it takes back the changes in a footprint, and leaves what others have done since. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, is_open
+from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
+from znoded.cli.subtree.new_parents import new_parent
+from znoded.cli.subtree.plan import Difference, Refusal, State, content_of, is_unfinished, stat_of, with_counter_of
+from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, with_ancestors
+from znoded.tree.acl import DELETE
+
+_CHANGED = "another client has changed it since"
+
+
+def undo_difference(
+    footprint: Footprint, root: str, old: State, now: State, rights: Rights, *, skip_denied: bool
+) -> Difference:
+    """Return the difference that takes back a command's changes within `root`. Raises Refusal.
+
+    `old` is from before the command. It and `now` need only the footprint's paths and their ancestors.
+    """
+    for path, ctime in footprint.landmarks.items():
+        if path not in now or ((stat := now[path].stat) and stat.ctime != ctime):
+            reason = f"this may be another cluster: {path} is not the znode that the command saw"
+            raise Refusal(reason, "check --hosts; without --only, the old znodes are written in any case")
+    paths = {path for path in (old if footprint.deletes_all else footprint.paths) if is_within(path, root)}
+    return _Undo(footprint.limited_to(paths), old, now, rights).difference(skip_denied)
+
+
+class _Undo:
+    """Decides for each path of a footprint whether it is restored, deleted or left."""
+
+    def __init__(self, footprint: Footprint, old: State, now: State, rights: Rights) -> None:
+        self._footprint = footprint
+        self._old, self._now = old, now
+        self._rights = rights
+        self._restored: dict[str, Znode] = {}
+        self._deleted: set[str] = set()
+        self._left: dict[str, str] = {}
+        for path in footprint.deleted:
+            self._undo_deletion(path)
+        changed_acls = set(footprint.changed_acls)
+        for path in footprint.values.keys() - footprint.created:
+            self._undo_change(path, path in changed_acls)
+        self._undo_creations()
+
+    def _undo_deletion(self, path: str) -> None:
+        old, now = self._old.get(path), self._now.get(path)
+        if old is None:
+            self._left[path] = "the old state lacks it"
+        elif old.stat and old.stat.ephemeral_owner:
+            return
+        elif now is None and self._was_deleted_after_move(path):
+            self._left[path] = "it was deleted after its move"
+        elif now is None or now.stat is None:  # `Difference` refuses or leaves an unreadable one
+            self._restored[path] = old
+        elif not self._is_new(now):  # the command stopped before it
+            return
+        elif _is_placeholder(now) or is_unfinished(now, old, self._rights):
+            self._restored[path] = old
+        elif content_of(now) != content_of(old):
+            self._left[path] = "it exists again, and keeps its present value and ACL"
+
+    def _was_deleted_after_move(self, path: str) -> bool:
+        return bool(self._footprint.moved) and self._footprint.moved_to(path) not in self._now
+
+    def _undo_change(self, path: str, with_acl: bool) -> None:
+        old, now = self._old.get(path), self._now.get(path)
+        if old is None or now is None:
+            self._left[path] = "another client has deleted it since" if old else "the old state lacks it"
+        elif not (old.stat and now.stat):
+            self._restored[path] = old  # `Difference` refuses it, or leaves it
+        elif now.value != old.value and not self._has_written_value(now):
+            self._left[path] = _CHANGED
+        elif self._has_written_acl(now):
+            self._restored[path] = now._replace(value=old.value, acl=old.acl if with_acl else now.acl)
+        elif has_no_other_readers(now.acl, old.acl):  # the old value is exposed to nobody
+            self._restored[path] = now._replace(value=old.value)
+        else:
+            self._left[path] = _CHANGED
+
+    def _undo_creations(self) -> None:
+        deleted_children = Counter[str]()
+        for path in sorted(self._now.keys() & self._footprint.created, key=len, reverse=True):
+            now = self._now[path]
+            if now.stat and not (self._is_new(now) and self._has_written_value(now) and self._has_written_acl(now)):
+                self._left[path] = _CHANGED
+            elif now.stat and now.stat.num_children > deleted_children[path]:
+                self._left[path] = "it has children that stay"
+            elif deleted_children[path] and not now.value and self._forbids_deletion(parent_path(path)):
+                self._left[path] = "the ACL above it is not known to allow its deletion"
+            else:
+                self._deleted.add(path)
+                deleted_children[parent_path(path)] += 1
+
+    def _forbids_deletion(self, path: str) -> bool:
+        """Whether an ACL that the command did not write is unreadable, or forbids deleting this znode's children."""
+        parent = self._now.get(path)
+        return bool(parent and path not in self._footprint.acls and self._rights.missing(parent.acl, DELETE))
+
+    def _is_new(self, znode: Znode) -> bool:
+        return znode.stat is not None and znode.stat.czxid > self._footprint.revision
+
+    def _has_written_value(self, znode: Znode) -> bool:
+        return value_checksum(znode.value) == self._footprint.values[znode.path]
+
+    def _has_written_acl(self, znode: Znode) -> bool:
+        return acl_checksum(znode.acl) in self._footprint.acls[znode.path]
+
+    def difference(self, skip_denied: bool) -> Difference:
+        """Return the difference, with the ancestors of its znodes. Those stay as they are, or come back if missing."""
+        old, now = self._old, self._now
+        paths, then = with_ancestors([*self._restored, *self._deleted]), dict[str, Znode]()
+        refilled = {parent_path(path) for path in self._restored if path not in now}
+        for path in paths:
+            if path in self._restored:
+                then[path] = self._restored[path]
+            elif path not in now:
+                then[path] = old.get(path) or new_parent(path, then.get(parent_path(path)), self._rights)
+            elif now[path].stat and path not in self._deleted:
+                then[path] = with_counter_of(now[path], old.get(path, now[path])) if path in refilled else now[path]
+        present = {path: now[path] for path in paths if path in now and (path in then or path in self._deleted)}
+        difference = Difference(then, present, skip_denied=skip_denied)
+        difference.replaced += [
+            path for path in refilled & difference.then.keys() & now.keys() if self._is_new(now[path])
+        ]
+        difference.guarded = [*difference.deleted, *difference.values, *difference.acls]
+        difference.left |= sorted(self._left.items())
+        return difference
+
+
+def _is_placeholder(znode: Znode) -> bool:
+    """Whether a znode is empty, open and unchanged, as a parent is that a client library has created by itself."""
+    stat = stat_of(znode)
+    return is_open(znode.acl) and not (znode.value or stat.version or stat.aversion or stat.ephemeral_owner)
