@@ -12,11 +12,10 @@ import pytest
 from tests.cli.znodes.subtree_commands import meanwhile, state, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
 from tests.support.server_process import ServerProcess
-from znoded.cli.subtree.change import BLANK_STAT
 from znoded.cli.subtree.dump_format import parse_dump
 from znoded.cli.subtree.dump_writer import temporary_dump
 from znoded.cli.subtree.limits import MAX_DEPTH
-from znoded.cli.subtree.plan import Refusal
+from znoded.cli.subtree.plan import BLANK_STAT, Refusal
 from znoded.cli.subtree.tree_reader import Znode
 from znoded.cli.znodes import source_directory
 from znoded.cli.znodes.exclusions import Exclusions
