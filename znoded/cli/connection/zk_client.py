@@ -567,7 +567,7 @@ class Connection:
 
 
 def _close(client: Any) -> None:
-    with suppress(OSError, *ERRORS):  # the session then ends by its timeout
+    with suppress(Exception):  # an interrupt can leave Kazoo half started; a session then ends by its timeout
         client.stop()
         client.close()
 

@@ -30,8 +30,8 @@ from znoded.units import DURATION_FORM, counted, duration_ms
 
 Test = Callable[[GetDataReply], object]
 INCLUDE = "--include-unproved"
-#: In a longer value, a pattern such as `.*x` can search for minutes without letting Python handle a signal.
-LONG_VALUE_BYTES = 2048
+#: In a longer value, a pattern such as `.*.*x` can search for minutes without letting Python handle a signal.
+LONG_VALUE_BYTES = 512
 
 
 def _regex(text: str) -> re.Pattern[str]:
