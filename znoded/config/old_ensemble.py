@@ -86,6 +86,10 @@ class OldEnsemble:
 class EnsembleError(ValueError):
     """The file does not describe an ensemble that can be followed."""
 
+    def __init__(self, message: str, is_missing_file: bool = False) -> None:
+        super().__init__(message)
+        self.is_missing_file = is_missing_file
+
 
 def read_ensemble(path: str) -> OldEnsemble:
     """Raises EnsembleError."""
@@ -96,7 +100,9 @@ def read_ensemble(path: str) -> OldEnsemble:
         servers, shared_ports = _servers(file)
         service = zoo_cfg.read_service(path, max(servers, key=lambda each: bool(each.clients)).number if servers else 0)
     except (OSError, ValueError) as error:
-        raise EnsembleError(f"{path} cannot be read: {sources.reason(error)}") from error
+        raise EnsembleError(
+            f"{path} cannot be read: {sources.reason(error)}", isinstance(error, FileNotFoundError)
+        ) from error
     ensemble = OldEnsemble(
         servers,
         _positive(file, "tickTime", TICK_MS),
@@ -109,7 +115,9 @@ def read_ensemble(path: str) -> OldEnsemble:
         shared_ports,
     )
     if file.problems:
-        raise EnsembleError(f"{path}: {'; '.join(map(str, file.problems))}")
+        raise EnsembleError(
+            f"{path}: {'; '.join(map(str, file.problems))}", any(each.is_missing_file for each in file.problems)
+        )
     if not ensemble.servers:
         raise EnsembleError(
             f"{path} has no server.N line, and a standalone ZooKeeper has no quorum port to follow; restart it with "
@@ -125,7 +133,7 @@ def migration_problems(config: Config) -> Iterator[Problem]:
     try:
         ensemble = read_ensemble(config.migrate.zoo_cfg)
     except EnsembleError as error:
-        yield Problem(KEY, str(error), is_missing_file=isinstance(error.__cause__, FileNotFoundError))
+        yield Problem(KEY, str(error), error.is_missing_file)
         return
     required = ensemble.service.result("auth.require")
     if required and not config.auth.require and not is_znoded_directory(config.data_dir):

@@ -50,7 +50,7 @@ def read_sections(result: Translation) -> tuple[str, dict[str, list[jaas.LoginMo
     try:
         return path, jaas.parse(read_text(path, fallback="latin-1"))
     except (OSError, ValueError) as error:
-        result.refuse(JAAS_FILE, f"{path} cannot be read: {reason(error)}")
+        result.refuse(JAAS_FILE, f"{path} cannot be read: {reason(error)}", error)
         return None
 
 

@@ -64,7 +64,7 @@ def collect(result: Translation, environment: Mapping[str, str]) -> None:
     try:
         result.settings |= _file_settings(dynamic, result)
     except (OSError, ValueError) as error:
-        result.refuse("dynamicConfigFile", f"{dynamic} cannot be read: {reason(error)}")
+        result.refuse("dynamicConfigFile", f"{dynamic} cannot be read: {reason(error)}", error)
 
 
 def reason(error: Exception) -> str:

@@ -128,10 +128,10 @@ class Translation:
         self.handled.add(key)
         self.notes.append(f"{self._name(key)}: {message}")
 
-    def refuse(self, key: str, message: str) -> None:
-        """Refuse the start because of a setting."""
+    def refuse(self, key: str, message: str, cause: Exception | None = None) -> None:
+        """Refuse the start because of a setting. `cause` is the error from reading a file that it names."""
         self.handled.add(key)
-        self.problems.append(Problem(self._name(key), message))
+        self.problems.append(Problem(self._name(key), message, isinstance(cause, FileNotFoundError)))
 
     def _name(self, key: str) -> str:
         return self.settings[key].name if key in self.settings else key
