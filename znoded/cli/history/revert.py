@@ -141,9 +141,8 @@ def revert(
                 difference = _difference(then, now, path, rights, deleted_only, only, skip_denied)
             counters = _Counters(history, connection, max_sequence_steps, allow_sequence_reuse)
             counters.plan(difference, revision, is_backup=backup is not None)
-        plan = Plan(
-            difference, rights, path, next(_readable(live, parent_path(min([path, *then], key=len)) or "/"), None)
-        )
+        above = parent_path(min([path, *then], key=len)) or "/"
+        plan = Plan(difference, rights, path, *_readable(live, above))
         if not as_json:
             print_difference(difference)
             print_line(_headline(difference, plan, path, name + point.when, dry_run, deleted_only, bool(only)))
@@ -193,10 +192,8 @@ def revert(
         taken = {"path": path, "revision": revision, "time_ms": point.time_ms, "deleted_only": deleted_only}
         print_json({**taken, "dry_run": dry_run, "undo": undo, **difference_fields(difference)})
     elif plan and not dry_run:
-        left = f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
-        result = f"has back {counted(len(difference.created), 'znode')} deleted since" if deleted_only else "is back at"
-        result = "is without that command's changes after" if only and not deleted_only else result
-        print_line(f"{path} {result} {name}{left}" + ("" if is_terminal() or not undo else f"; to undo this: {undo}"))
+        outcome = _outcome(difference, path, name, deleted_only, bool(only))
+        print_line(outcome if is_terminal() or not undo else f"{outcome}; to undo this: {undo}")
 
 
 @contextmanager
@@ -221,7 +218,7 @@ def _before_the_first_write(history: AdminClient) -> Iterator[None]:
     except click.ClickException as error:
         reason, is_too_old = error.message, isinstance(error, BeyondHistory)
         if isinstance(error, AdminError) and error.code == "compacted":
-            reason, is_too_old = "that revision was compacted", True
+            reason, is_too_old = error.reason, True
             with suppress(AdminError):
                 reason += f" ({history_reach(history)})"
         way_out = "another member may keep more, and --from-backup takes an older state" if is_too_old else ""
@@ -374,6 +371,13 @@ def _headline(
         return f"nothing to do: {path} is as in {name}{left}"
     absent = "" if difference.then else ", where it does not exist"
     return f"{start}{path} to {name}{absent}: {summary(difference)}"
+
+
+def _outcome(difference: Difference, path: str, name: str, deleted_only: bool, is_undo: bool) -> str:
+    left = f", but for {counted(len(difference.left), 'znode')} left" if difference.left else ""
+    if deleted_only:
+        return f"{path} has back {counted(len(difference.created), 'znode')} deleted since {name}{left}"
+    return f"that command's changes in {path} are undone{left}" if is_undo else f"{path} is back at {name}{left}"
 
 
 def _cluster_name(connection: Connection) -> str:
