@@ -33,6 +33,8 @@ def test_listeners_are_parsed_as_the_server_does():
 def test_only_a_missing_file_is_left_to_the_servers(directory):
     text = (directory / "cluster.toml").read_text()
     assert read_cluster(directory, text + 'cluster.secret_file = "/missing"\n').members
+    (directory / "zoo.cfg").write_text("dynamicConfigFile=/missing")
+    assert read_cluster(directory, f'{text}migrate.zoo_cfg = "{directory}/zoo.cfg"\n').members
     with pytest.raises(click.ClickException, match=r"admin\.optional"):
         read_cluster(directory, text + 'admin.optional = "No such file or directory"\n')
 
