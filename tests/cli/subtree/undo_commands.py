@@ -142,6 +142,14 @@ class UndoCommands(Chrooted):
         assert client.get_acls("/shop/create")[0] == client.get_acls("/shop/load")[0] == OPEN_ACL_UNSAFE
         assert znoded("create", "-p", "/shop/plain", *ANN).err == ""
 
+    def test_overwriting_warns_of_a_more_open_acl(self, znoded, client):
+        client.create("/open")
+        client.create("/closed", acl=ONLY_ANN)
+        for source, target in ("/open", "/closed"), ("/closed", "/open"):
+            for words in ("cp", source), ("load",):
+                done = znoded(*words, target, "--overwrite", "-n", *ANN, stdin=znoded("dump", source, *ANN).raw)
+                assert (done.status, "more open" in done.err) == (0, target == "/closed")
+
     def test_load_writes_no_secret_into_a_znode_that_stays_readable(self, znoded, client):
         client.create("/a", b"old", [*ONLY_ANN, *READ_ONLY, make_digest_acl("bob", "pw", write=True)])
         was, dump = (

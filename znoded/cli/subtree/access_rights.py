@@ -94,6 +94,11 @@ def has_no_other_readers(acl: Sequence[Any], other: Sequence[Any]) -> bool:
     return all(_granted(other, entry.id) & READ for entry in acl if entry.perms & READ)
 
 
+def grants_more(acl: Sequence[Any], other: Sequence[Any]) -> bool:
+    """Whether `acl` gives somebody a permission that `other` does not."""
+    return any(entry.perms & ~_granted(other, entry.id) for entry in acl)
+
+
 def intersection(acl: Sequence[Any], other: Sequence[Any]) -> list[Any]:
     """What both ACLs grant."""
     ids = dict.fromkeys(entry.id for entry in (*acl, *other))

@@ -6,7 +6,7 @@ from collections import Counter
 
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, is_open
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
-from znoded.cli.subtree.new_parents import new_parent
+from znoded.cli.subtree.new_acls import new_parent
 from znoded.cli.subtree.plan import Difference, Refusal, State, content_of, is_unfinished, stat_of, with_counter_of
 from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, with_ancestors
 from znoded.tree.acl import DELETE

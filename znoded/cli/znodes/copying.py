@@ -11,7 +11,7 @@ from znoded.cli.output import json_option, print_json, stacked, warn
 from znoded.cli.subtree.change import Change, keep_near_counters
 from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_parents import new_parent
+from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
 from znoded.cli.subtree.plan import WAY_IN, Difference, Refusal, State, hides_hashes, stat_of
 from znoded.cli.subtree.plan_text import print_difference
 from znoded.cli.subtree.present import Present, named_denied
@@ -63,6 +63,7 @@ def cp(
         else:
             warn(f"the children of {source} are not copied; -r copies them")
         change = Change(present, difference, target, above)
+        warn_of_wider_acls(*({path: state[path].acl for path in difference.acls} for state in (replaced, copies)))
         if skipped := len(originals) - len(copies):
             warn(f"{counted(skipped, 'ephemeral znode')} left out")
         if not dry_run:

@@ -23,7 +23,7 @@ from znoded.cli.subtree.access_rights import has_no_other_readers, intersection
 from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_parents import open_acl_warning
+from znoded.cli.subtree.new_acls import open_acl_warning, warn_of_wider_acls
 from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.znodes.writing import create_path, write_each
 from znoded.login_schemes import DIGEST
@@ -90,6 +90,7 @@ def load(
             "skipped_existing": 0 if overwrite else len(existing),
             "skipped_ephemeral": len(dump.entries) - len(entries),
         }
+        warn_of_wider_acls(existing, {each.path: each.acl for each in entries})
         with open_acl_warning(tree, {each.path: each.acl for each in entries if each.path not in existing}):
             if not dry_run:
                 _Loader(tree, entries, existing, overwrite).run(max_sequence_steps)

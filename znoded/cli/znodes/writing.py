@@ -21,7 +21,7 @@ from znoded.cli.progress import count_progress
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.cli.subtree.acl_text import parse_arguments
 from znoded.cli.subtree.limits import require_target
-from znoded.cli.subtree.new_parents import open_acl_warning
+from znoded.cli.subtree.new_acls import open_acl_warning
 from znoded.cli.subtree.tree_reader import (
     LiveTree,
     about_typed,

@@ -1,4 +1,4 @@
-"""Protects the parents that a command creates, or warns where it leaves them open."""
+"""Protects the parents that a command creates, and warns where it makes a znode more open."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from typing import Any
 from kazoo.security import ACL
 
 from znoded.cli.output import warn
-from znoded.cli.subtree.access_rights import Rights, is_open
+from znoded.cli.subtree.access_rights import Rights, grants_more, is_open
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.plan import BLANK_STAT, Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, parent_path, with_ancestors
 from znoded.jute.ops import Perm
 from znoded.tree.acl import CREATE, DELETE, READ
+from znoded.units import counted
 
 
 def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
@@ -31,6 +32,12 @@ def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
     if not acl:  # ZooKeeper before 3.7 names no identities
         raise Refusal(f"the ACL above {path} cannot be read", "create it first, or give --auth with any digest login")
     return Znode(path, BLANK_STAT, b"", acl)
+
+
+def warn_of_wider_acls(old: Mapping[str, Sequence[Any]], new: Mapping[str, Sequence[Any]]) -> None:
+    """Warn if overwriting gives an existing znode an ACL that allows more than its present one."""
+    if wider := [path for path, acl in new.items() if old.get(path) and grants_more(acl, old[path])]:
+        warn(f"warning: --overwrite makes the ACL of {counted(len(wider), 'znode')} more open, such as {wider[0]}")
 
 
 @contextmanager
