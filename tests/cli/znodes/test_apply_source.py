@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.cli.running import Znoded
 from tests.cli.znodes.subtree_commands import meanwhile, state, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
 from tests.support.server_process import ServerProcess
@@ -109,6 +110,20 @@ def test_submodules_are_gaps_until_they_are_checked_out(clone, tracked):
     git(clone, "submodule", "update", "--init", "--recursive")
     source = read(clone / "conf", tracked)
     assert (source.gaps, values(source)["/shared lib/inner/file"]) == ({}, b"5")
+
+
+def test_committed_files_that_the_index_lacks_are_named(repository, tmp_path):
+    git(tmp_path, "clone", "--no-checkout", repository, "part")
+    git(tmp_path / "part", "checkout", "HEAD", "--", "conf/eu")
+    assert "1 committed file, such as conf/us/db" in read(tmp_path / "part/conf").warnings[0]
+    assert not read(tmp_path / "part/conf/eu").warnings
+
+
+def test_a_pattern_may_begin_with_the_source_and_an_idle_one_is_named(hosts, tmp_path):
+    source = write_files(tmp_path, {"secrets/password": b"1", "plain": b"2"})
+    done = Znoded(hosts)("apply", "/patterns", source, "-n", "--exclude", f"{source}/secrets/", "--exclude", "a,b")
+    assert ("secrets" in done.out, "plain" in done.out) == (False, True)
+    assert done.err.endswith("match no file and no znode: a,b\n")
 
 
 def test_an_export_lacks_its_empty_submodules(clone):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fnmatch
+import posixpath
 import re
 from collections.abc import Iterable
 
@@ -13,16 +14,34 @@ _TOKEN = re.compile(r"\\.|\[!?+.[^]]*]|\*+|.", re.DOTALL)
 class Exclusions:
     """The excluded subtrees below `root`."""
 
-    def __init__(self, root: str, globs: Iterable[str]) -> None:
-        self._patterns = [re.compile(_path_pattern(root, glob)) for glob in globs if glob]
+    def __init__(self, root: str, globs: Iterable[str], directory: str = "") -> None:
+        """A pattern may also begin with the source's `directory`, as the shell completes it."""
+        self._patterns = {
+            glob: re.compile("|".join(_path_pattern(root, each) for each in _spellings(glob, directory)))
+            for glob in globs
+            if glob
+        }
+        self._matched: set[str] = set()
+
+    @property
+    def unmatched(self) -> list[str]:
+        """The patterns that have covered no path so far."""
+        return [glob for glob in self._patterns if glob not in self._matched]
 
     def covers(self, path: str) -> bool:
         """Return whether a pattern matches the path or one of its ancestors."""
-        return any(pattern.match(path) for pattern in self._patterns)
+        matching = [glob for glob, pattern in self._patterns.items() if pattern.match(path)]
+        self._matched.update(matching)
+        return bool(matching)
 
     def covers_children(self, path: str) -> bool:
         """Return whether every possible child is excluded, as both `locks` and `locks/*` do for `locks`."""
         return self.covers(f"{path}/\0")  # only `*` matches a NUL
+
+
+def _spellings(glob: str, directory: str) -> list[str]:
+    path, prefix = posixpath.normpath(glob), f"{posixpath.normpath(directory)}/"
+    return [glob, f"./{path.removeprefix(prefix)}"] if path.startswith(prefix) else [glob]
 
 
 def _path_pattern(root: str, glob: str) -> str:

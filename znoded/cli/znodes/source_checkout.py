@@ -11,6 +11,7 @@ from pathlib import Path
 
 from znoded.cli.subtree.plan import Refusal
 from znoded.input_files import read_text
+from znoded.units import counted
 
 GIT = ".git"
 GITMODULES = ".gitmodules"
@@ -82,7 +83,13 @@ class Checkout:
 
     def _read_index(self, root: str) -> None:
         part = os.path.relpath(max(root, self._top, key=len), root)
-        for line in _list_files(root, "--stage", "-v", "--", part):
+        lines = _list_files(root, "--stage", "-v", "--", part)
+        with suppress(OSError):  # there is no commit yet
+            committed = set(_list_files(root, "--with-tree=HEAD", "--", part))
+            if missing := committed.difference(line.partition("\t")[2] for line in lines):
+                which = f"{counted(len(missing), 'committed file')}, such as {min(missing)}"
+                self.warnings.append(f"git's index lacks {which}; --prune takes that for a deletion")
+        for line in lines:
             fields, _, name = line.partition("\t")
             tag, mode, _, stage = fields.split()
             file = os.path.normpath(os.path.join(root, name))
