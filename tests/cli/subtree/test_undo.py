@@ -95,6 +95,9 @@ class TestWithoutHistory(UndoCommands, RandomCommands):
             Znoded(address).ok("create", "-p", "/twin/f", "old")
             command = last_undo(Znoded(address)("apply", "/twin", write_files(tmp_path, {"f": b"new"})))
         assert "may be another cluster" in Znoded().fails(*shlex.split(command)[1:], "--hosts", hosts)
+        at_top = shlex.split(last_undo(Znoded(hosts)("apply", "/top", tmp_path)))[1:]
+        assert f"ran at {hosts}" in Znoded().fails(*at_top, "--hosts", other.address)
+        Znoded().ok(*at_top)
         undo(Znoded(hosts), command)
         for address, value in (hosts, b"new"), (other.address, b"old"):
             with connected(address) as client:

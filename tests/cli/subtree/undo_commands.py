@@ -4,10 +4,10 @@ import json
 import shlex
 import tempfile
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
-from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
+from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.cli.running import Znoded
 from tests.cli.znodes.subtree_commands import READ_ONLY, meanwhile, state, undo, write_files
@@ -68,6 +68,42 @@ class UndoCommands(Chrooted):
         assert (client.get_children("/"), client.exists("/q/7"), client.exists("/q").numChildren) == (["q"], None, 39)
         assert client.exists("/q/9").czxid == client.exists("/").pzxid
 
+    @pytest.mark.parametrize("acl", [OPEN_ACL_UNSAFE, ONLY_ANN], ids=["open", "unreadable"])
+    def test_the_undo_of_mv_keeps_the_last_copy(self, znoded, client, acl):
+        client.create("/a", b"precious")
+        client.create("/a/child", b"too")
+        command = znoded.json("mv", "/a", "/b")["undo"]
+        client.create("/a", b"default", acl)
+        undo(znoded, command, "--skip-denied")
+        child = "/b/child" if acl == ONLY_ANN else "/a/child"
+        assert [client.get(path)[0] for path in ("/a", "/b", child)] == [b"default", b"precious", b"too"]
+
+    def test_the_undo_of_mv_keeps_a_later_protection_and_counter(self, znoded, client):
+        client.create("/a", b"secret")
+        command = znoded.json("mv", "/a", "/b")["undo"]
+        client.set_acls("/b", ONLY_ANN)
+        client.delete(client.create("/b/", sequence=True))
+        undo(znoded, command, *ANN)
+        assert (client.get_acls("/a")[0], client.create("/a/", sequence=True)) == (ONLY_ANN, "/a/0000000001")
+
+    def test_an_undo_of_mv_in_several_steps_survives_an_interruption(self, znoded, client):
+        for name in "12":
+            client.create(f"/a/{name}", bytes(200_000), makepath=True)
+        was, command = state(client, "/a"), znoded.json("mv", "/a", "/b")["undo"]
+        second_fails = Mock(side_effect=[None, KeyboardInterrupt])
+        with patch("znoded.cli.subtree.change.MULTI_BYTES", 1), meanwhile(Writer, "_write", second_fails):
+            assert znoded(*shlex.split(command)[1:], stdin=b"y\n").status == 130
+        undo(znoded, command)
+        assert (state(client, "/a"), client.exists("/b")) == (was, None)
+
+    def test_a_creator_without_a_login_can_use_its_new_parent(self, znoded, client):
+        client.create("/p", acl=[*ONLY_ANN, make_acl("world", "anyone", create=True, read=True)])
+        client.create("/a", b"1")
+        done = znoded("mv", "/a", "/p/new/a")
+        assert "ip:127.0.0.1" in done.err
+        undo(znoded, last_undo(done))
+        assert client.get("/a")[0] == b"1"
+
     def test_a_move_onto_equal_znodes_is_undone(self, znoded, client):
         for path in "/a/x", "/b/x":
             client.create(path, makepath=True)
@@ -124,7 +160,7 @@ class UndoCommands(Chrooted):
         client.create("/shop", acl=[*ONLY_ANN, make_digest_acl("bob", "pw", **dict.fromkeys(rights.split(), True))])
         client.create("/a", b"1")
         done = znoded("mv", "/a", "/shop/x/y/a", *BOB)
-        assert (done.status, "others may lack access" in done.err) == (0, rights != "all")
+        assert (done.status, "admits only" in done.err) == (0, rights != "all")
         assert "permission denied" in znoded.fails("rm", "/shop/x/y/a")
         assert "permission denied" in znoded.fails("create", "/shop/x/other")
         assert znoded.ok("ls", "/shop/x/y", *BOB) == "a\n"

@@ -181,7 +181,6 @@ def revert(
                     plan,
                     difference,
                     notice,
-                    is_move=bool(only and only.moved),
                     again=again,
                     has_copy=bool(saved) or backup not in (None, "-"),
                 )
@@ -272,7 +271,7 @@ def _undo_states(
     """Read the znodes of a footprint and their ancestors, as they were and as they are."""
     old = read_paths(target, root, with_ancestors([root, *only.paths.difference(only.created)]))
     if only.deletes_all:
-        old |= read_subtree(target, root)
+        return old | read_subtree(target, root), read_paths(present, root, list(old)) | read_subtree(present, root)
     existing = live.read(
         with_ancestors([*old, *only.paths_to_read])
     )  # the history takes a request for each missing znode
@@ -421,7 +420,6 @@ def _write(
     difference: Difference,
     notice: UndoNotice,
     *,
-    is_move: bool,
     again: Callable[[], str | None],
     has_copy: bool,
 ) -> None:
@@ -431,10 +429,11 @@ def _write(
     """
     sys.stdout.flush()
     writer = Writer(live, {path: stat_of(difference.now[path]) for path in difference.guarded})
-    batch_bytes = None if is_move and fits_one_multi(live, writer, plan) else BATCH_BYTES
+    is_atomic = difference.is_move and fits_one_multi(live, writer, plan)
+    plan.deletes_last = difference.is_move and not is_atomic
     try:
         with count_progress("reverting", len(plan)) as advance:
-            writer.run(plan, advance, batch_bytes)
+            writer.run(plan, advance, None if is_atomic else BATCH_BYTES)
     except (click.ClickException, KeyboardInterrupt):
         warn_of_stop(plan, writer.done)
         notice.correct(writer.written)

@@ -48,16 +48,11 @@ class Rights:
         wanted = (Perm.CREATE, Perm.DELETE, Perm.READ, Perm.WRITE, Perm.ADMIN)
         return [perm for perm in wanted if perm & needed and not allowed(stored, perm, self._matching)]
 
-    @property
-    def logins(self) -> list[Any]:
-        """The identities that name a user, as ids for an ACL."""
-        return [
-            Id(of.decode(), name.decode(errors="replace")) for of, name in self._identities if scheme_of(of).is_user
-        ]
-
     def resolved(self, acl: Sequence[Any]) -> list[Any]:
         """The ACL as the server would store it, with this caller's logins for the scheme `auth`."""
-        logins = self.logins
+        logins = [
+            Id(of.decode(), name.decode(errors="replace")) for of, name in self._identities if scheme_of(of).is_user
+        ]
         return [
             ACL(perms, each) for perms, who in acl for each in (logins if logins and who.scheme == AUTH.text else [who])
         ]

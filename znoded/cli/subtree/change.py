@@ -76,6 +76,7 @@ class Change:
         self.fits = fits_one_multi(self._live, self._writer, self.plan)
         self.is_atomic = self.fits and len(writes) == len(self.plan)
         if not self.fits:
+            self.plan.deletes_last = difference.is_move
             largest = max(writes, key=lambda each: len(each.znode.value or b"") + len(each.znode.path))
             if not _server_takes(self._live, size_bytes := self._writer.request_bytes([largest])):
                 limit = "the server's limits.frame_bytes or jute.maxbuffer"

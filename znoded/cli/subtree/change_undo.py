@@ -78,9 +78,9 @@ class ChangeUndo:
         gone = _deleted_or_emptied(difference, old)
         if not self._footprint.cluster_id:
             staying = [path for path in known if path in old and path not in gone]
-            self._footprint = replace(
-                self._footprint, landmarks={path: stat_of(old[path]).ctime for path in staying[:1]}
-            )
+            landmarks = {path: stat_of(old[path]).ctime for path in staying[:1]}
+            hosts = [] if landmarks else list(map(str, connection.addresses))
+            self._footprint = replace(self._footprint, landmarks=landmarks, hosts=hosts)
         top = posixpath.commonpath([*paths, *gone])
         saved = [old[path] for path in sorted(old) if path in paths or path in gone]
         self._words = ["apply", top, temporary_dump("undo", top, self._restorable(saved, {*gone, *difference.acls}))]

@@ -48,6 +48,8 @@ class Footprint:
     moved: Sequence[str] = ()
     #: The creation time of a znode that stays, by its path. It identifies a cluster that has no id.
     landmarks: Mapping[str, int] = field(default_factory=dict)
+    #: The client ports of a cluster with neither an id nor a landmark.
+    hosts: Sequence[str] = ()
 
     @classmethod
     def of(cls, difference: Difference, rights: Rights, connection: Connection, revision: int) -> Footprint:
@@ -88,6 +90,8 @@ class Footprint:
         """Raise Refusal if the paths would name other znodes than they did for the command."""
         if self.cluster_id not in ("", connection.cluster.cluster_id):
             raise Refusal(f"that command ran on another cluster, {self.cluster_id}", "give --hosts as it had them")
+        if self.hosts and set(self.hosts).isdisjoint(map(str, connection.addresses)):
+            raise Refusal(f"that command ran at {','.join(self.hosts)}", "give --hosts as it had them")
         if self.chroot != connection.chroot:
             raise Refusal(f"that command ran in the chroot {self.chroot or '/'}", "give --hosts as it had them")
 

@@ -22,13 +22,11 @@ from znoded.units import counted
 def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
     """Return an empty znode with the ACL of the znode `above` it, as far as that was read. Raises Refusal.
 
-    If the caller could not use it then, its logins are added. Others share an address, so that is the last resort.
+    If the caller could not use it then, it gets an entry for its logins, or without one for its address.
     """
     acl = list(filterfalse(lacks_hash, above.acl if above else ()))
-    if rights.missing(acl, CREATE | DELETE | READ):
-        acl += [ACL(int(Perm.ALL), each) for each in rights.logins]
-    if not acl:
-        acl = [ACL(int(Perm.ALL), each.id) for each in rights.own_entries()]
+    if not acl or rights.missing(acl, CREATE | DELETE | READ):
+        acl += [ACL(int(Perm.ALL), each.id) for each in rights.own_entries()]
     if not acl:  # ZooKeeper before 3.7 names no identities
         raise Refusal(f"the ACL above {path} cannot be read", "create it first, or give --auth with any digest login")
     return Znode(path, BLANK_STAT, b"", acl)

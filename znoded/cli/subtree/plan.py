@@ -78,6 +78,8 @@ class Difference:
         self.counters: dict[str, tuple[int, int]] = {}
         #: The writes stop at one of these znodes if another client has changed it meanwhile.
         self.guarded = list(now)
+        #: Whether the deleted znodes have the only copies of the created ones.
+        self.is_move = False
         #: The znodes that have been deleted since, whether or not their path exists again.
         self.replaced = [path for path, znode in self.then.items() if path not in now or not _is_same(now[path], znode)]
 
@@ -208,6 +210,8 @@ class Plan:
         self._first: dict[str, Sequence[Any]] = {}
         self._last: list[str] = []
         self.temporary: list[str] = []
+        #: Set it for a move that takes several transactions, so that no interruption loses a znode.
+        self.deletes_last = False
         for path in difference.acls:
             old, new, needed = now[path].acl, then[path].acl, needs.pop(path, 0)
             _require(rights, now[path], ADMIN)
@@ -246,9 +250,11 @@ class Plan:
         yield from (
             Write(Action.SET_ACL, Znode(path, None, acl=acl)) for path, acl in self._first.items() if path in now
         )
-        yield from (
+        deletions = (
             Write(Action.DELETE, Znode(path, None, kind=now[path].kind)) for path in reversed(difference.deleted)
         )
+        if not self.deletes_last:
+            yield from deletions
         for path in sorted(
             difference.values, key=lambda path: len(then[path].value or b"") - len(now[path].value or b"")
         ):
@@ -263,6 +269,8 @@ class Plan:
         for path, (reached, wanted) in difference.counters.items():
             if (kind := difference.kind(path)) is not None:
                 yield from steps(path, reached, wanted, kind)
+        if self.deletes_last:
+            yield from deletions
         for path in self._last:
             yield Write(Action.SET_ACL, Znode(path, None, acl=then[path].acl, kind=difference.kind(path)))
 

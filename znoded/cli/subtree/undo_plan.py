@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 
-from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, is_open
+from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, is_open
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
 from znoded.cli.subtree.new_acls import new_parent
 from znoded.cli.subtree.plan import Difference, Refusal, State, content_of, is_unfinished, stat_of, with_counter_of
 from znoded.cli.subtree.tree_reader import Znode, is_within, parent_path, with_ancestors
 from znoded.tree.acl import DELETE
+from znoded.tree.znode import created_count
 
 _CHANGED = "another client has changed it since"
 
@@ -26,7 +27,21 @@ def undo_difference(
             reason = f"this may be another cluster: {path} is not the znode that the command saw"
             raise Refusal(reason, "check --hosts; without --only, the old znodes are written in any case")
     paths = {path for path in (old if footprint.deletes_all else footprint.paths) if is_within(path, root)}
-    return _Undo(footprint.limited_to(paths), old, now, rights).difference(skip_denied)
+    difference = _Undo(footprint.limited_to(paths), old, now, rights).difference(skip_denied)
+    if footprint.moved and (copies := _last_copies(footprint, old, {**now, **difference.then})):
+        difference = _Undo(footprint.limited_to(paths - copies), old, now, rights).difference(skip_denied)
+        difference.left |= dict.fromkeys(sorted(copies), "its value cannot go back to its old path")
+    difference.is_move = bool(footprint.moved)
+    return difference
+
+
+def _last_copies(footprint: Footprint, old: State, after: State) -> set[str]:
+    """Return the new paths of the moved znodes whose old paths would not hold their values `after` the undo."""
+    values = {path: each.value for path, each in after.items() if each.stat and not each.stat.ephemeral_owner}
+    lost = (
+        path for path in footprint.deleted if path not in old or path not in values or values[path] != old[path].value
+    )
+    return after.keys() & map(footprint.moved_to, lost)
 
 
 class _Undo:
@@ -48,12 +63,15 @@ class _Undo:
 
     def _undo_deletion(self, path: str) -> None:
         old, now = self._old.get(path), self._now.get(path)
+        if old and self._footprint.moved:
+            if (copy := self._now.get(self._footprint.moved_to(path))) is None:
+                self._left |= {} if now else {path: "it was deleted after its move"}
+                return
+            old = _moved_back(old, copy)
         if old is None:
             self._left[path] = "the old state lacks it"
         elif old.stat and old.stat.ephemeral_owner:
             return
-        elif now is None and self._was_deleted_after_move(path):
-            self._left[path] = "it was deleted after its move"
         elif now is None or now.stat is None:  # `Difference` refuses or leaves an unreadable one
             self._restored[path] = old
         elif not self._is_new(now):  # the command stopped before it
@@ -62,9 +80,6 @@ class _Undo:
             self._restored[path] = old
         elif content_of(now) != content_of(old):
             self._left[path] = "it exists again, and keeps its present value and ACL"
-
-    def _was_deleted_after_move(self, path: str) -> bool:
-        return bool(self._footprint.moved) and self._footprint.moved_to(path) not in self._now
 
     def _undo_change(self, path: str, with_acl: bool) -> None:
         old, now = self._old.get(path), self._now.get(path)
@@ -129,6 +144,15 @@ class _Undo:
         difference.guarded = [*difference.deleted, *difference.values, *difference.acls]
         difference.left |= sorted(self._left.items())
         return difference
+
+
+def _moved_back(old: Znode, copy: Znode) -> Znode:
+    """Return a moved znode for its old path, with a stricter ACL and a higher sequence counter that it got since."""
+    if not (old.stat and copy.stat):
+        return Znode(old.path, None)
+    if acl_checksum(old.acl) != acl_checksum(copy.acl) and grants_more(old.acl, copy.acl):
+        old = old._replace(acl=copy.acl)
+    return with_counter_of(old, copy) if created_count(copy.stat) > created_count(stat_of(old)) else old
 
 
 def _is_placeholder(znode: Znode) -> bool:

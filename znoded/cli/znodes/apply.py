@@ -89,7 +89,7 @@ def apply(
     require_target(connection.chroot + prefix)
     if only and (prune or unwanted or globs or entries):
         raise click.UsageError("--only cannot be used with --prune, --delete, --exclude or --acl")
-    exclusions = Exclusions(path, globs)
+    exclusions = Exclusions(path, globs, source)
     content = _read_source(source, path, exclusions, tracked, assume_complete)
     require_target(connection.chroot + prefix, [each.removeprefix(prefix) for each in content.entries])
     new_acl, undo = parse_arguments(entries), None
@@ -113,9 +113,10 @@ def apply(
             if prune and difference.deleted and not allow_empty and _is_empty(given, path):
                 count = counted(len(difference.deleted), "znode")
                 raise Refusal(f"{source} is empty, so --prune would delete {count}", "--allow-empty allows that")
+            _warn_of("these patterns of --exclude match no file and no znode", exclusions.unmatched)
             _warn_of_gaps(content, path, prune)
             _warn_of_exposure(content, before, wanted, extra)
-        if any(entry and entry.next_sequence for entry in given.values()):
+        if difference.is_move or any(entry and entry.next_sequence for entry in given.values()):
             keep_near_counters(difference, max_sequence_steps)
         change = Change(present, difference, path, above)
         if not as_json:

@@ -8,11 +8,12 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.zk_client import Connection, failure
 from znoded.cli.output import json_option, print_json, stacked, warn
+from znoded.cli.subtree.access_rights import without_hashes
 from znoded.cli.subtree.change import Change, keep_near_counters
 from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import new_parent, warn_of_wider_acls
-from znoded.cli.subtree.plan import WAY_IN, Difference, Refusal, State, hides_hashes, stat_of
+from znoded.cli.subtree.plan import WAY_IN, Difference, Refusal, State, stat_of
 from znoded.cli.subtree.plan_text import print_difference
 from znoded.cli.subtree.present import Present, named_denied
 from znoded.cli.subtree.tree_reader import Znode, about_typed, is_within, require_outside_system
@@ -131,9 +132,12 @@ def _read_source(present: Present, root: str, depth: int | None) -> State:
 def _parents(present: Present, target: str) -> tuple[dict[str, Znode], Znode | None]:
     """Return the parents to create, and the znode above them if it can be read."""
     missing, above = present.parents(target)
-    if missing and (above is None or hides_hashes(above)):
-        warn(f"the ACL above {missing[0]} cannot be read whole, so others may lack access to this new parent")
-    return {path: new_parent(path, above, present.rights) for path in missing}, above
+    parents = {path: new_parent(path, above, present.rights) for path in missing}
+    if missing and (above is None or above.acl != parents[missing[0]].acl):
+        entries = ",".join(sorted(f"{scheme}:{name}" for _, scheme, name in without_hashes(parents[missing[0]].acl)))
+        reason = "this identity cannot read the ACL above it whole, or could not use it"
+        warn(f"warning: the new parent {missing[0]} admits only {entries}, since {reason}; `znoded acl` sets another")
+    return parents, above
 
 
 def _whole_difference(wanted: State, now: State) -> Difference:
