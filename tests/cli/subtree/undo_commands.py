@@ -196,6 +196,16 @@ class UndoCommands(Chrooted):
         znoded.ok("load", "/a", "--overwrite", *ANN, stdin=dump)
         assert state(client, "/a") == {"": (b"s", ONLY_ANN)}
 
+    @pytest.mark.parametrize("exists", [True, False])
+    def test_load_gives_an_auth_entry_only_to_the_callers_login(self, znoded, client, exists):
+        client.create("/a" if exists else "/other")
+        dump = dump_of({"path": "/", "value": "s", "acl": ["auth::cdrwa"]}, {"path": "/child"})
+        was = state(client, "")
+        assert "rejects this ACL" in znoded.fails("load", "/a", "--overwrite", stdin=dump)
+        assert state(client, "") == was
+        znoded.ok("load", "/a", "--overwrite", *ANN, stdin=dump)
+        assert state(client, "/a")[""] == (b"s", ONLY_ANN)
+
     def test_a_dry_run_names_what_the_server_would_refuse(self, znoded, client):
         client.create("/a/b", makepath=True)
         client.set_acls("/a", READ_ONLY)

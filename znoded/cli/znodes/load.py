@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, BinaryIO
 
 import click
-from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
+from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from znoded.cli.connection.options import path_argument, session_options
@@ -19,19 +19,21 @@ from znoded.cli.connection.repeats import repeated, repeated_result
 from znoded.cli.connection.zk_client import Connection, about
 from znoded.cli.output import json_option, print_json, print_line, printable, warn
 from znoded.cli.progress import count_progress
-from znoded.cli.subtree.access_rights import has_no_other_readers, intersection
+from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection
 from znoded.cli.subtree.conditional_writes import SEQUENCE_STEPS_MOST, Writer, steps
 from znoded.cli.subtree.dump_format import BadDump, Entry, read_dump
 from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import open_acl_warning, warn_of_wider_acls
 from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.znodes.writing import create_path, write_each
-from znoded.login_schemes import DIGEST
+from znoded.login_schemes import AUTH, DIGEST
 from znoded.tree.znode import created_count
 from znoded.units import counted
 
 #: The name of the random identity that may write below a guarded parent.
 USER = "znoded-load"
+#: A setACL with this version fails, but only after the server has validated the ACL.
+IMPOSSIBLE_VERSION = -2
 
 sequence_steps_option = click.option(
     "--max-sequence-steps",
@@ -90,6 +92,9 @@ def load(
             "skipped_existing": 0 if overwrite else len(existing),
             "skipped_ephemeral": len(dump.entries) - len(entries),
         }
+        if any(map(_has_auth_entry, entries)):  # later, `auth` would also stand for the loader's random identity
+            rights = Rights.of(connection, client)
+            entries = [each._replace(acl=rights.resolved(each.acl)) for each in entries]
         warn_of_wider_acls(existing, {each.path: each.acl for each in entries})
         with open_acl_warning(tree, {each.path: each.acl for each in entries if each.path not in existing}):
             if not dry_run:
@@ -99,6 +104,10 @@ def load(
     else:
         summary = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in counts.items())
         print_line(f"dry run: {summary}" if dry_run else summary)
+
+
+def _has_auth_entry(entry: Entry) -> bool:
+    return any(each.id.scheme == AUTH.text for each in entry.acl)
 
 
 class _Loader:
@@ -140,6 +149,7 @@ class _Loader:
     def run(self, max_steps: int) -> None:
         connection, client = self._tree.connection, self._tree.client
         if self._guarded:
+            self._require_login()
             repeated_result(connection, client, lambda: client.add_auth_async(DIGEST.text, f"{USER}:{self._password}"))
         try:
             with count_progress("loading", len(self._written)) as advance:
@@ -167,6 +177,14 @@ class _Loader:
             )
         if done < len(paths):
             raise click.ClickException(f"the ACLs of {counted(len(paths) - done, 'znode')} could not be set")
+
+    def _require_login(self) -> None:
+        """Raise ClickException if the server has no login of the caller for an `auth` entry. It changes nothing."""
+        connection, client = self._tree.connection, self._tree.client
+        if entry := next(filter(_has_auth_entry, self._written), None):
+            send = partial(client.set_acls_async, entry.path, list(entry.acl), IMPOSSIBLE_VERSION)
+            with about(entry.path), suppress(BadVersionError, NoAuthError, NoNodeError):
+                repeated_result(connection, client, send)
 
     def _lacks_extra_entry(self, path: str) -> bool:
         """Whether the entry is gone. A setACL that removed it is denied when it is sent again."""
