@@ -1,4 +1,4 @@
-"""The limits on the depth of a command's input, and on the znodes that it implies. No I/O.
+"""The limits on the depth of a command's input, and on the znodes that it implies.
 
 Every level of a path is a znode with a path of its own, so the work grows with the square of the depth.
 """

@@ -12,7 +12,7 @@ from znoded.cli.output import printable
 from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, intersection, without_hashes
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.conditional_writes import Action, Write, steps
-from znoded.cli.subtree.tree_reader import Znode, parent_path
+from znoded.cli.subtree.tree_reader import Znode, parent_path, tree_order
 from znoded.jute.stat import Stat
 from znoded.lock_queue import sequence_of
 from znoded.tree.acl import ADMIN, CREATE, DELETE, WRITE
@@ -117,7 +117,7 @@ def only_deleted(old: State, now: State, top: str, rights: Rights, *, skip_denie
         while path != top and (path := parent_path(path)) not in then:
             then[path] = now.get(path, Znode(path, None))  # in neither state if its deletion is hidden
     then |= {path: with_counter_of(now[path], old[path]) for path in parents}
-    then = dict(sorted(then.items(), key=lambda each: each[0].split("/")))
+    then = dict(sorted(then.items(), key=lambda each: tree_order(each[0])))
     difference = Difference(then, {path: now[path] for path in then if path in now}, skip_denied=skip_denied)
     difference.guarded = difference.acls
     difference.replaced += [path for path in parents if path in difference.then]

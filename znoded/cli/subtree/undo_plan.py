@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, is_open
+from znoded.cli.subtree.access_rights import Rights, grants_more, has_no_other_readers, intersection, is_open
 from znoded.cli.subtree.footprint import Footprint, acl_checksum, value_checksum
 from znoded.cli.subtree.new_acls import new_parent
 from znoded.cli.subtree.plan import Difference, Refusal, State, content_of, is_unfinished, stat_of, with_counter_of
@@ -65,7 +65,8 @@ class _Undo:
         old, now = self._old.get(path), self._now.get(path)
         if old and self._footprint.moved:
             if (copy := self._now.get(self._footprint.moved_to(path))) is None:
-                self._left |= {} if now else {path: "it was deleted after its move"}
+                if now is None:
+                    self._left[path] = "it was deleted after its move"
                 return
             old = _moved_back(old, copy)
         if old is None:
@@ -151,7 +152,7 @@ def _moved_back(old: Znode, copy: Znode) -> Znode:
     if not (old.stat and copy.stat):
         return Znode(old.path, None)
     if acl_checksum(old.acl) != acl_checksum(copy.acl) and grants_more(old.acl, copy.acl):
-        old = old._replace(acl=copy.acl)
+        old = old._replace(acl=intersection(old.acl, copy.acl) or old.acl)
     return with_counter_of(old, copy) if created_count(copy.stat) > created_count(stat_of(old)) else old
 
 
