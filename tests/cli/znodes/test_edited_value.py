@@ -102,15 +102,16 @@ def test_a_script_is_warned_and_saves(znoded):
 
 
 @pytest.mark.parametrize(
-    ("keys", "status", "stored"), [(b"y\n", 0, "[2"), (b"\n", 0, "[3]"), (b"n\n", 1, "[1]"), (b"\x04", 130, "[1]")]
+    ("keys", "status", "stored"),
+    [(b"", 0, "[2"), (b"y\n", 0, "[2"), (b"\n", 0, "[3]"), (b"n\n", 1, "[1]"), (b"\x04", 130, "[1]")],
 )
 def test_a_person_is_asked(znoded, tmp_path, keys, status, stored):
     znoded.ok("set", "/a", "[1]")
     env = os.environ | znoded.environment | {"TMPDIR": str(tmp_path)}
     ours, theirs = os.openpty()
     with open(ours) as screen, open(theirs) as terminal:
-        os.write(ours, keys)
-        command = [sys.executable, "-c", MAIN, "edit", "/a"]
+        os.write(ours, keys or b"n\n")  # without --ask, nobody reads the answer
+        command = [sys.executable, "-c", MAIN, "edit", "/a", *(["--ask"] if keys else [])]
         assert subprocess.call(command, env=env, stdin=terminal, stdout=terminal, stderr=terminal) == status
         if status:
             assert kept(next(line for line in screen if "is kept" in line)) == b"[2\n"

@@ -27,12 +27,16 @@ from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, reader_optio
 @click.option("-o", "--output", metavar="FILE", default="-", help="Write this file, readable only by you.")
 @click.option("--no-acl", is_flag=True, help="Leave out the ACLs.")
 @click.option("--skip-denied", is_flag=True, help="Leave out what cannot be read, instead of failing.")
+@click.option("--omit-denied", is_flag=True, help="As --skip-denied, but do not record what was left out.")
 @json_option
 @reader_options
-def dump(tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, as_json: bool) -> None:
+def dump(
+    tree: TreeReader, path: str, output: str, no_acl: bool, skip_denied: bool, omit_denied: bool, as_json: bool
+) -> None:
     """Write a subtree as JSON, for `znoded load`. With --at it is a consistent snapshot."""
     with _opened(output) as file, count_progress("dumping", None, is_shown=not file.isatty()) as advance:
-        write_dump(file, path, _dumped(tree, path, no_acl, skip_denied, advance))
+        znodes = _dumped(tree, path, no_acl, skip_denied or omit_denied, advance)
+        write_dump(file, path, ((each, with_acl) for each, with_acl in znodes if each.stat or not omit_denied))
 
 
 def _dumped(

@@ -29,9 +29,10 @@ from znoded.platforms import IS_POSIX
 @click.command()
 @path_argument()
 @click.option("--keep-newline", is_flag=True, help="Store a final newline also if the value had none.")
+@click.option("--ask", is_flag=True, help="On a terminal, ask before saving a value that is no longer JSON.")
 @json_option
 @session_options
-def edit(connection: Connection, path: str, keep_newline: bool, as_json: bool) -> None:
+def edit(connection: Connection, path: str, keep_newline: bool, ask: bool, as_json: bool) -> None:
     """Change a value in $VISUAL or $EDITOR. If the znode has changed meanwhile, your text is kept in a file instead."""
     file = None
     try:
@@ -42,7 +43,7 @@ def edit(connection: Connection, path: str, keep_newline: bool, as_json: bool) -
             file = Path(tempfile.mkdtemp(prefix="znoded-edit-"), re.sub(r"[^A-Za-z0-9.]", "_", path)[-100:])
             file.touch(0o600)
             file.write_bytes(old)
-            new = _edited(path, file, old, keep_newline)
+            new = _edited(path, file, old, keep_newline, ask)
             if new != old:
                 Writer(tree, stats).run([Write(Action.SET_VALUE, Znode(path, None, new))])
     except (click.ClickException, click.Abort, KeyboardInterrupt) as error:
@@ -58,15 +59,15 @@ def edit(connection: Connection, path: str, keep_newline: bool, as_json: bool) -
         warn(f"{path}: unchanged, so nothing was written")
 
 
-def _edited(path: str, file: Path, old: bytes, keep_newline: bool) -> bytes:
-    """Run the editor, and return the value to store. Warn of broken JSON, and on a terminal ask what to do with it."""
+def _edited(path: str, file: Path, old: bytes, keep_newline: bool, ask: bool) -> bytes:
+    """Run the editor, and return the value to store. Warn of broken JSON, and with `ask` let the user decide."""
     while True:
         _run_editor(file)
         new = file.read_bytes() if keep_newline else without_added_newline(old, file.read_bytes())
         if not (error := broken_json(old, new)):
             return new
         warn(f"warning: {path} was JSON, but the new value is not: {error}")
-        if not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
+        if not ask or not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
             return new
         choices = click.Choice(["y", "n", "e"], case_sensitive=False)
         answer = click.prompt("Save it anyway? y: yes, n: no, e: edit again", "e", type=choices, show_choices=False)
