@@ -56,7 +56,7 @@ ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run test quick ci-tests coverage full $(PARTS) lint laptop bench helm control-plane minio zookeeper newest-python seeds docs news dist hooks
+.PHONY: help run test quick ci-tests coverage mutate full $(PARTS) lint laptop bench helm control-plane minio zookeeper newest-python seeds docs news dist hooks
 
 help: ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:[^#]*##/\t/'
@@ -189,6 +189,9 @@ fencing: $(VENV)/installed-test ## test fencing tokens and locks under pauses, k
 
 mutants: $(VENV)/installed-interop ## mutation testing: remove each safety check from a copy of the source; a test must fail
 	$(BIN)/python -m tests.mutants
+
+mutate: $(VENV)/installed-lint ## list generated mistakes that `make test` misses: ARGS=znoded/api, or ARGS="--since main"; needs bubblewrap
+	$(BIN)/python -m tests.mutants.generated $(ARGS)
 
 consumers: $(VENV)/installed-test ## test SolrCloud, ClickHouse, Spark, Zuul and tooz through failovers; needs Debian, Java and micromamba
 	$(BIN)/python -m pytest --capture=no --timeout=3600 $(CONSUMERS:%=tests/consumers/check_%.py)

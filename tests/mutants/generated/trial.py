@@ -1,0 +1,77 @@
+"""Chooses the tests for a mutant, the likeliest killers first, and runs them."""
+
+from collections import defaultdict
+from typing import NamedTuple
+
+#: About what the first server of a fork costs.
+SERVER_START_S = 1.0
+
+
+class Verdict(NamedTuple):
+    killer: str | None
+    #: How many tests were chosen, and how many reach the line.
+    chosen: int
+    reaching: int
+
+
+def file_of(test):
+    return test.partition("::")[0]
+
+
+class Trial:
+    """`reach` is from `reach_of`. A mutant gets as many of its tests as take `budget_s` without it."""
+
+    def __init__(self, reach, sources, budget_s):
+        self._reach, self._budget_s = reach, budget_s
+        self._tests_by_probe = defaultdict(list)
+        self._setup_s = defaultdict(float)
+        self._probes_by_files = defaultdict(set)
+        for test, each in reach.items():
+            file = file_of(test)
+            self._setup_s[file] = max(self._setup_s[file], each.setup_s, SERVER_START_S * each.has_servers)
+            for source in each.probes.keys() & sources:
+                self._probes_by_files[file, source].update(each.probes[source])
+                for probe in each.probes[source]:
+                    self._tests_by_probe[source, probe].append(test)
+        self._killers_by_function = defaultdict(list)
+        self._passes_unmutated = {}
+
+    def _reaching(self, mutation):
+        return self._tests_by_probe.get((mutation.file, 2 * mutation.line), [])
+
+    def choose(self, mutation):
+        """Return the tests within the budget, first from the own package, then without servers, then by coverage."""
+
+        def rank(test):
+            file = file_of(test)
+            is_foreign = file.split("/")[1] != mutation.file.split("/")[1]
+            lines = len(self._probes_by_files[file, mutation.file])
+            return is_foreign, self._setup_s[file] >= SERVER_START_S, -lines, file
+
+        chosen, left_s = [], self._budget_s
+        for test in sorted(self._reaching(mutation), key=rank):
+            is_set_up = chosen and file_of(chosen[-1]) == file_of(test)
+            reach = self._reach[test]
+            cost_s = reach.total_s + (0 if is_set_up else self._setup_s[file_of(test)] - reach.setup_s)
+            if cost_s <= left_s:
+                chosen.append(test)
+                left_s -= cost_s
+        return chosen
+
+    def run(self, call, mutation):
+        """Try a mutant in the worker that `call` reaches. A test that also fails on the original is no killer."""
+        chosen = self.choose(mutation)
+        earlier = self._killers_by_function[mutation.file, mutation.function]
+        tests = list(dict.fromkeys([*(test for test in reversed(earlier) if test in chosen), *chosen]))
+        while tests := [test for test in tests if self._passes_unmutated.get(test, True)]:
+            if not (killer := call("first_failure", self._timeouts_s(tests), mutation)):
+                break
+            if killer not in self._passes_unmutated:
+                self._passes_unmutated[killer] = not call("first_failure", self._timeouts_s([killer]), None)
+            if self._passes_unmutated[killer]:
+                earlier.append(killer)
+                return Verdict(killer, len(tests), len(self._reaching(mutation)))
+        return Verdict(None, len(tests), len(self._reaching(mutation)))
+
+    def _timeouts_s(self, tests):
+        return {test: 1.5 + 4 * (self._reach[test].total_s + self._setup_s[file_of(test)]) for test in tests}
