@@ -1,4 +1,4 @@
-"""A stand-in for S3 with the rules that MinIO (tests/interop) does not have."""
+"""A stand-in for S3 with the rules that MinIO (tests/interop) does not have, and a member in memory."""
 
 import base64
 import hashlib
@@ -10,15 +10,20 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
+from twisted.logger import capturedLogs
+
+from tests.backup.member import Member
+from znoded.backup import backups
 
 
 class Bucket(ThreadingHTTPServer):
-    """Needs Content-MD5, as with Object Lock, and parts of one size, as R2. It lists one unfinished upload a page."""
+    """Needs Content-MD5, as with Object Lock, and parts of one size, as R2. It lists one item a page."""
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.objects, self.unfinished, self.part_sizes = {}, {}, []
+        self.regions, self.cuts_downloads = set(), False
         self.answers_uploads = threading.Event()
         self.answers_uploads.set()
         self._connections = []
@@ -35,6 +40,10 @@ class Bucket(ThreadingHTTPServer):
         super().server_close()
 
     def answer(self, method, key, query, body, checksum):
+        if key.startswith("/") and key != "/backups":
+            return 404, "<Code>NoSuchBucket</Code>"
+        if method == "GET":
+            return 200, self._listing(query) if query else self.objects[key]
         if method == "PUT":
             self.part_sizes.append(len(body))
             self.answers_uploads.wait()
@@ -52,13 +61,19 @@ class Bucket(ThreadingHTTPServer):
                 return 400, "<Code>InvalidPart</Code>"
             self.objects[key] = b"".join(self.unfinished.pop(key))
         elif method == "DELETE":
-            del self.unfinished[key]
-        elif "uploads" in query and (keys := sorted(k for k in self.unfinished if k > query.get("key-marker", ""))):
-            return 200, (
-                f"<IsTruncated>{'true' if keys[1:] else 'false'}</IsTruncated><NextKeyMarker>{keys[0]}</NextKeyMarker>"
-                f"<Upload><Key>{keys[0]}</Key><UploadId>1</UploadId></Upload>"
-            )
+            del (self.unfinished if query.get("uploadId") == "1" else self.objects)[key]
         return 200, ""
+
+    def _listing(self, query):
+        prefix, after = query.get("prefix", ""), query.get("key-marker") or query.get("continuation-token", "")
+        keys = sorted(
+            key
+            for key in (self.unfinished if "uploads" in query else self.objects)
+            if key > after and key.startswith(prefix) and (query.get("delimiter") or "\0") not in key[len(prefix) :]
+        )
+        item, marker = ("Upload", "NextKeyMarker") if "uploads" in query else ("Contents", "NextContinuationToken")
+        page = (f"<{marker}>{key}</{marker}><{item}><Key>{key}</Key><UploadId>1</UploadId></{item}>" for key in keys)
+        return f"<IsTruncated>{'true' if keys[1:] else 'false'}</IsTruncated>{next(page, '')}"
 
     def handle_error(self, *_):
         """A member that stops leaves in the middle of a request."""
@@ -66,17 +81,21 @@ class Bucket(ThreadingHTTPServer):
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
 
     def answer(self):
         url, body = urlsplit(self.path), self.rfile.read(int(self.headers.get("Content-Length", 0)))
         key, query = url.path.removeprefix("/backups/"), dict(parse_qsl(url.query, keep_blank_values=True))
         status, fields = self.server.answer(self.command, key, query, body, self.headers.get("Content-MD5"))
-        xml = (f"<Result>{fields}</Result>" if status == 200 else f"<Error>{fields}</Error>").encode()
+        self.server.regions.add(self.headers["Authorization"].split("/")[2])
+        tag = "Result" if status == 200 else "Error"
+        content = fields if isinstance(fields, bytes) else f"<{tag}>{fields}</{tag}>".encode()
+        self.close_connection = self.server.cuts_downloads
         self.send_response(status)
         self.send_header("ETag", '"0"')
-        self.send_header("Content-Length", str(len(xml)))
+        self.send_header("Content-Length", str(len(content)))
         self.end_headers()
-        self.wfile.write(xml)
+        self.wfile.write(content[:-1] if self.server.cuts_downloads else content)
 
     do_GET = do_PUT = do_POST = do_DELETE = answer
 
@@ -98,3 +117,12 @@ def bucket(monkeypatch):
         yield bucket
         bucket.answers_uploads.set()
         bucket.shutdown()
+
+
+@pytest.fixture
+def member(quick_path, monkeypatch):
+    with capturedLogs() as events:
+        member = Member(quick_path / "data[1]", events)
+        monkeypatch.setattr(backups, "time", member)
+        yield member
+    member.checkpoint.close()

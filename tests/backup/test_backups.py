@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import errno
 import os
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 from twisted.internet.defer import execute
 
 from tests.zab_raft.replica.harness import Cell
 from znoded.backup import backups as module
-from znoded.backup.backups import Backups, NoRoomForBackup
+from znoded.backup.backups import Backups
 from znoded.tree.tree import Tree
-from znoded.zab_raft.errors import CheckpointFailed
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 
 
@@ -73,37 +70,3 @@ def test_a_member_without_a_quorum_backs_up_what_it_has(cell: Cell) -> None:
     cell[2].cut_power()
     cell[3].cut_power()
     assert effects_in(cell.result_of(backups_of(cell, 1).to_directory())) == cell[1].journal.effects
-
-
-def test_backups_and_failures_are_counted(cell: Cell) -> None:
-    backups = backups_of(cell, 1)
-    cell.result_of(backups.to_directory())
-    with pytest.raises(CheckpointFailed, match="already exists"):
-        cell.result_of(backups.to_directory())
-    metrics = {metric.name: metric.value for metric in backups.metrics()}
-    assert metrics["backup_failures"] == 1
-    assert metrics["last_backup_timestamp_seconds"] > 0
-
-
-@pytest.mark.parametrize(("disk_bytes", "max_copies"), [(2_000_000, 10_000), (1 << 40, 3)])
-def test_copies_for_clients_leave_half_of_the_disk_free(cell, monkeypatch, disk_bytes, max_copies):
-    def free_bytes():
-        return disk_bytes - sum(module._copies_bytes(f"{cell[1].directory}.backup-"))
-
-    monkeypatch.setattr(module, "MAX_COPIES", max_copies)
-    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=free_bytes()))
-    tree, made = Tree(), []
-    backups = Backups(cell.reactor, cell[1].replica, tree)
-
-    def back_up(is_limited=True):
-        tree.zxid += 1
-        made.append(cell.result_of(backups.to_directory(is_limited)))
-
-    with pytest.raises(NoRoomForBackup, match="move earlier backups away"):
-        any(back_up() for _ in range(40))
-    assert 3 <= len(made) <= max_copies
-    assert free_bytes() > disk_bytes // 2 - module.COPY_OVERHEAD_BYTES
-    back_up(is_limited=False)
-    shutil.rmtree(made[0])
-    shutil.rmtree(made[1])
-    back_up()

@@ -1,13 +1,17 @@
-"""Uploads to a store that is strict about parts and checksums."""
+"""Backups in a store that is strict about parts and checksums."""
 
 import io
 import random
+import threading
+from contextlib import closing
+from types import SimpleNamespace
 
 import pyrage
 import pytest
 
+from tests.support.naming import Naming
 from znoded.backup import age, s3
-from znoded.backup.store import Stored
+from znoded.backup.store import BackupError, Stored
 
 PART_BYTES = 5 << 20
 
@@ -50,8 +54,52 @@ def test_content_that_breaks_off_leaves_nothing(bucket, store, size_bytes):
     assert not bucket.unfinished
 
 
-def test_unfinished_uploads_of_this_cluster_are_dropped_from_every_page(bucket, store):
-    other = Stored("b" * 8, 1, 2, False).name
-    bucket.unfinished = {name: [] for name in [other, *(Stored("a" * 8, 1, time_s, False).name for time_s in (1, 3))]}
+def test_a_store_keeps_to_its_prefix_and_reads_every_page(bucket):
+    store = s3.S3Store("s3://backups/site/zk/", bucket.url)
+    others = dict.fromkeys(("a", "site/zk2", "site/zk/deeper/a"), b"other")
+    bucket.objects |= others
+    assert store.names() == []
+    for name in "abc":
+        store.put(name, io.BytesIO(name.encode() * 7))
+    store.delete("a")
+    assert (store.names(), bucket.objects) == (["b", "c"], others | {"site/zk/b": b"b" * 7, "site/zk/c": b"c" * 7})
+    source, size_bytes = store.open("b")
+    with closing(source):
+        assert (size_bytes, source.read(3), source.read(9)) == (7, b"bbb", b"bbbb")
+
+    first, foreign, last = (Stored(each * 8, 1, time_s, False).name for time_s, each in enumerate("aba"))
+    bucket.unfinished = {first: [], **{f"site/zk/{name}": [] for name in (first, foreign, last)}}
     store.drop_unfinished("a" * 8)
-    assert list(bucket.unfinished) == [other]
+    assert list(bucket.unfinished) == [first, f"site/zk/{foreign}"]
+
+    bucket.cuts_downloads = True
+    with closing(store.open("c")[0]) as source, pytest.raises(BackupError, match="s3://backups/site/zk/c"):
+        list(iter(lambda: source.read(9), b""))
+
+
+def test_an_error_is_one_line_with_the_place_and_the_cause(bucket):
+    store = s3.S3Store("s3://missing", bucket.url)
+    for call, place, cause in [
+        (store.names, "s3://missing/", "NoSuchBucket"),
+        (lambda: store.put("a", io.BytesIO()), "s3://missing/a", "NoSuchBucket"),
+        (lambda: store.open("b"), "s3://missing/b", "NoSuchBucket"),
+        (lambda: store.delete("c"), "s3://missing/c", "NoSuchBucket"),
+        (lambda: store.delete(""), "s3://missing/", "Key"),
+        (s3.S3Store("s3://backups/zk", "no url").names, "s3://backups/zk/", "no url"),
+    ]:
+        with pytest.raises(BackupError) as raised:
+            call()
+        assert str(raised.value).splitlines() == [Naming(place, cause)]
+    store.drop_unfinished("a" * 8)
+
+
+def test_a_stream_is_uploaded_in_parts_by_the_calling_thread(bucket, store):
+    content, threads = io.BytesIO(bytes(PART_BYTES) + b"end"), set()
+
+    def read(count):
+        threads.add(threading.current_thread())
+        return content.read(count)
+
+    store.put("name", SimpleNamespace(read=read))
+    assert (bucket.part_sizes, threads) == ([PART_BYTES, 3], {threading.current_thread()})
+    assert bucket.objects == {"name": content.getvalue()}

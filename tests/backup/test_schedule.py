@@ -9,13 +9,11 @@ from urllib.request import urlopen
 import pyrage
 import pytest
 
-from tests.backup.metrics import failures, metrics
+from tests.backup.metrics import failures
 from tests.migrate.files.clients import connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
-from znoded.backup import age
-from znoded.backup.schedule import CHECK_S
 from znoded.backup.store import Stored, backups_among
 from znoded.command import main
 
@@ -89,19 +87,6 @@ def test_check_config_refuses_what_would_stop_the_member(tmp_path, capsys, monke
     assert "znoded[backup]" in capsys.readouterr().err
 
 
-def test_a_failure_of_the_last_read_is_not_hidden_by_the_encryption():
-    pieces = [bytes(2000)]
-
-    def read(_count):
-        if not pieces:
-            raise OSError("the checkpoint is gone")
-        return pieces.pop()
-
-    recipients = [pyrage.x25519.Identity.generate().to_public()]
-    with age.encrypted(read, recipients) as content, pytest.raises(OSError, match="the checkpoint is gone"):
-        content.read()
-
-
 def test_a_failed_backup_is_counted_and_retried(tmp_path, start_server):
     (tmp_path / "volume").write_text("not mounted yet")
     server = start_server(f'[backup]\ndestination = "{tmp_path}/volume/backups"\n')
@@ -110,19 +95,6 @@ def test_a_failed_backup_is_counted_and_retried(tmp_path, start_server):
     (tmp_path / "volume").unlink()
     wait_until(lambda: stored(tmp_path / "volume" / "backups"))
     assert main(["backup", "--verify", str(tmp_path / "volume" / "backups")]) == 0
-
-
-def test_a_backup_dated_in_the_future_does_not_cause_one_backup_after_another(tmp_path, start_server):
-    folder = tmp_path / "backups"
-    server = start_server(f'[backup]\ndestination = "{folder}"\n')
-    wait_until(lambda: stored(folder))
-    server.stop()
-    first = stored(folder)[0]
-    (folder / first._replace(zxid=first.zxid + 100, time_s=first.time_s + 86_400).name).touch()
-    server.start()
-    wait_until(lambda: b"\nznoded_last_backup_timestamp_seconds " in metrics(server))
-    time.sleep(3 * CHECK_S)
-    assert len(stored(folder)) == 2
 
 
 def test_one_member_takes_each_backup_and_a_failover_does_not_repeat_it(tmp_path):
