@@ -2,17 +2,35 @@
 
 from __future__ import annotations
 
-import pytest
+from collections.abc import Iterator, Sequence
 
+import pytest
+from twisted.logger import LogEvent, capturedLogs
+
+from tests.api.calls import WallClock
 from tests.api.harness import ApiHouse
 from znoded.api import queues
 from znoded.http import reads as slices
+from znoded.net.reactor import interface
 from znoded.tree.history import history
 
 
 @pytest.fixture
 def house() -> ApiHouse:
     return ApiHouse()
+
+
+@pytest.fixture
+def wall(monkeypatch: pytest.MonkeyPatch) -> WallClock:
+    clock = WallClock()
+    monkeypatch.setattr(interface, "time", clock)
+    return clock
+
+
+@pytest.fixture
+def logged() -> Iterator[Sequence[LogEvent]]:
+    with capturedLogs() as events:
+        yield events
 
 
 @pytest.fixture

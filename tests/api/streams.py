@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from tests.api.calls import details
 from tests.api.harness import ApiHouse, HttpClient
 
 ALICE = "alice:secret"
@@ -23,6 +24,11 @@ def events(client: HttpClient) -> list[tuple[int, str, str]]:
     return [
         (line["revision"], event["event"], event["key"]) for line in client.lines() for event in line.get("events", ())
     ]
+
+
+def ending(client: HttpClient) -> dict[str, Any] | None:
+    """The details of the error that has ended a stream, or None if it is open."""
+    return details(client.lines()[-1]["error"]) if client.transport.disconnecting else None
 
 
 def leaders(client: HttpClient) -> list[str | None]:

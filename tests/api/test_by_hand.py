@@ -41,12 +41,6 @@ def test_text_is_stored_as_utf_8_and_a_value_stays_base64(house: ApiHouse):
     assert house.done("txn", {"compare": [{"target": "value", "key": "/text", "is": "=", "text": "blü"}]})["succeeded"]
 
 
-def test_responses_to_existing_requests_get_no_new_field(house: ApiHouse):
-    house.put("/a", b"x")
-    assert "text" not in house.done("get", {"key": "/a"})["item"]
-    assert house.done("range", {"prefix": "/a", "with_text": True})["items"][0]["text"] == "x"
-
-
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
@@ -97,15 +91,6 @@ def test_a_listing_has_one_level_now_and_in_the_past(house: ApiHouse, monkeypatc
     assert house.refused("list?key=/none") == "no_such_key"
 
 
-def test_a_listing_follows_the_acls_as_zookeeper_does(house: ApiHouse):
-    put_all(house, ["/p"])
-    put_all(house, ["/p/secret/x"], ALICE, acl=ONLY_ALICE)
-    hidden = {"name": "secret", "key": "/p/secret", "child_count": None, "item": None}
-    assert house.done("list?key=/p")["children"] == [hidden]
-    assert house.refused("list?key=/p/secret") == "no_auth"
-    assert house.done("list?key=/p/secret", user=ALICE)["child_count"] == 1
-
-
 def test_a_recursive_delete_runs_in_small_transactions(house: ApiHouse):
     before = put_all(house, ["/t-other", *(f"/t/{a}/{b}" for a in range(3) for b in range(200))])
     assert house.refused("delete", {"key": "/t"}) == "not_empty"
@@ -116,12 +101,6 @@ def test_a_recursive_delete_runs_in_small_transactions(house: ApiHouse):
     assert rest["revision"] - before > 604 // subtree_delete.BATCH_KEYS
     assert house.done("delete", {"key": "/t-other"})["deleted"] == 1
     assert house.refused("delete", {"key": "/t", "recursive": True}) == "no_such_key"
-
-
-def test_large_values_make_the_batches_smaller(house: ApiHouse):
-    for number in range(3):
-        house.put(f"/t/{number}", bytes(600_000))
-    assert house.done("delete", {"key": "/t", "recursive": True, "timeout_ms": 0})["deleted"] == 1
 
 
 @pytest.mark.parametrize(

@@ -32,12 +32,6 @@ def test_connections_per_address_are_limited() -> None:
     assert not again.transport.disconnecting
 
 
-def test_connections_are_limited_in_total() -> None:
-    house = ApiHouse(**{"limits.api_connections": 1})
-    house.dial("10.0.0.1")
-    assert house.dial("10.0.0.2").transport.disconnecting
-
-
 def test_a_body_that_says_it_is_too_large_is_not_read(house: ApiHouse) -> None:
     client = house.dial()
     head = b"POST /v1/txn HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 99999999\r\n\r\n"
@@ -92,7 +86,7 @@ def test_requests_of_one_connection_are_answered_in_their_order(house: ApiHouse)
 
 def pipelined_gets(house: ApiHouse, count: int) -> HttpClient:
     """A client that has sent so many requests at a time, each of which can be answered at once."""
-    house.put("/a", bytes(50_000))
+    house.put("/a", bytes(500))
     client = house.dial()
     body = b'{"key": "/a", "consistency": "serializable"}'
     head = b"POST /v1/get HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n"

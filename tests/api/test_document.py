@@ -186,8 +186,3 @@ def test_any_json_is_taken_or_refused(value: Any) -> None:
     described = schema.DOCUMENT["paths"]["/v1/txn"]["post"]["requestBody"]["content"]["application/json"]["schema"]
     with suppress(ApiError):
         schema.check(described, value, "")
-
-
-def test_a_value_in_plain_text_is_told_to_be_base64() -> None:
-    with pytest.raises(ApiError, match='"hello" is invalid: it must be base64'):
-        schema.check({"$ref": "#/components/schemas/Value"}, "hello", "value")

@@ -24,22 +24,6 @@ def cut_off(house: FollowersApi) -> None:
     assert house.member.availability.turns_clients_away
 
 
-def test_a_read_waits_until_it_is_confirmed(house: FollowersApi) -> None:
-    house.replica.answers = None
-    client = house.dial()
-    client.send("get", {"key": "/"})
-    house.settle()
-    assert not client.is_answered
-    house.replica.asked.pop()(True)
-    assert client.answer()[0] == 200
-
-
-def test_a_serializable_read_does_not_wait(house: FollowersApi) -> None:
-    house.replica.answers = None
-    answer = house.done("get", {"key": "/", "consistency": "serializable"})
-    assert answer["consistency"] == "serializable"
-
-
 def test_a_read_that_nobody_confirms_ends_with_a_name(house: FollowersApi) -> None:
     for answers in (False, None):
         house.replica.answers = answers

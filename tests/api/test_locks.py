@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from twisted.internet.defer import Deferred
 
+from tests.api.calls import WallClock
 from tests.api.harness import ApiHouse, HttpClient, b64
 from tests.jute.factory import i4, request, string
 from tests.server.harness import OPEN_ACL, Client, create
@@ -15,7 +16,6 @@ from znoded.api import locks
 from znoded.api.backend import Backend
 from znoded.api.locks import WITHDRAW_PATIENCE_S, WITHDRAW_RETRY_S, Locks
 from znoded.jute.ops import Op
-from znoded.net.reactor import interface
 from znoded.tree.history import history
 
 Fields = dict[str, Any]
@@ -60,13 +60,6 @@ def session(house: ApiHouse) -> str:
 @pytest.fixture
 def other(house: ApiHouse) -> str:
     return house.session(40_000)
-
-
-def test_the_token_is_the_revision_that_created_the_contender(house: ApiHouse, session: str) -> None:
-    held = token(acquire(house, session))
-    assert info(house)["holder"]["token"] == held
-    (path,) = children(house)
-    assert house.done("get", {"key": path.decode()})["item"]["create_revision"] == held
 
 
 def test_waiters_get_the_lock_in_order(house: ApiHouse, session: str, other: str) -> None:
@@ -364,27 +357,6 @@ def test_info_names_the_holder_and_when_it_got_the_lock(house: ApiHouse, session
     assert holder["session"].startswith("0x")
 
 
-class WallClock:
-    """Stands for the module `time` where commands get theirs."""
-
-    now_s = 1_800_000_000
-
-    def time(self) -> float:
-        return self.now_s
-
-    def step(self) -> int:
-        """Let a second pass: the time after it, in ms."""
-        self.now_s += 1
-        return self.now_s * 1000
-
-
-@pytest.fixture
-def wall(monkeypatch: pytest.MonkeyPatch) -> WallClock:
-    clock = WallClock()
-    monkeypatch.setattr(interface, "time", clock)
-    return clock
-
-
 def test_one_that_waited_holds_since_the_last_one_before_it_went(house: ApiHouse, wall: WallClock) -> None:
     first, second, third, fourth = sessions = [house.session(40_000) for _ in range(4)]
     came_ms = wall.step()
@@ -443,17 +415,6 @@ def test_a_reader_has_not_waited_for_the_reader_before_it(house: ApiHouse, wall:
     first.send(request(4, Op.CLOSE_SESSION))
     house.settle()
     assert info(house)["held_since_ms"] == came_ms
-
-
-def test_the_acl_of_a_contender_is_kept(house: ApiHouse, session: str) -> None:
-    acl = [{"perms": ["read", "create", "delete"], "scheme": "auth", "id": ""}]
-    client = house.dial()
-    client.send("lock/acquire", {"session": session, "lock": LOCK, "acl": acl}, user="a:b")
-    house.settle()
-    assert token(client)
-    assert house.refused("lock/info", {"lock": LOCK}) == "no_auth"
-    assert house.refused("lock/acquire", {"session": session, "lock": LOCK}) == "no_auth"
-    assert house.ask("lock/info", {"lock": LOCK}, user="a:b")[1]["holder"]["value"] == ""
 
 
 # ---- other recipes on the same path

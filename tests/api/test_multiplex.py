@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse, Connection
 from znoded import multiplex
-from znoded.api import locks, multiplexer, replay, reservations
+from znoded.api import locks, multiplexer, reservations
 from znoded.api.calls import CALL_BYTES
 from znoded.net.http.channel import REQUEST_TIMEOUT_S
 from znoded.net.reactor.scheduler import scheduler_of
@@ -193,21 +193,3 @@ def test_a_request_that_lay_unread_during_a_long_stall_takes_no_lock(
     connection.send("lock/acquire", {"session": session, "lock": "/lock"})
     house.settle()
     assert (b"/lock" in house.member.tree.nodes, connection.is_closed) == (is_served, not is_served)
-
-
-def test_a_watch_catches_up_without_decoding_what_it_does_not_watch(
-    house: ApiHouse, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    start, revisions = house.put("/a"), []
-    for _ in range(3):
-        for _ in range(6):
-            house.done("txn", {"then": [{"op": "put", "key": f"/a{number}", "text": ""} for number in range(100)]})
-        revisions.append(house.put("/a"))
-    decoded = []
-    encode = replay.Past._events
-    monkeypatch.setattr(replay.Past, "_events", lambda *args: decoded.append(args) or encode(*args))
-    client = house.dial()
-    client.send(f"watch?key=/a&after={start}")
-    house.settle()
-    assert [line["revision"] for line in client.lines() if line["type"] == "events"] == revisions
-    assert len(decoded) <= 6

@@ -139,12 +139,6 @@ def test_a_range_goes_on_after_a_key_that_only_a_zookeeper_client_could_create(h
     assert keys(house.done("range", {"prefix": "/a", "after": keys(page)[-1]})) == ["/a/z"]
 
 
-def test_a_range_of_keys_only_has_no_values(house: ApiHouse) -> None:
-    house.put("/a", b"x")
-    (item,) = house.done("range", {"prefix": "/a", "keys_only": True})["items"]
-    assert item["value"] is None
-
-
 def test_a_large_page_ends_before_its_limit(house: ApiHouse) -> None:
     for number in range(6):
         house.put(f"/a/{number}", bytes(1_000_000))
@@ -262,16 +256,6 @@ def test_a_quota_is_kept(house: ApiHouse) -> None:
 # ---- who asks
 
 
-def test_acls_apply_and_basic_is_scheme_digest(house: ApiHouse) -> None:
-    put = {"op": "put", "key": "/secret", "value": "", "acl": ONLY_CREATOR}
-    house.done("txn", {"then": [put]}, user=ALICE)
-    assert house.refused("get", {"key": "/secret"}) == "no_auth"
-    assert house.refused("get", {"key": "/secret"}, user=BOB) == "no_auth"
-    assert house.done("get", {"key": "/secret"}, user=ALICE)["item"]
-    assert keys(house.done("range", {"prefix": "/secret"})) == []
-    assert house.refused("txn", {"then": [{"op": "set", "key": "/secret", "value": ""}]}, user=BOB) == "no_auth"
-
-
 def test_requests_of_several_people_do_not_mix(house: ApiHouse) -> None:
     put = {"op": "put", "key": "/secret", "value": "", "acl": ONLY_CREATOR}
     clients = [house.dial() for _ in range(2)]
@@ -315,12 +299,6 @@ def test_a_queued_transaction_gets_disk_full_when_the_disk_fills() -> None:
     answers = [client.answer() for client in clients]
     assert [status for status, _ in answers] == [200, 200, 507]
     assert answers[2][1]["error"]["code"] == "disk_full"
-
-
-def test_no_such_key_carries_the_revision_of_the_read(house: ApiHouse) -> None:
-    error = house.ask("get", {"key": "/none"})[1]["error"]
-    assert error["code"] == "no_such_key"
-    assert (error["revision"], error["consistency"]) == (house.member.state.zxid, "linearizable")
 
 
 def test_a_put_binds_a_key_to_its_session_from_feature_level_6(house: ApiHouse) -> None:

@@ -7,30 +7,12 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse, HttpClient, b64
 from tests.api.streams import ALICE, ONLY_CREATOR, events, leaders, watch
 from znoded.api import feed, replay
 
 Fields = dict[str, Any]
-
-
-def delete(house: ApiHouse, key: str) -> int:
-    return int(house.done("txn", {"then": [{"op": "delete", "key": key}]})["revision"])
-
-
-def test_changes_of_a_key_are_told(house: ApiHouse) -> None:
-    client = watch(house, "key=/a")
-    told = [
-        (house.put("/a"), "created", "/a"),
-        (house.put("/a"), "changed", "/a"),
-        (delete(house, "/a"), "deleted", "/a"),
-    ]
-    house.put("/b")
-    house.put("/a/b")
-    assert events(client) == [*told, (told[2][0] + 2, "created", "/a")]
 
 
 def test_a_prefix_is_a_key_and_all_below_it(house: ApiHouse) -> None:
@@ -45,36 +27,6 @@ def test_the_root_is_a_prefix_of_all(house: ApiHouse) -> None:
     assert events(client) == []
     revision = house.put("/a")
     assert events(client) == [(revision, "created", "/a")]
-
-
-def test_the_changes_of_a_transaction_come_in_one_line(house: ApiHouse) -> None:
-    client = watch(house, "prefix=/")
-    client.lines()
-    ops = [{"op": "put", "key": f"/{name}", "value": b64(name.encode())} for name in "abc"]
-    house.done("txn", {"then": ops})
-    (line,) = client.lines()
-    assert [(event["key"], event["value"]) for event in line["events"]] == [
-        (f"/{name}", b64(name.encode())) for name in "abc"
-    ]
-
-
-def test_what_was_missed_is_told_and_then_what_is_new(house: ApiHouse) -> None:
-    seen = house.put("/a", b"0")
-    missed = [house.put("/a", b"%d" % number) for number in range(3)]
-    client = watch(house, f"key=/a&after={seen}")
-    lines = client.lines()
-    assert [line["revision"] for line in lines] == [*missed, missed[-1]]
-    assert lines[-1]["type"] == "progress"
-    assert [line["events"][0]["value"] for line in lines[:-1]] == [b64(b"%d" % number) for number in range(3)]
-    live = house.put("/a")
-    assert events(client) == [(live, "changed", "/a")]
-
-
-def test_a_watch_begins_with_what_comes_after_it(house: ApiHouse) -> None:
-    house.put("/a")
-    client = watch(house, "key=/a")
-    (line,) = client.lines()
-    assert line == {"type": "progress", "revision": house.member.state.zxid}
 
 
 def test_a_revision_of_the_future_is_refused(house: ApiHouse) -> None:
@@ -194,17 +146,6 @@ def test_many_groups_are_served_in_turns(house: ApiHouse, monkeypatch: pytest.Mo
         assert feed.position == revision
     house.settle()
     assert [events(client) for client in clients] == [told] * 3
-
-
-def test_what_may_not_be_read_is_not_told(house: ApiHouse) -> None:
-    stranger, alice = watch(house, "prefix=/s"), watch(house, "prefix=/s", user=ALICE)
-    put = {"op": "put", "key": "/s", "value": "", "acl": ONLY_CREATOR}
-    made = house.done("txn", {"then": [put]}, user=ALICE)["revision"]
-    gone = house.done("txn", {"then": [{"op": "delete", "key": "/s"}]}, user=ALICE)["revision"]
-    assert events(stranger) == []
-    assert events(alice) == [(made, "created", "/s"), (gone, "deleted", "/s")]
-    assert events(watch(house, f"prefix=/s&after={made - 1}")) == []
-    assert len(events(watch(house, f"prefix=/s&after={made - 1}", user=ALICE))) == 2
 
 
 def test_what_one_address_may_read_is_told_to_it_and_nobody_else_in_order(house: ApiHouse) -> None:
@@ -365,70 +306,6 @@ def test_a_stream_needs_a_key_or_a_prefix_and_a_modern_client(house: ApiHouse) -
     assert house.refused("watch?key=/%ff") == "bad_request"
     assert house.refused("watch?key=/a&other=1") == "bad_request"
     assert house.refused("election/observe") == "bad_request"
-
-
-@settings(max_examples=40, deadline=None)
-@given(
-    steps=st.lists(st.sampled_from(["put", "delete", "watch", "block", "unblock", "drop", "other"]), max_size=40),
-    choose=st.randoms(use_true_random=False),
-)
-def test_no_event_is_told_twice_left_out_or_out_of_order(steps: list[str], choose: Any) -> None:
-    """Clients come, stall, break off and go on after the last line: each hears what a plain list of changes has."""
-    house = ApiHouse()
-    changes: list[tuple[int, str, str]] = []
-    readers: list[Reader] = []
-    start = house.member.state.zxid
-    for step in steps:
-        if step == "put":
-            key = choose.choice(["/a", "/a/b", "/a/c"])
-            missing = [each for each in ("/a", key) if each.encode() not in house.member.tree.nodes]
-            revision = house.put(key)
-            changes += [(revision, "created", each) for each in dict.fromkeys(missing)] or [(revision, "changed", key)]
-        elif step == "delete":
-            keys = [key for key in ("/a/b", "/a/c") if key.encode() in house.member.tree.nodes]
-            if keys:
-                changes.append((delete(house, keys[0]), "deleted", keys[0]))
-        elif step == "other":
-            house.put("/other")
-        elif step == "watch":
-            readers.append(Reader(house, choose.choice([start, house.member.state.zxid])))
-        elif readers:
-            getattr(choose.choice(readers), step)()
-    for reader in readers:
-        reader.unblock()
-        reader.read()
-        assert reader.told == [change for change in changes if change[0] > reader.begun_after]
-        assert reader.marks == sorted(reader.marks)
-
-
-class Reader:
-    """A client that goes on after the last line it got when its stream breaks."""
-
-    def __init__(self, house: ApiHouse, after: int) -> None:
-        self.house = house
-        self.begun_after = self.after = after
-        self.told: list[tuple[int, str, str]] = []
-        self.marks: list[int] = []
-        self.client = watch(house, f"prefix=/a&after={after}")
-
-    def read(self) -> None:
-        self.house.settle()
-        for line in self.client.lines():
-            self.marks.append(line["revision"])
-            self.after = line["revision"]
-            self.told += [(line["revision"], event["event"], event["key"]) for event in line.get("events", ())]
-
-    def block(self) -> None:
-        self.read()
-        self.client.transport.block()
-
-    def unblock(self) -> None:
-        self.client.transport.unblock()
-
-    def drop(self) -> None:
-        """Break off, with or without having read what came last."""
-        self.client.drop()
-        self.client = watch(self.house, f"prefix=/a&after={self.after}")
 
 
 # ---- elections

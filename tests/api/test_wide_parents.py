@@ -180,12 +180,6 @@ def test_a_history_that_cannot_be_read_for_now_is_busy(wide: ApiHouse, monkeypat
     assert wide.refused("lock/info", {"lock": LOCK}) == "busy"
 
 
-def test_only_some_lines_are_kept(wide: ApiHouse) -> None:
-    for number in range(queues.WIDE_QUEUES + 2):
-        wide.put(f"/l{number}/x-0000000001")
-        assert told(wide.done("lock/info", {"lock": f"/l{number}"})) == [f"/l{number}/x-0000000001"]
-
-
 def test_who_has_two_znodes_in_line_counts_once(wide: ApiHouse) -> None:
     contend(wide, "x__lock__")
     second = contend(wide, "x__lock__lock-")

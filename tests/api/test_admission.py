@@ -1,0 +1,183 @@
+"""Which calls count as large, how many calls run or stay open at a time, and how large a page gets."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from tests.api.calls import headers, put, result, send, stall_log, start, turns_until_answered, write
+from tests.api.harness import ApiHouse, Connection
+from tests.api.streams import MIB
+from znoded.api import operations
+from znoded.api.allowance import Allowance, LargeCall
+from znoded.api.errors import ApiError
+from znoded.api.reservations import Reservations
+
+
+def get(key):
+    return {"op": "get", "key": key}
+
+
+def test_an_allowance_is_used_up_only_beyond_its_limit():
+    allowance = Allowance(lambda: 70)
+    allowance.spend(30)
+    allowance.spend(40)
+    with pytest.raises(LargeCall):
+        allowance.spend(1)
+
+
+def test_only_large_calls_wait_for_readers_to_make_room_and_for_two_seconds_at_most(house):
+    names = [f"/many/{'n' * 150}{number:010}" for number in range(128)]
+    write(house, *(put(name, "x" * 100, parents=True) for name in names))
+    past = write(house, put("/large", "x" * 72_000), put("/small", "x" * 67_000), put("/l/0000000001", parents=True))
+    now = write(house, put("/l/0000000002"), put("/quiet/0000000001", parents=True))
+    house.pass_time(3)
+    house.done("get?key=/large")
+    house.site.unread.add(house.member.config.limits.api_unread_bytes // 2 + 1)
+    pages = "list?key=/many&limit=999", "range?prefix=/many&limit=999"
+    small = ["get?key=/small", f"get?key=/l&revision={now}", "lock/info?lock=/quiet"]
+    small += [f"{page}&keys_only=true" for page in pages]
+    large = ["get?key=/large", f"get?key=/l&revision={past}", "lock/info?lock=/l", "lock/info?lock=/many", *pages]
+    assert [result(start(house, path)) for path in small] == ["ok"] * len(small)
+    waiting = [start(house, path) for path in large] + [start(house, "txn", {"else": [get("/large")]})]
+    house.pass_time(1.75, 0.25)
+    assert set(map(result, waiting)) == {None}
+    house.pass_time(0.25)
+    assert set(map(result, waiting)) == {"ok"}
+    assert house.done("get?key=/large"), "the readers have had their time"
+
+
+@pytest.mark.parametrize(
+    ("memory_mib", "fields", "count"),
+    [
+        (2048, {"then": [get("/large")], "with_text": True}, 8),
+        (1024, {"then": [get("/large")] * 2}, 4),
+        (256, {"then": [get("/large")]}, 2),
+        (2048, {"else": [get("/large"), get("/")], "with_text": True}, 1),
+        (256, {"then": [get("/"), put("/a")], "else": [get("/")] * 2}, 8),
+        (256, {"then": [get("/")] * 9}, 4),
+        (256, {"then": [put("/a")] * 9}, 10),
+    ],
+)
+def test_only_so_many_transactions_with_large_answers_run_at_a_time(memory_mib, fields, count):
+    house = ApiHouse(**{"limits.memory_bytes": memory_mib * MIB})
+    house.put("/large", b"x" * 72_000)
+    clients = [send(house, "txn", fields) for _ in range(10)]
+    read = send(house, "get?key=/large")
+    stall_log(house, 0.25)
+    assert (len(house.replica.collected), result(read)) == (count, "ok")
+    house.settle()
+    assert (set(map(result, clients)), house.site.bodies_bytes) == ({"ok"}, 0)
+
+
+def test_a_connection_has_one_large_call_at_a_time_and_starts_nothing_behind_one_that_waits(house):
+    house.put("/large", b"x" * 72_000)
+    connection = Connection(house)
+    for op in (get("/large"), get("/large"), put("/a")):
+        connection.send("txn", {"then": [op]})
+    stall_log(house, 0.25)
+    assert len(house.replica.collected) == 1
+    assert list(connection.results().items()) == [(1, "ok"), (2, "ok"), (3, "ok")]
+
+
+@pytest.mark.usefixtures("_all_wide")
+def test_an_answer_larger_than_its_request_waits_for_a_client_that_does_not_read(house):
+    house.put("/a/b", bytes(9000))
+    client = send(house, "range?prefix=/a")
+    client.transport.block()
+    house.pass_time(9, 1)
+    assert not client.is_answered
+    client.transport.unblock()
+    client.transport.unblock()
+    house.settle()
+    assert result(client) == "ok"
+
+
+def test_a_page_ends_at_its_bytes_or_after_100_keys(monkeypatch):
+    key_bytes = len("/a/000") + 4 + 300 + 68
+    for page_bytes, count in ((30 * key_bytes, 30), (30 * key_bytes + 1, 31)):
+        monkeypatch.setattr(operations, "PAGE_BYTES", page_bytes)
+        house = ApiHouse()
+        write(house, *(put(f"/a/{number:03}", "x" * 300, parents=True) for number in range(101)))
+        for call, field, name in (("list", "key", "children"), ("range", "prefix", "items")):
+            pages = [house.done(call, {field: "/a", "after": "/a", "keys_only": each}) for each in (False, True)]
+            assert [(len(page[name]), page["more"]) for page in pages] == [(count, True), (100, True)]
+
+
+def test_a_range_takes_a_turn_for_each_slice_and_reads_no_further_than_its_page(house, monkeypatch):
+    monkeypatch.setattr(operations, "SLICE_KEYS", 3)
+    write(house, *(put(f"/a/{number}", parents=True) for number in range(10)))
+    for limit, turns, count in ((2, 0, 2), (5, 1, 5), (11, 3, 11), (99, 3, 11)):
+        client = send(house, f"range?prefix=/a&limit={limit}")
+        assert turns_until_answered(house, client) == turns
+        page = client.answer()[1]
+        assert (len(page["items"]), page["more"]) == (count, count < 11)
+
+
+@pytest.mark.parametrize(("room", "of_one", "of_all"), [(1000, 750, 1000), (4096 * MIB, 128 * MIB, 512 * MIB)])
+def test_open_calls_have_a_limit_for_each_address_and_for_all(room, of_one, of_all):
+    reservations, ends = Reservations(room), []
+
+    def takes(host, size_bytes):
+        try:
+            call = SimpleNamespace(channel=SimpleNamespace(host=host), size_bytes=size_bytes, on_end=ends.append)
+            reservations.take(call)
+        except ApiError:
+            return False
+        return True
+
+    for _ in range(2):
+        assert [takes("a", size) for size in (of_one - 7, 4, 4, 3, 1)] == [True, True, False, True, False]
+        assert all(takes(host, (of_all - of_one) // 4) for host in "bcde")
+        assert [takes("f", size) for size in ((of_all - of_one) % 4, 1)] == [True, False]
+        while ends:
+            ends.pop()()
+
+
+def test_calls_get_a_sixteenth_of_the_memory():
+    for memory_mib, limit_bytes in ((32, 3 * MIB), (1024, 64 * MIB), (8192, 256 * MIB)):
+        site = ApiHouse(**{"limits.memory_bytes": memory_mib * MIB, "limits.frame_bytes": MIB}).site
+        assert (site.body_limit_bytes, site.bodies_limit_bytes) == (3 * MIB, limit_bytes)
+
+
+def test_a_call_counts_as_4_kib_and_twice_its_request(house):
+    send(house, "txn", body=b"{}" + b" " * 998)
+    assert house.site.bodies_bytes == 4096 + 2 * (1000 + len("/v1/txn" + "x" + "application/json" + "1000"))
+
+
+@pytest.mark.parametrize(("path", "field"), [("lock/acquire", "lock"), ("election/campaign", "election")])
+def test_a_waiter_takes_a_reservation_and_its_connection_is_not_moved(house, path, field):
+    fields = {field: "/l", "session": house.session()}
+    house.site.reservations = Reservations(8000)
+    _holder, waiter, refused = (start(house, path, fields) for _ in range(3))
+    assert (result(waiter), result(refused), house.site.bodies_bytes) == (None, "busy", 0)
+    send(house, "txn", {})
+    assert house.site.open_channels - set(house.site.movable()) == {waiter.channel}
+    waiter.drop()
+    assert (waiter.channel.is_closed, refused.channel.is_closed) == (True, False)
+    assert result(start(house, path, fields)) is None
+
+
+def test_each_limit_on_connections_is_counted_under_its_name(logged):
+    house = ApiHouse(**{"limits.api_connections": 5, "limits.api_connections_per_address": 3})
+    clients = [house.dial(f"10.0.0.{host}") for host in "111112222"]
+    assert list(map(result, clients)) == [None] * 3 + ["busy"] * 2 + [None] * 2 + ["busy"] * 2
+    for index in (0, 5, 6):
+        clients[index].drop()
+    assert [result(house.dial("10.0.0.1")) for _ in range(2)] == [None, "busy"]
+    assert +house.member.limiter.hits == {"api_connections_per_address": 3, "api_connections": 2}
+    assert {event["host"] for event in logged if "effect" in event} == {"10.0.0.1", "10.0.0.2"}
+    for limit, second in ((0, None), (1, "busy")):
+        house = ApiHouse(**{"limits.api_connections_per_address": limit})
+        assert [result(house.dial()) for _ in range(2)] == [None, second]
+
+
+def test_a_drain_lets_a_write_finish_and_closes_each_connection(house):
+    idle, stream, writer = house.dial(), start(house, "watch?key=/a"), send(house, "txn", {})
+    for client in (idle, stream, writer) * 2:
+        client.channel.close_when_answered()
+    assert [client.transport.disconnecting for client in (idle, stream, writer)] == [True, True, False]
+    house.settle()
+    assert (headers(writer)["connection"], result(writer), writer.transport.disconnecting) == ("close", "ok", True)
+    assert stream.lines()[-1]["error"]["code"] == "stopping"

@@ -1,0 +1,102 @@
+"""A recursive delete that is refused, overtaken, or stopped half way."""
+
+from __future__ import annotations
+
+import pytest
+from twisted.internet.defer import Deferred
+
+from tests.api.calls import delete, outcome, put, result, send, stall_log, write
+from tests.api.harness import ApiHouse
+from znoded.api import subtree_delete
+
+DELETE = {"key": "/t", "recursive": True}
+
+
+def anyone(*perms):
+    return [{"scheme": "world", "id": "anyone", "perms": perms}]
+
+
+def fill(house, count, text=""):
+    write(house, *(put(f"/t/{number:02}", text, parents=True) for number in range(count)))
+
+
+@pytest.fixture
+def _small_batches(monkeypatch):
+    monkeypatch.setattr(subtree_delete, "BATCH_KEYS", 3)
+
+
+@pytest.mark.usefixtures("_small_batches")
+@pytest.mark.parametrize(
+    ("guard", "key"),
+    [
+        (put("/t/a", acl=anyone("read")), "/t/a/b"),
+        (put("/t/a", acl=anyone("delete")), "/t/a"),
+        (put("/zookeeper/tenants/t", '{"prefixes": {"/t/a": {"roles": {"reader": []}}}}', parents=True), "/t/a"),
+    ],
+)
+def test_a_refusal_names_the_key_and_counts_what_is_gone(house, guard, key):
+    write(house, put("/t"), guard, put("/t/a/b", parents=True))
+    fill(house, 7)
+    assert outcome(house.ask("delete", DELETE)) == {"code": "no_auth", "key": key, "deleted": 6}
+    assert len(house.done("list?key=/t")["children"]) == 2
+
+
+def test_a_key_that_cannot_be_deleted_is_named(house):
+    revision = write(house, put("/p", acl=anyone("read")), put("/p/a"), put("/p/a/b"))
+    for key, error in {
+        "/t": {"code": "no_such_key", "key": "/t", "revision": revision, "consistency": "linearizable"},
+        "/p/a": {"code": "no_auth", "key": "/p/a"},
+        "/zookeeper": {"code": "bad_request", "field": "key"},
+    }.items():
+        assert outcome(house.ask("delete", DELETE | {"key": key})) == error
+
+
+@pytest.mark.usefixtures("_small_batches")
+def test_it_stops_after_its_timeout(house):
+    fill(house, 20)
+    house.pass_time(1)
+    client = send(house, "delete", DELETE | {"timeout_ms": 2001})
+    for _ in range(5):
+        stall_log(house, 1)
+        house.replica.commit()
+    assert client.answer()[1].items() >= {"deleted": 9, "more": True}.items()
+
+
+def test_a_key_that_is_created_again_afterwards_stays(house):
+    fill(house, 2)
+    client = send(house, "delete", DELETE)
+    write(house, put("/t", "new"))
+    assert client.answer()[1].items() >= {"deleted": 3, "more": False}.items()
+    assert house.done("get?key=/t")["item"]["text"] == "new"
+
+
+def test_keys_that_another_client_deletes_are_not_counted(house):
+    for others, timeout_ms in ((["/t/00"], 9), (["/t/00", "/t/01", "/t"], 9), (["/t/00", "/t/01", "/t"], 0)):
+        fill(house, 2)
+        send(house, "txn", {"then": list(map(delete, others))})
+        answer = house.done("delete", DELETE | {"timeout_ms": timeout_ms})
+        assert (answer["deleted"], answer["more"]) == (3 - len(others), False)
+
+
+def test_a_stop_leaves_its_outcome_unknown(house):
+    fill(house, 2)
+    client = send(house, "delete", DELETE)
+    Deferred.fromCoroutine(house.site.stop())
+    assert result(client) == "outcome_unknown"
+
+
+def test_its_transactions_fit_into_a_small_frame():
+    house = ApiHouse(**{"limits.frame_bytes": 4096})
+    house.put("/t/large", bytes(3950))
+    for number in range(9):
+        house.put("/t/" + str(number) * 1000)
+    assert house.done("delete", DELETE)["deleted"] == 11
+
+
+def test_a_transaction_is_filled_up_to_its_bytes(house, monkeypatch):
+    assert (subtree_delete.BATCH_KEYS, subtree_delete.BATCH_BYTES) == (128, 1 << 20), "as in the manual"
+    key_bytes = subtree_delete.OP_BYTES + len("/t/00") + 4 + 100 + 68
+    fill(house, 20, "x" * 100)
+    for limit_bytes, count in ((5 * key_bytes, 5), (5 * key_bytes - 1, 4)):
+        monkeypatch.setattr(subtree_delete, "BATCH_BYTES", limit_bytes)
+        assert house.done("delete", DELETE | {"timeout_ms": 0})["deleted"] == count

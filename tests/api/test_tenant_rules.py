@@ -1,0 +1,164 @@
+"""What each call costs of its tenants' rates and watches, and when it waits or is refused."""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+
+from tests.api.calls import headers, outcome, put, result, start, write
+from tests.api.harness import Connection
+from tests.api.streams import ending
+from znoded.multiplex import REQUEST
+from znoded.tenants import api_rules
+from znoded.tree.moves.state import Phase, Placement
+
+
+def tenant(house, name, **policy):
+    """Make a tenant. Returns its usage."""
+    write(house, put(f"/{name}/a", parents=True), put(f"/zookeeper/tenants/{name}", json.dumps(policy), parents=True))
+    return house.parts.tenancy.of(house.member.tree.tenants.by_name[name.encode()])
+
+
+def test_each_call_takes_its_tokens(house):
+    rates = {"reads_per_second": 1000, "writes_per_second": 1000}
+    own = tenant(house, "t", **rates, roles={"writer": ["ip:127.0.0.1"]})
+    read_only = tenant(house, "u", **rates, roles={"reader": ["ip:127.0.0.1"]})
+    buckets, session = (own.reads, own.writes, read_only.reads, read_only.writes), {"session": house.session()}
+    compare, get = {"target": "version", "key": "/t/a", "is": "=", "number": 0}, {"op": "get", "key": "/u"}
+    reads = "get?key", "list?key", "range?prefix", "watch?key", "watch?prefix", "lock/info?lock"
+    for *call, expected in [
+        *((f"{read}=/t", [1, 0, 0, 0]) for read in (*reads, "fence/check?token=1&lock", "election/observe?election")),
+        ("range?prefix=/", [1, 0, 1, 0]),
+        ("range?prefix=/&after=/t/a", [0, 0, 1, 0]),
+        ("list?key=/", [0, 0, 0, 0]),
+        ("txn", {"then": [put("/t/a")] * 3, "else": [put("/t/b")] * 2}, [0, 3, 0, 0]),
+        ("txn", {"then": [put("/t/a"), get, get], "else": [put("/t/b")] * 4}, [0, 4, 2, 0]),
+        ("txn", {"compare": [compare] * 5}, [0, 5, 0, 0]),
+        ("txn", {"then": [put("/other")]}, [0, 0, 0, 0]),
+        ("lock/acquire", session | {"lock": "/t/l"}, [0, 1, 0, 0]),
+        ("lock/release", session | {"lock": "/t/l", "token": 1}, [0, 1, 0, 0]),
+        ("election/campaign", session | {"election": "/t/e"}, [0, 1, 0, 0]),
+        ("session/keepalive", session | {"keys": ["/t/a"]}, [0, 0, 0, 0]),
+        ("delete", {"key": "/t", "recursive": True}, [0, 1, 0, 0]),
+    ]:
+        before = [bucket.served for bucket in buckets]
+        assert start(house, *call).transport.value().startswith(b"HTTP/1.1 200"), call
+        assert [bucket.served - served for bucket, served in zip(buckets, before, strict=True)] == expected, call
+    assert [bucket.throttled for bucket in buckets] == [0] * 4
+
+
+@pytest.mark.parametrize(
+    ("limit", "call"),
+    [("reads_per_second", ["range?prefix=/"]), ("writes_per_second", ["txn", {"then": [put("/quick"), put("/slow")]}])],
+)
+def test_a_refusal_names_the_slowest_rate_and_the_time_that_it_needs(house, limit, call):
+    tenant(house, "quick", **{limit: 1})
+    usage = tenant(house, "slow", **{limit: 0.16})
+    house.done(*call)
+    client = start(house, *call)
+    assert headers(client)["retry-after"] == "7"
+    answer = client.answer()
+    assert outcome(answer) == {"code": "rate_limited", "retry_after_ms": 6250}
+    assert re.search(rf"slow.*{limit}.*0\.16", answer[1]["error"]["message"])
+    assert (usage.reads or usage.writes).throttled == 1
+
+
+def test_a_call_waits_for_each_of_its_tenants(house):
+    for name, rate in {"a": 1, "b": 2, "c": 0.5}.items():
+        tenant(house, name, reads_per_second=rate)
+    first = house.done("range?prefix=/")
+    client = start(house, "range?prefix=/")
+    house.pass_time(1.75, 0.25)
+    assert not client.is_answered
+    house.pass_time(0.25)
+    assert client.answer() == (200, first)
+
+
+def test_a_call_that_waited_four_seconds_is_told_what_its_client_has_waiting(house):
+    tenant(house, "t", reads_per_second=0.25)
+    clients = [start(house, "get?key=/t") for _ in range(5)]
+    house.pass_time(3.75, 0.25)
+    assert list(map(result, clients)) == ["ok"] + [None] * 4
+    house.pass_time(0.25)
+    assert [outcome(client.answer()).get("retry_after_ms") for client in clients[1:]] == [None, 16_000, 12_000, 8000]
+
+
+def test_the_wait_for_the_rate_is_taken_off_the_timeout_of_a_lock(house):
+    tenant(house, "t", writes_per_second=0.5)
+    house.pass_time(1)
+    lock = {"lock": "/t/l", "session": house.session()}
+    house.done("lock/acquire", lock)
+    waiter, interrupted = (start(house, "lock/acquire", lock | {"timeout_ms": 3000}) for _ in range(2))
+    interrupted.channel.close_when_answered()
+    assert outcome(interrupted.answer()) == {"code": "stopping", "withdrawn": True}
+    house.pass_time(3 - 1 / 1024)
+    assert not waiter.is_answered
+    house.pass_time(1 / 1024)
+    assert result(waiter) == "lock_timeout"
+
+
+def test_releases_overdraw_the_rate_by_one_bucket_which_is_refilled(house):
+    bucket = tenant(house, "t", writes_per_second=4).writes
+    withdrawal = {"lock": "/t/l", "session": house.session(), "contender": "a" * 32}
+    assert len({house.done("lock/release", withdrawal)["revision"] for _ in range(7)}) == bucket.served == 4
+    house.pass_time(1)
+    assert bucket.is_full
+
+
+@pytest.mark.parametrize(
+    ("is_short", "sizes", "refused"),
+    [(False, [2000, 2001, 2000, 20], [1, 3]), (False, [9000, 20], [1]), (True, [2049, 2048, 20], [0, 2])],
+)
+def test_the_waiting_calls_of_a_connection_are_bounded_in_bytes(house, monkeypatch, is_short, sizes, refused):
+    monkeypatch.setattr(api_rules, "WAITING_BYTES", 2 * (4096 + 2 * 2000))
+    tenant(house, "t", reads_per_second=2)
+    house.site.bodies_bytes += house.site.bodies_limit_bytes * (51 if is_short else 49) // 100
+    connection = Connection(house)
+    for _ in range(2):
+        house.done("get?key=/t")
+        for call, size_bytes in enumerate(sizes):
+            connection.write(call, REQUEST, b"GET /v1/get?key=/t\n".ljust(size_bytes))
+        assert connection.results() == dict.fromkeys(refused, "rate_limited")
+        house.pass_time(2)
+        assert list(connection.results().values()) == ["ok"] * (len(sizes) - len(refused))
+
+
+def test_a_stream_counts_as_a_watch_until_it_ends(house):
+    limited, unlimited = tenant(house, "t", max_watches=3), tenant(house, "u")
+    kinds = "watch?key", "watch?prefix", "election/observe?election"
+    clients = [start(house, f"{kind}={key}") for key in ("/t/a", "/u", "/other") for kind in kinds]
+    for kind in kinds:
+        error = {"code": "quota_exceeded", "key": "/t/b", "limit": "max_watches", "limit_value": 3}
+        assert outcome(house.ask(f"{kind}=/t/b")) == error
+    clients[2].drop()
+    assert (limited.streams, unlimited.streams, len(house.site.feed)) == (2, 3, 8)
+
+
+def test_a_refusal_names_the_phase_of_a_move_and_keeps_its_fields(house):
+    tenant(house, "t", roles={"reader": []})
+    codes = {Phase.SETTLED: "no_auth", Phase.FROZEN: "no_auth"}
+    codes |= dict.fromkeys([Phase.RELEASED, Phase.PURGING, Phase.AWAY], "tenant_moved")
+    for phase in Phase:
+        house.member.tree.moves.put(b"t", Placement(phase))
+        error = {"code": codes.get(phase, "tenant_moving"), "key": "/t/a"}
+        assert outcome(house.ask("get?key=/t/a")) == error
+        assert outcome(house.ask("txn", {"then": [put("/b"), {"op": "get", "key": "/t/a"}]})) == error | {"op": 1}
+
+
+@pytest.mark.parametrize("phase", [Phase.AWAY, Phase.SETTLED])
+def test_a_move_ends_the_streams_whose_history_it_breaks(house, phase):
+    tenant(house, "t")
+    clients = [start(house, f"watch?{query}") for query in ("key=/t/a", "prefix=/", "key=/", "prefix=/other")]
+    moved = house.member.tree.zxid + 1
+    house.member.tree.moves.put(b"t", Placement(phase, history_zxid=moved))
+    tenant(house, "u")
+    compacted = {"code": "compacted", "oldest": moved}
+    own = {"code": "tenant_moved", "key": "/t/a"} if phase is Phase.AWAY else compacted
+    assert list(map(ending, clients)) == [own, compacted, None, None]
+    for query in ("prefix=/", "key=/t/a")[: 1 if phase is Phase.AWAY else 2]:
+        assert outcome(house.ask(f"watch?{query}&after={moved - 1}")) == compacted
+    resumed = start(house, f"watch?prefix=/&after={moved}")
+    tenant(house, "v")
+    assert ending(resumed) is None
