@@ -13,7 +13,7 @@ from tests.cli.subtree.undo_commands import UndoCommands
 from tests.cli.znodes.deep_paths import DeepPaths
 from tests.cli.znodes.older_than import OlderThanCases
 from tests.cli.znodes.subtree_commands import SubtreeCommands
-from tests.cli.znodes.tree_commands import TreeCommands
+from tests.cli.znodes.tree_commands import TreeCommands, WatchCommands
 from tests.cli.znodes.user_programs import UserPrograms
 from tests.interop.java_programs import class_path
 from tests.support.server_process import free_port
@@ -40,7 +40,7 @@ def zookeeper(parts, tmp_path_factory):
             process.kill()
 
 
-class TestOnZooKeeper(TreeCommands):
+class TestOnZooKeeper(TreeCommands, WatchCommands):
     @pytest.fixture
     def hosts(self, zookeeper):
         return zookeeper

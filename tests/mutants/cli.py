@@ -40,7 +40,7 @@ TESTS = [
     "tests/cli/connection/test_discovery.py",
     "tests/cli/connection/test_profiles.py",
     "tests/cli/lock/test_lock.py",
-    "tests/cli/znodes/test_tree_commands.py",
+    "tests/cli/znodes/test_reading.py",
     "tests/cli/backup/test_backup.py",
     "tests/cli/cluster/test_pre_stop.py",
 ]

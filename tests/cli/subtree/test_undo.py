@@ -10,25 +10,18 @@ from tests.cli.subtree.random_commands import RandomCommands
 from tests.cli.subtree.undo_commands import UndoCommands, last_undo
 from tests.cli.znodes.subtree_commands import meanwhile, state, undo, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
-from tests.support.server_process import ServerProcess
 from znoded.cli.connection import zk_client
-from znoded.cli.connection.discovery import Discovery
-from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes import find, removal
 
-TOML = "client.drain_ms = 0\ntree.sweep_interval_ms = 86400000"
+
+@pytest.fixture
+def hosts(memory_server):
+    return memory_server.address
 
 
-@pytest.fixture(scope="module")
-def hosts(tmp_path_factory):
-    with ServerProcess(tmp_path_factory.mktemp("undo"), TOML) as process:
-        yield process.address
-
-
-@pytest.fixture(scope="module")
-def other(tmp_path_factory):
-    with ServerProcess(tmp_path_factory.mktemp("other"), TOML) as process:
-        yield process
+@pytest.fixture
+def other(memory_network):
+    return memory_network.start()
 
 
 class TestWithHistory(UndoCommands, RandomCommands):
@@ -86,11 +79,11 @@ class TestWithHistory(UndoCommands, RandomCommands):
 
 class TestWithoutHistory(UndoCommands, RandomCommands):
     @pytest.fixture(autouse=True)
-    def no_admin_listener(self, monkeypatch):
-        monkeypatch.setattr(Connection, "admin_if_found", lambda _: None)
+    def no_admin_listener(self, memory_server):
+        memory_server.has_admin = False
 
-    def test_without_an_id_a_znode_tells_the_clusters_apart(self, hosts, other, tmp_path, monkeypatch):
-        monkeypatch.setattr(Discovery, "cluster_id", "")
+    def test_without_an_id_a_znode_tells_the_clusters_apart(self, hosts, memory_server, other, tmp_path):
+        memory_server.is_zookeeper = other.is_zookeeper = True
         for address in hosts, other.address:
             Znoded(address).ok("create", "-p", "/twin/f", "old")
             command = last_undo(Znoded(address)("apply", "/twin", write_files(tmp_path, {"f": b"new"})))

@@ -12,7 +12,6 @@ import pytest
 from tests.cli.running import Znoded
 from tests.cli.znodes.subtree_commands import meanwhile, state, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
-from tests.support.server_process import ServerProcess
 from znoded.cli.subtree.dump_format import parse_dump
 from znoded.cli.subtree.dump_writer import temporary_dump
 from znoded.cli.subtree.limits import MAX_DEPTH
@@ -25,10 +24,9 @@ POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:" + b"a" * 64
 either_way = pytest.mark.parametrize("tracked", [False, True])
 
 
-@pytest.fixture(scope="module")
-def hosts(tmp_path_factory):
-    with ServerProcess(tmp_path_factory.mktemp("source"), "client.drain_ms = 0") as process:
-        yield process.address
+@pytest.fixture
+def hosts(memory_server):
+    return memory_server.address
 
 
 @pytest.fixture(autouse=True)

@@ -3,7 +3,6 @@
 import pytest
 
 from tests.cli.znodes.deep_paths import DeepPaths
-from tests.support.server_process import ServerProcess
 from znoded.cli.subtree.limits import MAX_DEPTH, require_target
 from znoded.cli.subtree.plan import Refusal
 
@@ -19,10 +18,9 @@ def test_the_largest_targets(root, count):
         require_target(root + "/d", ["/a"] * count)
 
 
-@pytest.fixture(scope="module")
-def hosts(tmp_path_factory):
-    with ServerProcess(tmp_path_factory.mktemp("deep"), "client.drain_ms = 0") as server:
-        yield server.address
+@pytest.fixture
+def hosts(memory_server):
+    return memory_server.address
 
 
 class TestOnZnoded(DeepPaths):

@@ -5,7 +5,6 @@ from unittest.mock import Mock
 import pytest
 
 from tests.cli.znodes.older_than import FIND, OlderThanCases, use
-from tests.support.server_process import ServerProcess
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.age import Age, Bounds, Witnesses
 from znoded.cli.znodes import older_than
@@ -50,13 +49,17 @@ def test_zxids_of_different_clusters_are_not_compared():
     assert age_of("/a", ("/moved/b", MOVED_AT, OLD_MS)) is Age.OLD
 
 
-@pytest.fixture(scope="module")
-def hosts(tmp_path_factory):
-    with ServerProcess(tmp_path_factory.mktemp("ages"), "client.drain_ms = 0") as server:
-        yield server.address
+@pytest.fixture
+def hosts(memory_server):
+    return memory_server.address
 
 
 class TestOnZnoded(OlderThanCases):
+    @pytest.fixture
+    def pass_an_hour(self, memory_server):
+        memory_server.has_admin = False
+        return lambda: memory_server.network.clock.sleep(3600)
+
     def test_a_short_history_proves_only_what_is_recent(self, znoded, client, monkeypatch):
         use(client, "/locks/after")
         use(client, "/locks/before")

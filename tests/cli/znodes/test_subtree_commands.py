@@ -1,15 +1,13 @@
 """`find`, `cp`, `mv` and `apply` on znoded."""
 
-import time
 from unittest.mock import patch
 
 import pytest
+from kazoo.exceptions import ConnectionDropped
 
 from tests.cli.running import Znoded, connected
 from tests.cli.znodes.subtree_commands import SubtreeCommands, state, undo, write_files
-from tests.cli.znodes.tree_commands import ANN, disconnected
-from tests.support.server_process import ServerProcess
-from tests.support.waiting import wait_until
+from tests.cli.znodes.tree_commands import ANN
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree import access_rights
 from znoded.cli.subtree.conditional_writes import multi
@@ -21,10 +19,9 @@ from znoded.recipes.connection import send_request
 from znoded.tree.acl import OPEN_ACL
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with ServerProcess(tmp_path_factory.mktemp("subtrees"), "client.drain_ms = 0") as process:
-        yield process
+@pytest.fixture
+def server(memory_server):
+    return memory_server
 
 
 class TestOnZnoded(SubtreeCommands):
@@ -32,28 +29,19 @@ class TestOnZnoded(SubtreeCommands):
     def hosts(self, server):
         return server.address
 
-    def test_find_reads_narrow_trees_in_batches_and_goes_on_after_a_lost_connection(self, znoded, client):
+    def test_find_reads_narrow_trees_in_batches_and_goes_on_after_a_lost_connection(self, server, znoded, client):
         with client.transaction() as transaction:
             for number in range(300):
                 transaction.create(f"/{number}")
                 transaction.create(f"/{number}/leaf")
-        sent = []
+        server.before(Op.MULTI_READ, ConnectionDropped, skip=9)
+        assert len(znoded.ok("find", "--empty").split()) == 300
+        assert (10 < len(server.sent(Op.MULTI_READ)) < 40, server.sent(Op.GET_DATA)) == (True, [])
 
-        def send(own, *request):
-            sent.append(request)
-            if len(sent) != 10:
-                return send_request(own, *request)
-            with disconnected(own):
-                return send_request(own, *request)
-
-        with patch.object(scan, "send_request", send):
-            assert len(znoded.ok("find", "--empty", "--timeout", 600).split()) == 300
-        assert len(sent) < 40
-
-    def test_a_lock_that_was_just_used_is_not_old(self, znoded, client):
+    def test_a_lock_that_was_just_used_is_not_old(self, server, znoded, client):
         client.create("/busy")
-        created_s = client.create("/idle", include_data=True)[1].created
-        wait_until(lambda: time.time() > created_s + 3)
+        client.create("/idle")
+        server.network.clock.sleep(3)
         client.delete(client.create("/busy/holder"))
         done = znoded("find", "--empty", "--older-than", "3s", "--delete")
         assert done.out == "/idle\n"
@@ -96,10 +84,11 @@ def test_the_servers_own_subtree_is_not_written(server, tmp_path):
     assert znoded("find", "--name", "quota").out == "/zookeeper/quota\n"
 
 
-def test_a_server_with_low_limits(tmp_path):
-    toml = "client.drain_ms = 0\nlimits.frame_bytes = 50000\nlimits.multi_read_bytes = 65536\nhistory.bytes = 1048576"
+def test_a_server_with_low_limits(memory_network, tmp_path):
+    keys = {"limits.frame_bytes": 50_000, "limits.multi_read_bytes": 65_536, "history.bytes": 1 << 20}
+    server = memory_network.start(**keys)
     source = write_files(tmp_path / "source", {str(number): b"a" * 40_000 for number in range(20)})
-    with ServerProcess(tmp_path, toml) as server, connected(server.address) as client:
+    with connected(server.address) as client:
         znoded = Znoded(server.address)
         assert not znoded.json("apply", "/a", source)["atomic"]
         assert len(znoded.json("find", "/a", "--value", "a")["paths"]) == 20

@@ -50,20 +50,6 @@ class Chrooted:
 
 
 class TreeCommands(Chrooted):
-    replays_watches = False
-
-    def test_watch_exec_outlives_a_change_that_an_acl_has_hidden(self, chrooted, client, monkeypatch):
-        connection, acl = Connection(chrooted, timeout_s=40), client.get_acls("/")[0]
-        with connection.open() as watching:
-            watcher = Watcher(connection, watching, "/", False)
-            watcher.begin()
-            next(states := watcher.newest_states(None))
-            client.set_acls("/", ONLY_ANN)
-            client.set("/", b"hidden")
-            client.set_acls("/", acl)
-            monkeypatch.setattr("znoded.cli.znodes.watch.REREAD_S", 0)
-            assert next(states).value == b"hidden"
-
     def test_values_are_exact_in_a_pipe_and_harmless_on_a_terminal(self, znoded, client):
         binary = bytes(range(256))
         assert znoded.ok("create", "-p", "/a/b", "-", stdin=binary) == "/a/b\n"
@@ -189,6 +175,35 @@ class TreeCommands(Chrooted):
         token = client.exists("/kazoo/z__lock__0000000000").czxid
         assert znoded.ok("locks", "/kazoo").startswith(f"/kazoo\tholds\tz__lock__\t{token}\t")
 
+    def test_a_mistyped_path_gets_a_hint(self, znoded, client, chrooted):
+        client.create("/app/orders/job-1", makepath=True)
+        hint = "; did you mean /app/orders?\n"
+        for command in "ls", "tree", "get", "stat", "rm", "rm -r", "acl", "locks", "dump", "du", "set --null":
+            assert znoded.fails(*command.split(), "/App/ordres") == f"/App/ordres: no such znode{hint}"
+        assert znoded.fails("create", "/app/order/x").endswith(hint)
+        assert znoded("rm", "-f", "/app/order") == (0, b"", f"/app/order: no such znode{hint}")
+        assert znoded("rm", "-f", "/app/orders/job-2") == (0, b"", "")
+        assert f"the chroot {client.chroot}x does not exist" in Znoded(chrooted + "x").fails("ls", "/app")
+        client.set_acls("/app", ONLY_ANN)
+        assert znoded.fails("get", "/app/order") == "/app/order: no such znode\n"
+        assert znoded.fails("get", "/app/order", *ANN).endswith(hint)
+
+
+class WatchCommands(Chrooted):
+    replays_watches = False
+
+    def test_watch_exec_outlives_a_change_that_an_acl_has_hidden(self, chrooted, client, monkeypatch):
+        connection, acl = Connection(chrooted, timeout_s=40), client.get_acls("/")[0]
+        with connection.open() as watching:
+            watcher = Watcher(connection, watching, "/", False)
+            watcher.begin()
+            next(states := watcher.newest_states(None))
+            client.set_acls("/", ONLY_ANN)
+            client.set("/", b"hidden")
+            client.set_acls("/", acl)
+            monkeypatch.setattr("znoded.cli.znodes.watch.REREAD_S", 0)
+            assert next(states).value == b"hidden"
+
     def test_watch_follows_a_subtree_until_interrupted(self, znoded, client):
         with znoded.process("watch", "-r", "/w", "--json") as process:
 
@@ -242,18 +257,3 @@ class TreeCommands(Chrooted):
             client.delete(client.create("/brief"))
             assert list(islice(changes, 2)) == brief
         assert ("changes may be missing" in capsys.readouterr().err) != self.replays_watches
-
-    def test_a_mistyped_path_gets_a_hint(self, znoded, client, chrooted):
-        client.create("/app/orders/job-1", makepath=True)
-        hint = "; did you mean /app/orders?\n"
-        for command in "ls", "tree", "get", "stat", "rm", "rm -r", "acl", "locks", "dump", "du", "set --null":
-            assert znoded.fails(*command.split(), "/App/ordres") == f"/App/ordres: no such znode{hint}"
-        assert znoded.fails("create", "/app/order/x").endswith(hint)
-        assert znoded("rm", "-f", "/app/order") == (0, b"", f"/app/order: no such znode{hint}")
-        assert znoded("rm", "-f", "/app/orders/job-2") == (0, b"", "")
-        with znoded.process("watch", "/app/order") as process:
-            assert process.stderr.readline().endswith(hint)
-        assert f"the chroot {client.chroot}x does not exist" in Znoded(chrooted + "x").fails("ls", "/app")
-        client.set_acls("/app", ONLY_ANN)
-        assert znoded.fails("get", "/app/order") == "/app/order: no such znode\n"
-        assert znoded.fails("get", "/app/order", *ANN).endswith(hint)

@@ -1,0 +1,25 @@
+"""The fixtures for commands that run against servers in this process."""
+
+import pytest
+
+from tests.admin.harness import SUPER
+from tests.cli.in_memory import Network
+from tests.cli.running import connected
+from tests.cli.scene import Scene
+
+
+@pytest.fixture
+def memory_network(quick_path):
+    with Network(quick_path).installed() as network:
+        yield network
+
+
+@pytest.fixture
+def memory_server(memory_network):
+    return memory_network.start()
+
+
+@pytest.fixture
+def scene(memory_server):
+    with connected(memory_server.address, auth_data=[("digest", SUPER)]) as client:
+        yield Scene(memory_server, client)
