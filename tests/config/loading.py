@@ -7,12 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.config.deployments import lay_out, servers
-from tests.conftest import PEM
 from znoded.config import ConfigError, load_zoo_cfg, parse
 
-TLS = "secureClientPort=2281\nssl.keyStore.location=HOME/both.pem\nssl.trustStore.location=HOME/both.pem\n"
-QUORUM_STORES = "ssl.quorum.keyStore.location=HOME/both.pem\nssl.quorum.trustStore.location=HOME/both.pem\n"
-BOTH_PEM = {"both.pem": PEM.format("CERTIFICATE") + PEM.format("PRIVATE KEY")}
 CLUSTER = servers("zk{}:2888:3888")
 JAAS_FLAG = {"java.env": "JVMFLAGS=-Djava.security.auth.login.config=jaas.conf"}
 
@@ -25,7 +21,7 @@ def problems(table: dict[str, object]) -> dict[str, str]:
 
 
 def load(directory: Path, text: str = "", files: dict[str, str] | None = None):
-    return load_zoo_cfg(lay_out(directory, f"clientPort=2181\n{text}", BOTH_PEM | (files or {})))
+    return load_zoo_cfg(lay_out(directory, f"clientPort=2181\n{text}", files))
 
 
 def refused(directory: Path, text: str = "", files: dict[str, str] | None = None) -> list[str]:

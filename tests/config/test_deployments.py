@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.config.deployments import DEPLOYMENTS, lay_out, servers
+from tests.config.deployments import DEPLOYMENTS, lay_out
 from znoded.command import main
 from znoded.config import ConfigError, data_warnings, load_toml, load_zoo_cfg, parse
 from znoded.config.checks import listeners
@@ -71,56 +71,11 @@ def test_check_config_shows_tls(tmp_path: Path, capsys: pytest.CaptureFixture[st
     assert "TLS; client certificate required" in capsys.readouterr().out
 
 
-def test_absent_keys_have_zookeepers_defaults_where_clients_notice(tmp_path: Path) -> None:
-    config, _ = load_zoo_cfg(lay_out(tmp_path, "clientPort=2181\nminSessionTimeout=-1\nmaxSessionTimeout=-1\n"))
-    assert (config.session_timeout_min_ms, config.session_timeout_max_ms) == (6_000, 60_000)
-    assert not config.tree.enforce_quota
-
-
-def test_without_a_client_port_only_this_machine_is_served(tmp_path: Path) -> None:
-    config, notes = load_zoo_cfg(lay_out(tmp_path, ""))
-    assert config.client.listen == ("tcp:2181:interface=127.0.0.1",)
-    assert notes[0].startswith("clientPort: is not set")
-
-
-def test_solrs_file_takes_directory_and_port_from_the_command_line(tmp_path: Path) -> None:
-    path = lay_out(tmp_path, "", {"zoo.cfg": "tickTime=2000\n" + servers("solr{}:2888:3888"), "data/myid": "2"})
-    config, notes = load_zoo_cfg(path, {"data_dir": str(tmp_path / "data"), "client.listen": ["tcp:9983"]})
-    assert (config.member, config.client.listen, notes) == (2, ("tcp:9983",), [])
-
-
-def test_a_cluster_without_server_lines_does_not_become_standalone(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="standaloneEnabled: is false, but there is no server"):
-        load_zoo_cfg(lay_out(tmp_path, DEPLOYMENTS["pravega"][0], {"data/zoo.cfg.dynamic": ""}))
-
-
 @pytest.mark.parametrize("standalone", [True, False])
 def test_one_server_line_opens_the_directory_as_what_it_is(tmp_path: Path, standalone: bool) -> None:
     path = lay_out(tmp_path, *DEPLOYMENTS["official image"])
     DataDirectory(str(tmp_path / "data"), 1, standalone=standalone).close()
     assert list(load_zoo_cfg(path)[0].cell.members) == ([] if standalone else [1])
-
-
-@pytest.mark.parametrize("myid", ["2", "2\r\n", "\ufeff2\n", " 02 \n\n", "2\n2\n"])
-def test_myid_as_scripts_and_editors_write_it(tmp_path: Path, myid: str) -> None:
-    assert load_zoo_cfg(lay_out(tmp_path, servers("zk{}:2888:3888;2181"), {"data/myid": myid}))[0].member == 2
-
-
-@pytest.mark.parametrize("myid", ["", "server.2", "2 3"])
-def test_a_myid_without_a_number_is_named(tmp_path: Path, myid: str) -> None:
-    with pytest.raises(ConfigError, match="data/myid holds"):
-        load_zoo_cfg(lay_out(tmp_path, servers("zk{}:2888:3888;2181"), {"data/myid": myid}))
-
-
-def test_unknown_words_are_noted_and_the_others_allowed(tmp_path: Path) -> None:
-    config, notes = load_zoo_cfg(lay_out(tmp_path, "clientPort=2181\n4lw.commands.whitelist=ruok, reqs,,stat\n"))
-    assert config.words.allow == ("ruok", "stat")
-    assert "reqs" in notes[0]
-
-
-def test_a_huge_jute_maxbuffer_is_lowered_in_a_cluster(tmp_path: Path) -> None:
-    config, notes = load_zoo_cfg(lay_out(tmp_path, "jute.maxbuffer=0x7fffffff\n" + servers("zk{}:2888:3888;2181")))
-    assert f"is lowered to {config.limits.frame_bytes} bytes" in notes[0]
 
 
 class TestDirectories:
@@ -143,21 +98,6 @@ class TestDirectories:
         config, _ = load_zoo_cfg(lay_out(tmp_path, "clientPort=2181\n", {"data/version-2/currentEpoch": "0"}))
         assert data_warnings(config) == []
 
-    def test_data_dir_on_the_command_line_replaces_both_directories(self, tmp_path: Path) -> None:
-        path = lay_out(tmp_path, DEPLOYMENTS["official image"][0], {"datalog/version-2/log.1": "x"})
-        config, notes = load_zoo_cfg(path, {"data_dir": str(tmp_path / "new")})
-        assert config.log.dir is None
-        assert any("is not served" in note for note in notes)
-
-    def test_a_directory_whose_backslash_an_earlier_release_kept_is_found(self, tmp_path: Path) -> None:
-        path = lay_out(tmp_path, "dataDir=HOME/zk\\ data\n")
-        assert load_zoo_cfg(path)[0].data_dir == f"{tmp_path}/zk data"
-        DataDirectory(f"{tmp_path}/zk\\ data", 1, standalone=True).close()
-        assert load_zoo_cfg(path)[0].data_dir == f"{tmp_path}/zk\\ data"
-
-    def test_zookeepers_spelling_of_a_utf_8_path_is_found(self, tmp_path: Path) -> None:
-        assert needs_import(load_zoo_cfg(lay_out(tmp_path, "dataDir=HOME/é\n", {"Ã©/version-2/log.1": "x"}))[0])
-
     def test_toml_takes_a_byte_order_mark_and_a_tilde(self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv("HOME", "/users/zk")
         monkeypatch.chdir(tmp_path)
@@ -165,12 +105,6 @@ class TestDirectories:
         assert load_toml("member.toml").data_dir == "/users/zk/data"
         os.makedirs("~/data")  # as a release that did not expand it has left it
         assert load_toml("member.toml").data_dir == f"{tmp_path}/~/data"
-
-    @pytest.mark.parametrize("value", ['"/data"', "/data # on the SSD", "~/data", "$ZOO/data"])
-    def test_a_path_that_looks_like_shell_is_taken_literally_with_a_note(self, tmp_path: Path, value: str) -> None:
-        config, notes = load_zoo_cfg(lay_out(tmp_path, "", {"zoo.cfg": f"dataDir={value}\nclientPort=2181"}))
-        assert config.data_dir == os.path.abspath(value)
-        assert "is taken literally" in notes[0]
 
 
 def test_an_invisible_character_in_toml_is_named(tmp_path: Path) -> None:

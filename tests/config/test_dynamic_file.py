@@ -78,3 +78,38 @@ def test_a_file_that_has_grown_huge_since_the_start_is_refused_by_name(zoo_cfg):
     append(zoo_cfg, "#" * (2 << 20))
     with pytest.raises(OSError, match=r"larger than .*zoo\.cfg"):
         DynamicFile(str(zoo_cfg), None).server_lines()
+
+
+def test_only_the_keys_that_the_lines_replace_leave_the_file(zoo_cfg):
+    kept = "# server.9=old\nsecureClientPort=2281\nclientPortListenBacklog=7\nserverCnxnFactory=a\nznoded.zone.1=a\n"
+    gone = "group.1=1:2\nweight.1=1\npeerType=observer\nzookeeper.server.4=d:1:2\n"
+    gone += "zookeeper.clientPort=1\nclientPortAddress=a\n"
+    zoo_cfg.write_bytes((OLD + kept + gone).encode("utf-16"))
+    DynamicFile(str(zoo_cfg), None).write(NEW, 7, drop_client_port=True)
+    assert zoo_cfg.read_text("utf-16") == f"{kept}dynamicConfigFile={zoo_cfg}.dynamic.7\n"
+    assert zoo_cfg.with_name("zoo.cfg.bak").read_text("utf-16") == OLD + kept + gone
+
+
+def test_a_file_of_an_earlier_version_is_rewritten_only_without_a_zoo_cfg(zoo_cfg, tmp_path):
+    named, target = tmp_path / "zoo.cfg.dynamic.1a", tmp_path / "target"
+    target.write_text(OLD)
+    target.chmod(0o660)
+    named.symlink_to(target)
+    file = DynamicFile(str(zoo_cfg), str(named))
+    assert list(file.server_lines()) == [1, 2]
+    file.write(NEW, 0x1B, drop_client_port=False)
+    assert (target.read_text(), list(file.server_lines()), list(tmp_path.glob("*.bak"))) == (OLD, [1, 2, 3], [])
+    DynamicFile(None, str(named)).write(NEW, 0x1C, drop_client_port=False)
+    assert (target.read_text(), target.stat().st_mode & 0o777) == (NEW, 0o660)
+    target.chmod(0o440)
+    with pytest.raises(PermissionError, match="target"):
+        DynamicFile(None, str(named)).write(OLD, 0x1D, drop_client_port=False)
+
+
+def test_the_file_in_use_is_rewritten_once_zoo_cfg_is_read_only(zoo_cfg):
+    file = DynamicFile(str(zoo_cfg), None)
+    file.write(OLD, 7, drop_client_port=False)
+    zoo_cfg.chmod(0o440)
+    for version, lines in (8, OLD), (9, NEW):
+        file.write(lines, version, drop_client_port=False)
+    assert (file.path, members(zoo_cfg)) == (f"{zoo_cfg}.dynamic.7", [1, 2, 3])

@@ -1,91 +1,107 @@
-"""Protective settings without effect, and what makes a proxy laxer than its cluster."""
+"""Protective settings without effect: which refuse the start, and which get a warning."""
 
-import json
+import os
 
 import pytest
 
-from tests.support.pki import Pki
-from znoded.config import ConfigError, parse
-from znoded.config.inherited import inherit, settings_of
-from znoded.config.laxness import laxer_than
+from tests.config.files import FILES, written
+from tests.config.messages import check_problems, match
+from znoded.config import parse
 from znoded.config.protections import protection_warnings
-from znoded.config.proxy_file import parse_proxy
 
-MEMBERS = {"cluster.members": {"1": {"peer": "127.0.0.1:2888"}}}
+pytestmark = pytest.mark.usefixtures("workdir")
+MEMBERS, PROXY = {"cluster.members.1.peer": "127.0.0.1:2888"}, {"proxy.upstream": ["a:1"]}
 HOSTS = {"proxy.hosts": ["proxy1"]}
-SECRET = {"cluster.secret": "0123456789abcdef"}
+PEERS = {"certificate": "own.pem", "ca": "ca.pem"}
+UNASKED = PEERS | {"client_auth": "none"}
+CLIENTS = {"certificate": "own.pem", "client_ca": "ca.pem"}
 
 
-@pytest.fixture
-def files(tmp_path):
-    pki = Pki(tmp_path)
-    own, ca = str(pki.issue("own").pem), str(pki.ca)
-    return {"certificate": own, "ca": ca}, {"certificate": own, "client_ca": ca, "listen": ["tcp:2281"]}
+def check_warnings(rows):
+    for keys, *expected in rows:
+        assert match(protection_warnings(parse({}, keys)), expected), keys
 
 
-def verdict(keys):
-    """The keys that are refused, and those with a warning."""
-    try:
-        return [], [line.partition(":")[0] for line in protection_warnings(parse({}, keys))]
-    except ConfigError as error:
-        return [problem.key for problem in error.problems], []
-
-
-def test_proxy_hosts_need_certificates_or_a_secret(files):
-    peers, _ = files
-    unasked = {"cluster.tls": peers | {"client_auth": "none"}}
-    for keys in MEMBERS, MEMBERS | unasked, {"proxy.listen": "tcp:2889"}:
-        assert verdict(keys | HOSTS) == (["proxy.hosts"], [])
-        assert verdict(keys | HOSTS | SECRET) == ([], ["proxy.hosts"])
-    for keys in MEMBERS | {"cluster.tls": peers}, {}, MEMBERS | {"proxy.upstream": ["a:1"]}:
-        assert verdict(keys | HOSTS) == ([], [])
-
-
-def test_client_tls_needs_a_port(files):
-    unused = files[1] | {"listen": []}
-    assert verdict({"client.tls": unused}) == (["client.tls.listen"], [])
-    assert verdict({"client.tls": unused | {"port_unification": True}}) == verdict({"client.tls": files[1]}) == ([], [])
-
-
-def test_what_the_file_itself_leaves_open_is_a_warning(files, tmp_path):
-    peers, clients = files
-    (secret := tmp_path / "secret").write_text("0123456789abcdef")
-    secret.chmod(0o600)
-    cases = {
-        "client.tls.client_ca": {"client.tls": clients | {"client_auth": "none"}},
-        "cluster.tls.verify_hosts": MEMBERS | {"cluster.tls": peers | {"verify_hosts": True, "client_auth": "want"}},
-        "auth.require": {"auth.require": ["ip"]},
-        "proxy.secret_file": MEMBERS | {"cluster.secret_file": str(secret), "proxy.secret_file": str(secret)},
+def cells(first, second):
+    return {
+        "proxy.default_cell": "a",
+        "proxy.cells": {"a": {"upstream": ["a:1"], **first}, "b": {"upstream": ["b:1"], **second}},
     }
-    assert {key: verdict(keys) for key, keys in cases.items()} == {key: ([], [key]) for key in cases}
 
 
-def laxer(cluster, proxy):
-    settings = json.loads(json.dumps(settings_of(parse({}, cluster))))
-    config, own_keys, _ = parse_proxy({}, {"proxy.upstream": ["a:1"], **proxy}, "a test")
-    return laxer_than(inherit(config, own_keys, settings), settings)
+def test_proxy_hosts_need_certificates_or_a_secret():
+    fed, also_fed, secret = {"listen": ":71"}, {"listen": ":72"}, {"secret_file": "secret"}
+    secrets = {"cluster.secret": "a" * 16}, {"cluster.secret_file": "secret"}, {"proxy.secret_file": "secret"}
+    for keys in [
+        MEMBERS,
+        MEMBERS | {"cluster.tls": UNASKED},
+        {"proxy.listen": ":2889"},
+        cells(fed, secret),
+        cells(fed | secret, also_fed),
+        cells(fed, also_fed | {"tls": UNASKED}) | {"cluster.tls": PEERS},
+    ]:
+        check_problems([(keys,), (keys | HOSTS, "proxy.hosts")])
+        check_warnings((keys | HOSTS | each, "proxy.hosts") for each in secrets)
+    check_warnings(
+        [
+            (HOSTS | cells(fed | secret, {}), "proxy.hosts"),
+            (HOSTS | cells(fed | {"tls": PEERS}, {}),),
+            (HOSTS | cells(fed, {}) | {"cluster.tls": PEERS},),
+            (HOSTS | MEMBERS | {"cluster.tls": PEERS | {"client_auth": "want"}},),
+            (HOSTS | MEMBERS | PROXY,),
+            (HOSTS,),
+        ]
+    )
 
 
-@pytest.mark.parametrize(
-    ("key", "strict", "lax"),
-    [
-        ("auth.skip_acl", False, True),
-        ("auth.require", ["digest"], []),
-        ("auth.require", ["digest"], ["digest", "ip"]),
-        ("auth.ensemble_names", ["production"], []),
-        ("auth.superusers", ["sasl:a"], ["sasl:a", "sasl:b"]),
-        ("audit.enabled", True, False),
-        ("words.allow", ["ruok"], ["*"]),
-    ],
-)
-def test_only_a_laxer_value_of_a_proxy_counts(key, strict, lax):
-    assert laxer({key: strict}, {key: lax}) == [key]
-    assert laxer({key: lax}, {key: strict}) == laxer({key: strict}, {}) == laxer({key: lax}, {}) == []
+def test_client_tls_needs_a_port():
+    unused = {"client.tls": CLIENTS | {"listen": []}}
+    check_problems(
+        [
+            (unused, "client.tls.listen"),
+            (unused | {"client.listen": []}, "client.listen"),
+            (unused | {"client.tls.port_unification": True},),
+        ]
+    )
 
 
-def test_a_proxy_is_laxer_where_its_ports_lack_what_the_cluster_s_have(files):
-    secured, local = {"client.tls": files[1], "client.listen": []}, {"client.listen": ["tcp:2181:interface=127.0.0.1"]}
-    assert laxer(secured, local) == laxer(secured | local, {}) == ["TLS for clients", "client certificates"]
-    assert laxer(secured, secured | {"client.tls": files[1] | {"client_auth": "want"}}) == ["client certificates"]
-    assert laxer(secured, secured) == laxer(local, {}) == laxer({}, secured) == []
-    assert laxer({"admin.require": ["token"]}, {}) == ["admin.require"]
+def test_what_the_file_itself_leaves_open_is_a_warning():
+    pinned = MEMBERS | {"cluster.tls": PEERS | {"verify_hosts": True}}
+    check_warnings(
+        [
+            *(
+                ({f"{name}.tls": CLIENTS | {"client_auth": "none"}}, f"{name}.tls.client_ca")
+                for name in ("admin", "api", "metrics")
+            ),
+            ({"client.tls": CLIENTS | {"client_auth": "none", "listen": [":2281"]}}, "client.tls.client_ca"),
+            (
+                {
+                    "api.tls": CLIENTS | {"client_auth": "want"},
+                    "admin.tls.certificate": "own.pem",
+                    "cluster.tls": UNASKED,
+                },
+            ),
+            (pinned,),
+            (pinned | {"cluster.tls.client_auth": "want"}, "cluster.tls.verify_hosts"),
+            (pinned | {"cluster.tls.port_unification": True}, "cluster.tls.verify_hosts"),
+            (pinned | {"cluster.tls.port_unification": True} | PROXY,),
+            *(({"auth.require": ["sasl", scheme]}, f"auth.require: {scheme}") for scheme in ("ip", "digest")),
+            ({"auth.require": ["sasl", "x509"], "api.tls": CLIENTS},),
+        ]
+    )
+
+
+def test_proxies_should_not_have_the_secret_of_the_members():
+    same = {"cluster.secret_file": "secret", "proxy.secret_file": "copy"}
+    with written({"copy": f"\ufeff{FILES['secret']}\r\n"}):
+        check_warnings(
+            [
+                (MEMBERS | same, "proxy.secret_file"),
+                (MEMBERS | same | PROXY,),
+                (same,),
+                (MEMBERS | same | {"proxy.secret_file": "other-secret"},),
+            ]
+        )
+        config = parse({}, MEMBERS | same)
+        os.truncate("copy", 0)
+        assert list(protection_warnings(config)) == []

@@ -4,6 +4,7 @@ import socket
 
 import pytest
 
+from tests.config.messages import mentions
 from znoded.addresses import endpoint_at, is_ip_address
 from znoded.config import parse
 from znoded.config.loopback import loopback_warning
@@ -57,3 +58,13 @@ def test_a_reachable_port_or_a_cluster_on_one_machine_gets_none(interface, other
 
 def test_a_standalone_server_gets_none():
     assert loopback_warning(parse({})) == ""
+
+
+def test_it_names_the_first_other_member_that_is_elsewhere():
+    members = {str(n): {"peer": f"{host}:288{n}"} for n, host in enumerate(("both", "six", "far", "unknown"), 1)}
+    named, literal, unix = (
+        loopback_warning(parse({"cluster": {"listen": listen, "members": members}}))
+        for listen in ("tcp:77:interface=debian", "127.0.0.1:77", "unix:peer")
+    )
+    assert mentions(named, "127.0.1.1:77 far debian /etc/hosts tcp:77")
+    assert (mentions(literal, "127.0.0.1:77 far"), "/etc/hosts" in literal, unix) == (True, False, "")

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from znoded.config import ConfigError, load_zoo_cfg, parse
-from znoded.config.old_ensemble import OldServer, Store, read_ensemble
+from tests.config.messages import check_problems, problems_of
+from znoded.config import ConfigError, parse
+from znoded.config.old_ensemble import OldEnsemble, OldServer, QuorumTls, SharedPort, Store, read_ensemble
 
 SERVERS = "server.11=zk1:2888:3888\nserver.12=[::1]:2889:3889:observer;2182\n"
 
@@ -54,14 +57,6 @@ def test_the_largest_request_is_the_one_that_zookeeper_takes(tmp_path, text, scr
     assert read_ensemble(written(tmp_path, SERVERS + text)).max_buffer_bytes == max_buffer_bytes
 
 
-@pytest.mark.parametrize("text", ["zookeeper.enforce.auth.enabled=true", "enforce.auth.enabled=yes"])
-def test_a_login_that_zookeeper_never_asked_for_is_left_out_only_on_request(tmp_path, text):
-    path = written(tmp_path, f"dataDir={tmp_path}\nenforce.auth.schemes=digest\n{text}")
-    assert load_zoo_cfg(path)[0].auth.require == ("digest",)
-    config, notes = load_zoo_cfg(path, as_zookeeper=True)
-    assert (config.auth.require, "has no effect, as in ZooKeeper" in str(notes)) == ((), True)
-
-
 def test_a_new_member_that_would_let_clients_past_zookeepers_login_is_refused(tmp_path):
     path = written(tmp_path, SERVERS + "sessionRequireClientSASLAuth=true")
     table = {"migrate": {"zoo_cfg": path}, "data_dir": str(tmp_path)}
@@ -99,10 +94,84 @@ def test_a_file_that_cannot_be_followed_is_refused_with_the_cause(tmp_path, text
     assert problem in problem_of(written(tmp_path, text))
 
 
-def test_a_missing_file_is_refused(tmp_path):
-    assert "migrate.zoo_cfg" in problem_of(str(tmp_path / "zoo.cfg"))
+def test_each_setting_of_the_link_to_zookeeper(quick_path):
+    (quick_path / "jaas").write_text("Out { a.B required username=x; a.C required username=u password=p debug=true; };")
+    servers = OldServer(11, "zk1:2888"), OldServer(12, "[::1]:2889", True, ("[::1]:2182",))
+    defaults = OldEnsemble(servers, 3000, 10, 5, 0xFFFFF, service=None)
+    stores = "ssl.quorum.keyStore.location=/key\nssl.quorum.trustStore.location=/trust\n"
+    login = "java.security.auth.login.config=jaas\nquorum.auth.learner.saslLoginContext=Out\n"
+    for text, changes in [
+        ("tickTime=700\ninitLimit=8\nsyncLimit=1", {"tick_ms": 700, "init_ticks": 8, "sync_ticks": 1}),
+        ("tickTime=0\ninitLimit=-1\nsyncLimit=0", {}),
+        (f"{stores}{login}sslQuorum=yes\nquorum.auth.learnerRequireSasl=yes\nquorum.auth.enableSasl=true", {}),
+        (f"{stores}sslQuorum=true", {"tls": QuorumTls(Store("/key"), Store("/trust"), True)}),
+        (
+            f"{stores}sslQuorum=true\nssl.quorum.hostnameVerification=false",
+            {"tls": QuorumTls(Store("/key"), Store("/trust"), False)},
+        ),
+        (f"{login}quorum.auth.learnerRequireSasl=true", {"login": ("u", "p")}),
+    ]:
+        assert replace(read_ensemble(written(quick_path, SERVERS + text)), service=None) == replace(defaults, **changes)
+    (quick_path / "java.env").write_text("JVMFLAGS=-Djute.maxbuffer=-7")
+    assert read_ensemble(written(quick_path, SERVERS)).max_buffer_bytes == 0xFFFFF
 
 
-def test_a_member_number_that_is_a_server_id_is_refused(tmp_path):
-    members = {str(number): {"peer": f"host{number}:2888"} for number in (1, 2, 12)}
-    assert "12 is also a ZooKeeper server id" in problem_of(written(tmp_path, SERVERS), cell={"members": members})
+def test_the_address_of_a_shared_port_is_one_more_at_which_zookeeper_serves(quick_path):
+    lines = "server.1=a:1:2;0.0.0.0:3;4\nserver.2=b:1:2\nserver.3=c:1:2\n"
+    for key in "clientPort", "secureClientPort":
+        assert read_ensemble(written(quick_path, f"server.1=a:1:2;3;4\n{key}=7")).shared_ports == ()
+        for text, interface, more in [
+            *((every, "", ()) for every in ("0.0.0.0", "::", "[0::0]")),
+            ("c", "c", ()),
+            ("front", "front", ("front:7",)),
+            ("", "localhost", ("localhost:7",)),
+            ("fd00::1", "[fd00::1]", ("[fd00::1]:7",)),
+        ]:
+            ensemble = read_ensemble(written(quick_path, f"{lines}{key}=7\n{key}Address={text}"))
+            assert ensemble.shared_ports == (SharedPort(7, ("b", "c"), interface),)
+            assert [each.clients for each in ensemble.servers] == [("a:3", "a:4"), ("b:7", *more), ("c:7",)]
+    both = "server.1=a:1:2;3\nserver.2=b:1:2;;4\nclientPort=7\nsecureClientPort=8\nsecureClientPortAddress=b"
+    assert [each.clients for each in read_ensemble(written(quick_path, both)).servers] == [
+        ("a:3", "a:8", "b:8"),
+        ("b:7", "b:4"),
+    ]
+
+
+def test_the_service_is_that_of_a_cluster_member_with_a_client_port(quick_path):
+    text = "sslQuorum=true\nssl.quorum.keyStore.location=/key\nssl.quorum.trustStore.location=/trust\naudit.enable=yes"
+    service = read_ensemble(written(quick_path, SERVERS + text)).service
+    assert [service.result(key) for key in ("client.listen", "cluster.tls.ca", "audit")] == [
+        ["tcp:2182"],
+        "/trust",
+        None,
+    ]
+    assert service.problems == []
+
+
+def test_a_problem_names_its_cause_and_tells_a_missing_file_from_a_wrong_one(quick_path):
+    (quick_path / "jaas").write_text("QuorumLearner { a.Krb5LoginModule required; };")
+    keys = {"migrate.zoo_cfg": str(quick_path / "zoo.cfg")}
+    assert [(each.key, each.is_missing_file) for each in problems_of(keys)] == [("migrate.zoo_cfg", True)]
+    login = "quorum.auth.learnerRequireSasl=true\njava.security.auth.login.config="
+    for text, named in [
+        (f"{login}jaas", f"java.security.auth.login.config {quick_path}/jaas QuorumLearner"),
+        (f"{login}gone", "gone"),
+        (f"dynamicConfigFile={quick_path}/gone\ntickTime=x", "gone tickTime"),
+        ("clientPortAddress=a b", "clientPortAddress"),
+        ("a=\\u12", ""),
+        *((f"server.13=a:{ports}", "server.13 65535") for ports in ("65536:1", "1:2;65536", "1:2;;65536")),
+    ]:
+        check_problems([(keys, f"migrate.zoo_cfg: {written(quick_path, SERVERS + text)} {named}")])
+        assert problems_of(keys)[0].is_missing_file == ("gone" in text)
+
+
+def test_no_member_has_the_low_byte_of_a_server_id(quick_path):
+    path = written(quick_path, f"{SERVERS}server.357=a:65535:2")
+    keys = {"migrate.zoo_cfg": path}
+    check_problems(
+        [
+            (keys | {"member": 13},),
+            (keys | {"member": 101}, f"member: 101 {path} 102"),
+            (keys | {f"cluster.members.{n}.peer": f"host{n}:2888" for n in (1, 11, 12)}, "cluster.members: 11 12"),
+        ]
+    )

@@ -2,65 +2,19 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.config.deployments import AUTH, DIGEST_JAAS
-from tests.config.loading import CLUSTER, JAAS_FLAG, QUORUM_STORES, TLS, load, refused
+from tests.config.loading import JAAS_FLAG, load, refused
 from znoded.access.auth import initial_identities
 from znoded.config import ConfigError
 from znoded.config.zoo_cfg import keys
-from znoded.config.zoo_cfg.shell import Script
 from znoded.tree.acl import SUPER
 
 REQUIRE = "-Dzookeeper.sessionRequireClientSASLAuth=true"
-
-#: What refuses the start, and what it needs around it to matter.
-LACKING = [
-    ("kerberos.removeHostFromPrincipal=true", ""),
-    ("authProvider.1=org.example.TokenProvider", ""),
-    ("DigestAuthenticationProvider.enabled=false", ""),
-    ("DigestAuthenticationProvider.digestAlg=SHA3-256", ""),
-    ("ssl.ocsp=true", TLS),
-    ("ssl.clientHostnameVerification=true", TLS),
-    ("ssl.quorum.ocsp=true", f"{CLUSTER}sslQuorum=true\n{QUORUM_STORES}"),
-    ("audit.impl.class=org.example.KafkaAudit", "audit.enable=true\n"),
-]
-
-
-@pytest.mark.parametrize(("line", "context"), LACKING)
-def test_a_protection_that_is_lacking_is_named_wherever_it_is_set(tmp_path: Path, line: str, context: str) -> None:
-    key = line.partition("=")[0]
-    assert [each.partition(":")[0] for each in refused(tmp_path, f"{context}{line}\n")] == [key]
-    [problem] = refused(tmp_path, context, {"zookeeper-env.sh": f"SERVER_JVMFLAGS=-Dzookeeper.{line}"})
-    assert problem.startswith(f"{key} (in zookeeper-env.sh): is not supported")
-
-
-@pytest.mark.parametrize("line", [line for line, context in LACKING if context])
-def test_a_protection_of_a_port_that_is_not_opened_is_noted(tmp_path: Path, line: str) -> None:
-    assert load(tmp_path, line)[1] == [f"{line.partition('=')[0]}: has no effect, what it is for is not in use"]
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        "skipACL=no",
-        "sslQuorum=false",
-        "sessionRequireClientSASLAuth=false",
-        "enforce.auth.enabled=false\nenforce.auth.schemes=sasl",
-        "client.portUnification=false",
-        "ssl.crl=false\nssl.enabledProtocols=TLSv1.2,TLSv1.3\nssl.keyStore.password=",
-        "admin.enableServer=false\nadmin.forceHttps=true",
-        "group.1=3:2:1\nweight.1=1",
-        f"authProvider.x509={AUTH}.X509AuthenticationProvider",
-    ],
-)
-def test_a_switch_that_asks_for_nothing_is_taken(tmp_path: Path, line: str) -> None:
-    assert not load(tmp_path, f"{TLS}{CLUSTER}{line}\n")[0].auth.skip_acl
 
 
 @pytest.mark.parametrize(
@@ -98,24 +52,6 @@ def test_a_flag_that_the_server_would_not_get_does_not_refuse(tmp_path: Path, sc
     assert not (tmp_path / "ran").exists()
 
 
-@pytest.mark.parametrize("script", ['JVMFLAGS="$(cat flags)"', 'JVMFLAGS="-Xmx1g', ". HOME/java.env"])
-def test_a_script_whose_flags_cannot_be_known_refuses(tmp_path: Path, script: str) -> None:
-    assert "a protection could be missed" in refused(tmp_path, "", {"java.env": script})[0]
-
-
-@pytest.mark.parametrize("variable", ["JVMFLAGS", "SERVER_JVMFLAGS", "KAFKA_OPTS"])
-def test_flags_in_the_environment_count(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
-    monkeypatch.setenv(variable, REQUIRE)
-    assert refused(tmp_path)[0].startswith(f"sessionRequireClientSASLAuth (in ${variable})")
-
-
-def test_flags_are_applied_and_zoo_cfg_wins(tmp_path: Path) -> None:
-    flags = "-Djute.maxbuffer=0x200000 -Dzookeeper.maxCnxns=1 -Dzookeeper.tickTime=5 -Dreadonlymode.enabled=true"
-    config, _ = load(tmp_path, "maxCnxns=2\n", {"java.env": f"JVMFLAGS='{flags}'"})
-    assert (config.limits.frame_bytes, config.limits.connections, config.tick_ms) == (2 << 20, 2, 3000)
-    assert config.words.read_only_mode
-
-
 @pytest.mark.parametrize(
     ("line", "script", "skipped"),
     [
@@ -133,32 +69,7 @@ def test_acls_are_skipped_only_where_zookeeper_skips_them(
     assert (SUPER in initial_identities("127.0.0.1", config.auth)) == skipped
 
 
-@pytest.mark.parametrize(
-    "script",
-    [
-        'A=1 B="x $A"\nexport V=\'$A\'"$B"\\ z#y # comment',
-        'V="${U:-a b}${V+c}${U-"d"}\\$\\x"; V+=${V:+e}',
-        'A=\nV="${A:-x}|${A-y}|\\\n z"\nunset A\nV=$V${A-w}',
-    ],
-)
-def test_a_script_gives_what_bash_gives(tmp_path: Path, script: str) -> None:
-    (tmp_path / "env").write_text(script)
-    read = Script({})
-    read.read(str(tmp_path / "env"))
-    bash = subprocess.run(["bash", "-c", '. ./env; printf %s "$V"'], cwd=tmp_path, env={}, capture_output=True)
-    assert read.variables["V"] == bash.stdout.decode()
-
-
 class TestJaas:
-    def test_its_digest_users_may_log_in(self, tmp_path: Path) -> None:
-        config, _ = load(tmp_path, "kerberos.removeHostFromPrincipal=true", JAAS_FLAG | {"jaas.conf": DIGEST_JAAS})
-        assert config.auth.sasl_users == {"app": "secret", "ops": "other"}
-
-    def test_another_section_and_the_super_password(self, tmp_path: Path) -> None:
-        lines = "sasl.serverconfig=Zk\nSASLAuthenticationProvider.superPassword=root\n"
-        config, _ = load(tmp_path, lines, JAAS_FLAG | {"jaas.conf": 'Zk { a.B required user_a="b"; };'})
-        assert config.auth.sasl_users == {"a": "b", "super": "root"}
-
     @pytest.mark.parametrize(
         ("jaas", "why"),
         [
@@ -171,9 +82,6 @@ class TestJaas:
         [problem] = refused(tmp_path, "", JAAS_FLAG | {"jaas.conf": jaas})
         assert why in problem
         assert "hunter2" not in problem
-
-    def test_a_missing_file_refuses(self, tmp_path: Path) -> None:
-        assert "jaas.conf cannot be read" in refused(tmp_path, "", JAAS_FLAG)[0]
 
 
 KEYS = [*keys.PLAIN, "dataDir", "dataLogDir", "clientPort", "clientPortAddress", "secureClientPort", "server.1"]

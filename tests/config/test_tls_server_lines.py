@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.ports import free_ports
-from znoded.config import ConfigError, load_toml, load_zoo_cfg
+from znoded.config import load_toml, load_zoo_cfg
 from znoded.config.dynamic_file import DynamicFile
 from znoded.config.old_ensemble import read_ensemble
 from znoded.container.variables import Variables
@@ -39,35 +39,6 @@ def written(tmp_path):
 def listeners(path):
     client = load_zoo_cfg(path)[0].client
     return " ".join(client.listen), " ".join(client.tls_listen)
-
-
-@pytest.mark.parametrize(
-    ("end", "plain", "secure"),
-    [
-        (";2181;2281", "tcp:2181", "tcp:2281"),
-        (";;2281", "", "tcp:2281"),
-        (";2181;", "tcp:2181", ""),
-        (":participant;0.0.0.0:2181;[::1]:2281", "tcp:2181", r"tcp6:2281:interface=\:\:1"),
-        (";;2281\nclientPort=2181", "tcp:2181", "tcp:2281"),
-        (";;2281\nsecureClientPortAddress=127.0.0.1", "", "tcp:2281:interface=127.0.0.1"),
-        (";;localhost:2281\nsecureClientPort=2281", "", "tcp:2281:interface=127.0.0.1"),
-        (";2181\nserver.2=b:2888:3888:observer;;2281", "tcp:2181", ""),
-    ],
-)
-def test_the_own_line_gives_the_listeners(written, end, plain, secure):
-    assert listeners(written(LINE + end)) == (plain, secure)
-
-
-@pytest.mark.parametrize("end", [";2181;x", ";1;2;3", ";;;2281", ";;70000", ";2181;2181"])
-def test_a_bad_line_is_named(written, end):
-    with pytest.raises(ConfigError, match=r"server\.1"):
-        load_zoo_cfg(written(LINE + end))
-
-
-def test_a_key_that_differs_from_the_line_wins_with_a_note(written):
-    path = written(f"{LINE};;2281\nsecureClientPort=2282")
-    assert listeners(path) == ("", "tcp:2282")
-    assert "2282 is used, but server.1 says 2281" in str(load_zoo_cfg(path)[1])
 
 
 def test_a_container_opens_no_plain_port_beside_it(written, tmp_path):

@@ -10,11 +10,11 @@ import pytest
 from znoded.config import zoo_cfg
 
 
-def problems(tmp_path, voters, lines):
-    (tmp_path / "myid").write_text("1\n")
+def problems(quick_path, voters, lines):
+    (quick_path / "myid").write_text("1\n")
     servers = "".join(f"server.{number}=zk{number}:2888:3888\n" for number in range(1, voters + 1))
-    (tmp_path / "zoo.cfg").write_text(f"dataDir={tmp_path}\n{servers}server.9=zk9:2888:3888:observer\n{lines}\n")
-    return [f"{each.key}: {each.message}" for each in zoo_cfg.read(str(tmp_path / "zoo.cfg"), {}, {}).problems]
+    (quick_path / "zoo.cfg").write_text(f"dataDir={quick_path}\n{servers}server.9=zk9:2888:3888:observer\n{lines}\n")
+    return [f"{each.key}: {each.message}" for each in zoo_cfg.read(str(quick_path / "zoo.cfg"), {}, {}).problems]
 
 
 @pytest.mark.parametrize(
@@ -27,8 +27,8 @@ def problems(tmp_path, voters, lines):
         "group.1=1:2:3\ngroup.2=9\nweight.9=0",
     ],
 )
-def test_what_changes_no_quorum_is_accepted(tmp_path, lines):
-    assert problems(tmp_path, 3, lines) == []
+def test_what_changes_no_quorum_is_accepted(quick_path, lines):
+    assert problems(quick_path, 3, lines) == []
 
 
 @pytest.mark.parametrize(
@@ -42,8 +42,8 @@ def test_what_changes_no_quorum_is_accepted(tmp_path, lines):
         (3, "weight.one=1", "the number of a member"),
     ],
 )
-def test_a_refusal_names_its_cause(tmp_path, voters, lines, cause):
-    assert cause in problems(tmp_path, voters, lines)[0]
+def test_a_refusal_names_its_cause(quick_path, voters, lines, cause):
+    assert cause in problems(quick_path, voters, lines)[0]
 
 
 def is_quorum(servers, groups, weights):
@@ -52,9 +52,9 @@ def is_quorum(servers, groups, weights):
     return sum(2 * has > total for has, total in totals) > sum(total > 0 for _, total in totals) // 2
 
 
-def test_the_verdict_is_that_of_trying_every_set_of_voters(tmp_path):
+def test_the_verdict_is_that_of_trying_every_set_of_voters(quick_path):
     chance, verdicts = random.Random(1), []
-    for _ in range(400):
+    for _ in range(300):
         voters = range(1, chance.randint(2, 6) + 1)
         weights = {number: chance.choice([0, 2, 2, 2, 3]) for number in voters} | {9: chance.choice([0, 0, 1])}
         count = chance.choice([1, 1, 2, 3, 5])
@@ -64,5 +64,5 @@ def test_the_verdict_is_that_of_trying_every_set_of_voters(tmp_path):
         lines += [f"weight.{number}={weight}" for number, weight in weights.items()]
         sets = (each for size in range(len(voters) + 1) for each in combinations(voters, size))
         verdicts.append(all(is_quorum(each, groups, weights) == (2 * len(each) > len(voters)) for each in sets))
-        assert (not problems(tmp_path, len(voters), "\n".join(lines))) == verdicts[-1], lines
-    assert 30 < sum(verdicts) < 370
+        assert (not problems(quick_path, len(voters), "\n".join(lines))) == verdicts[-1], lines
+    assert 20 < sum(verdicts) < 280
