@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from functools import cache
+from typing import Any
 
 import pytest
 
@@ -36,3 +37,15 @@ def database(database_of: Callable[[str], Database], kind: str) -> Database:
         FencingGuard().create_table(connection)
         connection.commit()
     return database
+
+
+@pytest.fixture
+def stand_in(server_type: Callable[[], Any]) -> Iterator[Any]:
+    """A server of stand_ins with the tables of `database`."""
+    with closing(server_type()) as server:
+        connection = server.connect()
+        execute(connection, "CREATE TABLE account (balance BIGINT)")
+        execute(connection, "INSERT INTO account VALUES (0)")
+        FencingGuard().create_table(connection)
+        connection.commit()
+        yield server

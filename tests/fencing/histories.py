@@ -1,10 +1,31 @@
 """What a transaction of MariaDB may do before a check, and the guard's verdict on each, in Python and in Java."""
 
+from contextlib import nullcontext
+from functools import partial
+from types import SimpleNamespace
+
 import pytest
 
 from tests.fencing.databases import MYSQLD, execute
-from znoded.fencing import FencingGuard
+from znoded.fencing import FencingGuard, StaleSnapshot, StaleToken
 
+guard = FencingGuard()
+NAME = "1"
+WITH_COUNTER = [
+    "object VARBINARY(255), token BIGINT",
+    "object VARCHAR(8), token BIGINT",
+    "object BINARY(16), token BIGINT",
+    "object INT, token BIGINT UNSIGNED",
+]
+WITH_PLAIN_COUNTER = ["object CHAR(36), token INT", "object BIGINT, token BIGINT CHECK (token >= 0)"]
+WITHOUT_COUNTER = [
+    "object SMALLINT, token BIGINT",
+    "object CHAR(2), token BIGINT",
+    "object ENUM('1', 'a rather long name'), token BIGINT",
+    "object INT, token BIGINT, FOREIGN KEY (object) REFERENCES owners (id)",
+    "object VARCHAR(255) CHECK (object LIKE '1%'), token BIGINT",
+    "object VARCHAR(255), token BIGINT CHECK (token > 0)",
+]
 STEPS = {
     "begin": "BEGIN",
     "commit": "COMMIT",
@@ -40,6 +61,64 @@ HISTORIES = {
     "check commit read check": "missed",
     "check snapshot": "missed",
 }
+
+
+def make_table(first, columns):
+    """Replace the guard's table, and return a name that fits it."""
+    execute(first, "DROP TABLE fencing_tokens")
+    execute(first, "CREATE TABLE IF NOT EXISTS owners (id INT PRIMARY KEY) ENGINE=InnoDB SELECT 1 AS id")
+    execute(first, f"CREATE TABLE fencing_tokens ({columns}, PRIMARY KEY (object)) ENGINE=InnoDB")
+    return NAME * 16 if " BINARY" in columns else NAME
+
+
+def commit(connection, name, *tokens):
+    for token in tokens:
+        guard.check(connection, name, token)
+        connection.commit()
+
+
+def assert_only_own_writes_may_be_missed(first, late, columns, name, sql_mode):
+    for connection in (first, late):
+        execute(connection, f"SET sql_mode = '{sql_mode}'")
+    knows_first_check = columns in WITH_COUNTER
+    for seen, missed, is_accepted in [
+        ([5], [], True),
+        ([5, 7], [7, 7], True),
+        ([], [7, 7], knows_first_check),
+        ([5, 5], [7, 7], knows_first_check),
+        ([], [5], False),
+        ([], [5, 7], False),
+        ([5], [5], False),
+        ([5], [5, 7], False),
+        ([5], [6, 7], False),
+    ]:
+        execute(first, "TRUNCATE fencing_tokens")
+        commit(first, name, *seen)
+        execute(late, "SELECT * FROM account")
+        commit(first, name, *missed)
+        with nullcontext() if is_accepted else pytest.raises(StaleSnapshot):
+            guard.check(late, name, 7)
+        if not is_accepted:
+            late.rollback()
+        commit(late, name, 7)
+        with pytest.raises(StaleToken):
+            guard.check(first, name, 6)
+        assert len(execute(first, "SELECT * FROM fencing_tokens")) == (1 if columns in WITHOUT_COUNTER else 2)
+
+
+def in_python(late, refusal):
+    """The `late` of `assert_verdicts` for a connection, on which an old snapshot raises `refusal`."""
+
+    def check(table, strict, name, token):
+        try:
+            FencingGuard(table=table, strict=strict).check(late, name, token)
+        except StaleToken:
+            return "stale"
+        except refusal:
+            return "refused"
+        return "ok"
+
+    return SimpleNamespace(run=partial(execute, late), value=lambda query: execute(late, query)[0][0], check=check)
 
 
 def every_setting(test):

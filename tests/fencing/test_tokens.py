@@ -61,3 +61,21 @@ def test_a_row_that_holds_no_number_is_named_and_not_taken_for_a_newer_holder(st
         database.execute("INSERT INTO fencing_tokens VALUES ('a', ?)", (stored,))
         with pytest.raises(ValueError, match="set it to the token of the present holder"):
             guard.check(database, "a", 101)
+
+
+def test_the_least_and_the_greatest_token_of_each_form_are_exact(guard):
+    show, highest = guard
+    most = (1 << 63) - 1
+    for token in 0, 0.0, Decimal(0), "0" * 32, 2.0**53 - 1, most - 1, Decimal(most), str(most), most:
+        show(token)
+        assert (highest(), type(highest())) == (int(token), int)
+
+
+def test_a_refusal_names_the_wrong_type_or_value(guard):
+    show, _ = guard
+    for bad in None, True, [7]:
+        with pytest.raises(TypeError, match=type(bad).__name__):
+            show(bad)
+    for bad in "seven", -3, -3.0, Decimal(-3), Decimal(1 << 63), Decimal("Infinity"), "7 8":
+        with pytest.raises(ValueError, match=f"{(1 << 63) - 1}.*{bad}"):
+            show(bad)
