@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import random
+from itertools import product
+
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from znoded.server.sessions.live import SessionTracker
 from znoded.server.sessions.reports import REPORTS_PER_TICK, report_of
@@ -39,6 +40,7 @@ def test_a_timeout_that_falls_on_a_step_ends_one_step_later() -> None:
     [
         pytest.param(6000, 2000, 2000, 11_250, id="silent, with a lease of half the timeout"),
         pytest.param(40_000, 2000, 2000, 47_000, id="silent, and cut off before its lease lapses"),
+        pytest.param(6000, 3000, 3000, 12_250, id="silent together with its client"),
         pytest.param(6000, 3001, 3001, 6250, id="silent only after its client"),
         pytest.param(6000, 2000, 4000, 13_250, id="a late report shows nothing newer"),
     ],
@@ -153,17 +155,92 @@ def test_the_buckets_of_the_word_dump() -> None:
     assert sessions.expiry_buckets() == {2000: [1, 2]}
 
 
-@given(st.lists(st.tuples(st.integers(0, 3), st.integers(1, 1500), st.booleans()), max_size=60))
-def test_no_session_ends_early_and_none_is_forgotten(steps: list[tuple[int, int, bool]]) -> None:
-    """Touches and steps in any order: a session ends only after its timeout, and within two steps of it."""
+def test_each_session_ends_at_the_first_step_after_its_timeout_whatever_happens_before():
+    chance, now_ms = random.Random(1), 70_300
+    sessions, timeouts_ms, since_ms = tracker(now_ms), {}, {}
+    for step in range(3_000):
+        now_ms += chance.choice([0, 100, 200, 700])
+        session_id, timeout_ms = chance.randrange(1, 6), chance.choice([900, 2_000, 6_500])
+        live = sessions.get(session_id)
+        action = chance.choice(["touch", "report", "renew", "remove", "follow", "reopen", "wait"]) if live else "add"
+        if step % 97 == 0:
+            sessions.has_due(now_ms)
+            sessions.forget_all()
+            since_ms.clear()
+            continue
+        match action:
+            case "add":
+                sessions.add(session_id, timeout_ms, now_ms, 0)
+            case "touch":
+                sessions.touch(live, now_ms)
+            case "report":
+                sessions.reported((99).to_bytes(8) + session_id.to_bytes(8), now_ms)
+            case "renew":
+                sessions.renew(live, timeout_ms, now_ms)
+            case "remove":
+                assert (sessions.remove(session_id), session_id in sessions.heard) == (live, False)
+                del since_ms[session_id]
+            case "follow":
+                sessions.pass_over()
+            case "reopen":
+                sessions.reopen(sessions.due(now_ms, 2))
+        if action in ("add", "touch", "report", "renew"):
+            since_ms[session_id] = now_ms
+        if action in ("add", "renew"):
+            timeouts_ms[session_id] = timeout_ms
+        if chance.random() < 0.7:
+            due = [each for each in since_ms if since_ms[each] + timeouts_ms[each] < now_ms - now_ms % STEP_MS]
+            assert sorted(ended(sessions, now_ms)) == sorted(due), step
+            for each in due:
+                sessions.remove(each)
+                del since_ms[each]
+        assert (len(sessions), {live.session_id for live in sessions}) == (len(since_ms), set(since_ms))
+
+
+def test_a_sign_of_life_after_half_the_timeout_gains_a_followers_connection_no_time():
+    for case in product(("connection", "former", None), (True, False), (3_000, 3_001), ("touch", "renew")):
+        connected, leads, now_ms, sign = case
+        sessions = SessionTracker(2_000, 0, leads.__bool__)
+        live = sessions.add(5, 4_000, 1_000, 0)
+        if connected:
+            setattr(live, connected, object())
+        sessions.touch(live, now_ms) if sign == "touch" else sessions.renew(live, 9_000, now_ms)
+        is_reported = sign == "touch" or connected == "former"
+        is_late = is_reported and connected and not leads and now_ms > 3_000
+        assert (live.heard_ms, live.late_ms) == ((1_000, now_ms) if is_late else (now_ms, 0)), case
+        assert sessions.heard == ({5} if is_reported else set()), case
+
+
+@pytest.mark.parametrize(("confirmed_ms", "end_ms"), [(51_000, 60_250), (40_000, 56_250)])
+def test_a_new_leader_waits_for_the_lease_of_a_process_that_it_has_not_heard(confirmed_ms, end_ms):
+    sessions = SessionTracker(2_000, 0, cut_off_ms=4_000)
+    for session_id in 1, 2:
+        sessions.add(session_id, 6_000, 50_000, 0)
+    sessions.expect_reports(sessions, confirmed_ms)
+    assert (ended(sessions, end_ms - 1), sorted(ended(sessions, end_ms))) == ([], [1, 2])
+
+
+@pytest.mark.parametrize(("later_ms", "end_ms"), [(3_000, 62_250), (3_001, 56_250)])
+def test_a_reporters_clock_is_compared_only_with_itself(later_ms, end_ms):
+    sessions = SessionTracker(2_000, 0, cut_off_ms=4_000)
+    sessions.add(1, 6_000, 49_000, 0)
+    sessions.reported(report_of([1], 77, 700), 50_000)
+    sessions.reported(report_of([], 77, 700 + later_ms), 53_000)
+    assert (ended(sessions, end_ms - 1), ended(sessions, end_ms)) == ([], [1])
+
+
+def test_a_restart_of_the_clock_says_whether_it_saved_a_session():
+    for now_ms, stopped_ms, saves in (14_000, 3_000, False), (14_001, 3_000, True), (14_001, 1_000, False):
+        sessions = tracker()
+        sessions.add(1, 4_000, 10_000, 0)
+        sessions.add(2, 8_000, 10_000, 0)
+        assert sessions.restart_clock(now_ms, stopped_ms) is saves
+
+
+def test_a_silent_session_outlasts_four_outages_under_each_leader():
     sessions = tracker()
-    heard = dict.fromkeys(range(4), 0)
-    live = {session_id: sessions.add(session_id, 3000, 0, 0) for session_id in heard}
-    now_ms = 0
-    for session_id, step_ms, touch in steps:
-        now_ms += step_ms
-        for gone in ended(sessions, now_ms):
-            assert now_ms > heard.pop(gone) + 3000
-        assert all(now_ms <= at_ms + 3000 + 2 * STEP_MS for at_ms in heard.values())
-        if touch and session_id in heard:
-            heard[session_id] = live[session_id].heard_ms = now_ms
+    live = sessions.add(1, 4_000, 100, 0)
+    for elected_ms in 100, 100_000:
+        sessions.restart_clock(elected_ms)
+        saves = [sessions.restart_clock(elected_ms + 5_000 * number, 4_000) for number in range(1, 7)]
+        assert (saves, live.silent_since_ms) == ([True] * 4 + [False] * 2, elected_ms + 20_000)

@@ -9,7 +9,10 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from tests.server.harness import House
+from znoded.jute.errors import ErrorCode
+from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
+from znoded.jute.records import Acl, CreateRequest, SetDataRequest
 from znoded.server.sessions import local_session
 from znoded.server.sessions.local_session import Busy, LocalSession, NotWritten, OutcomeUnknown
 from znoded.tree.commands import encode_identities
@@ -93,16 +96,19 @@ def test_what_was_not_sent_in_time_was_not_written() -> None:
     house.member.availability.serving = False
     house.session.start()
     outcome = house.write(put(b"/a"))
-    for _ in range(12):
+    for _ in range(PATIENCE_MS // 500):
+        assert outcome == []
         house.pass_time(500)
     assert outcome == [NotWritten]
 
 
 def test_what_was_sent_and_not_answered_in_time_is_unknown(house: LocalHouse) -> None:
     outcome = house.write(put(b"/a"))
-    for _ in range(12):
+    for _ in range(PATIENCE_MS // 500):
+        assert outcome == []
         house.pass_time(500)
     assert outcome == [OutcomeUnknown]
+    house.pass_time(500)
     house.replica.commit()
     house.pass_time(0)
     assert b"/a" in house.member.tree.nodes
@@ -170,5 +176,65 @@ def test_a_write_that_is_given_up_does_not_answer_the_next(house: LocalHouse) ->
 
 def test_a_member_that_stops_closes_it(house: LocalHouse) -> None:
     house.session.stop()
+    house.write(put(b"/a"))
+    assert not house.replica.collected
     house.pass_time(0)
+    house.pass_time(1_000)
     assert not list(house.member.admission)
+
+
+def test_the_bytes_that_wait_are_limited_and_freed_by_each_timeout(monkeypatch):
+    monkeypatch.setattr(local_session, "WAITING_BYTES", 100)
+    server = LocalHouse()
+    server.member.availability.serving = False
+    server.session.start()
+    outcomes = [server.write(bytes(size)) for size in (10, 20)]
+    server.pass_time(500)
+    outcomes.append(server.write(bytes(65)))
+    with pytest.raises(Busy, match=r"\b3 .* 95 "):
+        server.write(bytes(6))
+    server.pass_time(PATIENCE_MS - 500)
+    assert outcomes == [[NotWritten], [NotWritten], []]
+    server.write(bytes(35))
+    with pytest.raises(Busy):
+        server.write(bytes(1))
+    server.session.stop()
+
+
+def test_each_write_has_its_own_operation_and_identities(house):
+    ann, errors = encode_identities([(b"ip", b"192.0.2.8")]), []
+    create = CreateRequest(b"/a", b"", (Acl(31, b"ip", b"192.0.2.8"),), 0)
+    house.session.write(create.encode(), ANYONE, Op.CREATE)
+    for identities in ann, ANYONE, ann:
+        done = house.session.write(SetDataRequest(b"/a", b"x", -1).encode(), identities, Op.SET_DATA)
+        done.addCallback(lambda written: errors.append(written.error))
+    house.replica.commit()
+    assert errors == [0, ErrorCode.NO_AUTH, 0]
+
+
+def test_it_connects_when_clients_may_and_asks_for_the_longest_timeout():
+    server = LocalHouse()
+    server.replica.stall = "its disk hangs"
+    server.session.start()
+    assert not list(server.member.admission)
+    server.replica.stall = ""
+    server.pass_time(500)
+    outcome = server.write(put(b"/a"))
+    for _ in range(PATIENCE_MS // 500):  # the session is not committed
+        server.pass_time(500)
+    server.replica.commit()
+    assert (outcome, server.replica.collected) == ([NotWritten], [])
+    assert [live.timeout_ms for live in server.member.sessions] == [server.member.config.session_timeout_max_ms]
+
+
+def test_a_lost_session_fails_only_the_writes_that_were_sent_and_are_still_awaited():
+    server = LocalHouse(**{"limits.outstanding_per_connection": 2})
+    server.open()
+    server.session.write(put(b"/a"), ANYONE).addErrback(lambda _cancelled: None).cancel()
+    outcomes = [server.write(put(b"/b%d" % number)) for number in range(6)]
+    (connection,) = server.member.admission
+    connection.abort()
+    for _ in range(8):
+        server.pass_time(500)
+        server.replica.commit()
+    assert (outcomes[0], outcomes[-1][0].zxid) == ([OutcomeUnknown], server.member.state.zxid)
