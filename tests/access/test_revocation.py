@@ -136,3 +136,25 @@ def test_a_port_that_names_the_list_admits_the_clients_of_the_next_ca(pki, tmp_p
         assert not main(["certs", str(tmp_path), step])
         bob.pem.write_bytes((tmp_path / "bob.key").read_bytes() + (tmp_path / "bob.crt").read_bytes())
         assert "TLSv" in handshake(server(pki, client_ca=tmp_path / "ca.crt", crl=tmp_path / "ca.crl"), bob), step
+
+
+def test_a_second_start_in_a_process_keeps_the_lists_in_force(pki):
+    ann, reactor = pki.issue("ann"), Clock()
+    pki.revoke(ann)
+    start_revocations(config := configured(pki, pki.ca, crl=str(pki.crl)), reactor)
+    pki.crl.write_text("damaged")
+    start_revocations(config, reactor)
+    assert not admits(reactor, pki, pki.ca, ann)
+
+
+def test_the_lists_of_every_table_are_read_and_downloaded_only_if_one_says_so(pki, tmp_path, tmp_path_factory):
+    other, ann, own = Pki(tmp_path_factory.mktemp("other")), pki.issue("ann"), {"certificate": str(pki.issue("s").pem)}
+    pki.revoke(ann)
+    for downloads in False, True:
+        cell = {"upstream": ["zk1:2888"], "tls": own | {"ca": str(other.ca), "crl_distribution_points": downloads}}
+        listeners = {"admin": {"tls": own}, "api": {"listen": ":1", "tls": own | {"client_ca": str(pki.ca)}}}
+        config = parse(listeners | {"proxy": {"cells": {"a": cell}, "default_cell": "a"}})
+        counts = {path: len(lists) for path, lists in read_list_files(config).items()}
+        assert counts == {str(tmp_path / "ca.crl"): 0, str(other.crl): 1}
+        start_revocations(config, reactor := Clock())
+        assert admits(reactor, pki, pki.ca, ann) != downloads

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from znoded.access.sasl import DIGEST_URI, DigestMd5Server, SaslFailure, parse_directives
+from znoded.access.sasl import DIGEST_URI, DigestMd5Client, DigestMd5Server, SaslFailure, parse_directives
 
 USERS = {"jaasuser": "jaas_password", "super": 'sup,er"\\', "rené": "naïveté", "łódź": "zażółć"}
 NONCE = bytes(range(32))
@@ -222,6 +222,57 @@ def test_nothing_may_follow_the_end(server: DigestMd5Server) -> None:
         server.step(b"")
 
 
+def test_a_refusal_names_the_user_the_directive_or_the_place_and_no_password():
+    for client, said, values in [
+        (Client(b"jaasuser", b"wrong"), {}, "'jaasuser'"),
+        (jaas_user(), {"cnonce": None}, "cnonce"),
+        (jaas_user(), {"nc": b"00000002"}, "nc .*00000002.*00000001"),
+        (jaas_user(), {"QOP": b"auth"}, "qop"),
+        (jaas_user(), {"charset": b"a b"}, "byte 10"),
+        (jaas_user(), {"charset": b"abc,"}, "byte 12"),
+    ]:
+        server = DigestMd5Server(USERS, NONCE)
+        with pytest.raises(SaslFailure, match=values) as raised:
+            server.step(client.response(server.step(b""), **said))
+        assert "jaas_password" not in str(raised.value)
+
+
+# ---- the client's side
+
+
+@pytest.mark.parametrize(
+    ("user", "password", "encodings"),
+    [('re"né\\', "zażółć", ("latin-1", "utf-8")), ("łódź", "naïve", ("utf-8", "latin-1"))],
+)
+@pytest.mark.parametrize("realm", [b"quorum", b""])
+def test_the_client_responds_as_the_rfc_says_and_wants_the_servers_proof(user, password, encodings, realm):
+    client, uri = DigestMd5Client(user, password, b"zookeeper-quorum/zk1", b"own"), b"zookeeper-quorum/zk1"
+    key = md5_hex(md5(user.encode(encodings[0]), realm, password.encode(encodings[1])), b"theirs", b"b3du")
+    response, proof = (
+        md5_hex(key, b"theirs", b"00000001", b"b3du", b"auth", md5_hex(purpose, uri))
+        for purpose in (b"AUTHENTICATE", b"")
+    )
+    for method, token in (
+        (client.check_proof, b'rspauth=""'),
+        (client.respond, b"realm=r"),
+        (client.respond, b'nonce=""'),
+    ):
+        with pytest.raises(SaslFailure):
+            method(token)
+    assert parse_directives(client.respond(b"nonce=theirs" + (realm and b",realm=" + realm))) == {
+        b"username": user.encode(), b"realm": realm, b"nonce": b"theirs", b"cnonce": b"b3du", b"nc": b"00000001",
+        b"digest-uri": uri, b"charset": b"utf-8", b"qop": b"auth", b"response": response,
+    }  # fmt: skip
+    client.check_proof(b"rspauth=" + proof)
+    for method, token in (
+        (client.check_proof, b"rspauth=" + response),
+        (client.check_proof, b"a=1"),
+        (client.respond, b"nonce=n"),
+    ):
+        with pytest.raises(SaslFailure):
+            method(token)
+
+
 # ---- the list of directives
 
 
@@ -258,6 +309,8 @@ def test_a_response_has_a_greatest_size() -> None:
     assert len(parse_directives(b"a=" + b"x" * 4093)[b"a"]) == 4093
     with pytest.raises(SaslFailure, match="4096"):
         parse_directives(b"a=" + b"x" * 4094)
+    with pytest.raises(SaslFailure, match="5000.*4096"):
+        parse_directives(bytes(5000))
 
 
 @given(st.binary(max_size=200))

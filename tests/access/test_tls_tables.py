@@ -17,10 +17,12 @@ from twisted.internet.testing import AccumulatingProtocol, StringTransport
 from tests.access.handshakes import handshake, server
 from tests.support.pki import PASSWORD, Issued, Pki
 from tests.support.waiting import wait_until
+from znoded.access.tls import secured, settings_of
 from znoded.config import ConfigError
-from znoded.config.tls_tables import TLS_1_2_SUITES
+from znoded.config.tls_tables import TLS_1_2_SUITES, ServerTlsConfig
 from znoded.net.tls import transport as tls_transport
-from znoded.net.tls.contexts import TlsFilesError
+from znoded.net.tls.contexts import CIPHERS, TlsFilesError, TlsSettings
+from znoded.net.tls.key_stores import Password
 
 
 @pytest.fixture
@@ -136,3 +138,32 @@ def test_a_shared_port_serves_plain_clients_and_limits_silent_ones(pki: Pki, mon
     assert isinstance(secure.protocol, tls_transport.TlsTransport)
     clock.advance(tls_transport.SILENCE_S)
     assert [each.disconnecting for each in (plain, secure, silent)] == [False, False, True]
+
+
+def test_each_key_of_a_table_reaches_its_setting():
+    names = "certificate", "private_key", "client_ca", "password", "password_file", "ca_password", "ca_password_file"
+    same = {"client_auth": "want", "crl": "crl", "crl_distribution_points": True, "protocols": ("TLSv1.3",)}
+    old, new = TLS_1_2_SUITES[:2], ("TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256")
+    table = ServerTlsConfig(**{name: name for name in names}, **same, cipher_suites=new + old)
+    passwords = {"password": Password(*names[3:5]), "ca_password": Password(*names[5:])}
+    suites = {"ciphers": ":".join(old), "tls_1_3_ciphers": ":".join(new)}
+    assert settings_of(table) == TlsSettings(*names[:3], **passwords, **suites, **same)
+    least = settings_of(ServerTlsConfig(certificate="both"))
+    assert (least.private_key, least.ciphers, least.password, least.ca_password) == (
+        "both",
+        CIPHERS,
+        Password(),
+        Password(),
+    )
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_an_http_listener_with_tls_takes_plain_requests_only_on_a_shared_port(pki, is_shared):
+    wrapped, transport = Factory.forProtocol(AccumulatingProtocol), StringTransport()
+    wrapped.protocolConnectionMade = None
+    table = ServerTlsConfig(certificate=str(pki.issue("server").pem), port_unification=is_shared)
+    transport.protocol = secured(table, wrapped, Clock()).buildProtocol(transport.getPeer())
+    transport.protocol.makeConnection(transport)
+    transport.protocol.dataReceived(b"GET / HTTP/1.1")
+    assert (isinstance(transport.protocol, AccumulatingProtocol), transport.disconnecting) == (is_shared, not is_shared)
+    assert secured(None, wrapped, Clock()) is wrapped

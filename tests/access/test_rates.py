@@ -1,0 +1,124 @@
+"""The token bucket of a tenant's rate, and how it shares tokens among those who wait."""
+
+import pytest
+
+from znoded.access.rates import Bucket
+
+ANN, ANNS_OTHER, BOB, HTTP = ("zk", "ann", 1), ("zk", "ann", 2), ("zk", "bob", 3), ("http", "ann", 4)
+
+
+@pytest.fixture
+def bucket():
+    """Empty, of 64 tokens a second."""
+    bucket = Bucket(64)
+    bucket.take(32)
+    return bucket
+
+
+def add(bucket, tokens):
+    bucket.refill(tokens / bucket.rate)
+
+
+def granted(claims):
+    return [claim.is_granted for claim in claims]
+
+
+@pytest.mark.parametrize(("rate", "capacity"), [(64, 32), (3, 1.5), (0.25, 1)])
+def test_a_bucket_holds_half_a_second_and_at_least_one_token(rate, capacity):
+    bucket = Bucket(rate)
+    assert (bucket.level, bucket.is_full, bucket.wait_s(ANN)) == (capacity, True, 0)
+    bucket.take(7)
+    add(bucket, 3)
+    assert (bucket.level, bucket.is_full) == (capacity - 4, False)
+    bucket.refill(100)
+    assert (bucket.level, bucket.served, bucket.reported, bucket.throttled) == (capacity, 7, 0, 0)
+
+
+def test_a_large_claim_is_granted_at_its_first_token_and_pays_the_rest_before_the_next():
+    bucket, calls = Bucket(64), []
+    small, large, last = claims = [bucket.claim(ANN, count) for count in (12, 29, 3)]
+    assert [(each.bucket, each.flow, each.count) for each in claims] == [(bucket, ANN, left) for left in (0, 9, 3)]
+    assert (granted(claims), bucket.level, bucket.served) == ([True, True, False], 0, 32)
+    large.on_granted, last.on_granted = lambda: calls.append("large"), lambda: calls.append("last")
+    bucket.withdraw(small)
+    bucket.withdraw(large)
+    for tokens, expected in (9, []), (1, ["last"]), (7, ["last"]):
+        add(bucket, tokens)
+        assert calls == expected
+    assert (bucket.level, bucket.served) == (5, 44)
+
+
+def test_each_protocol_has_one_overdraft_at_a_time(bucket):
+    claims = [bucket.claim(flow, count) for flow, count in ((ANN, 10), (BOB, 4), (BOB, 50), (HTTP, 50))]
+    for tokens, expected in (12, [True, False, False, True]), (24, [True, True, False, True]), (8, [True] * 4):
+        for _ in range(tokens):
+            add(bucket, 1)
+        assert granted(claims) == expected
+
+
+@pytest.mark.parametrize("step", [0.25, 1, 8, 24])
+def test_protocols_then_clients_then_connections_get_equal_shares_in_their_order(bucket, step):
+    shares = {ANN: 3, ANNS_OTHER: 3, BOB: 6, HTTP: 12}
+    claims = {flow: [bucket.claim(flow, 1) for _ in range(30)] for flow in shares}
+    for _ in range(int(24 / step)):
+        add(bucket, step)
+    counts = {flow: sum(granted(claims[flow])) for flow in shares}
+    assert (sum(counts.values()), bucket.level, bucket.served) == (24, 0, 56)
+    assert counts == pytest.approx(shares, abs=0 if step <= 1 else 4)
+    assert all(granted(each) == sorted(granted(each), reverse=True) for each in claims.values())
+
+
+@pytest.mark.parametrize(("debt", "paid"), [(0, 16), (32, 8), (96, 2)])
+def test_each_bucketful_of_debt_halves_the_speed_of_the_queue(bucket, debt, paid):
+    bucket.level -= debt
+    claim = bucket.claim(ANN, 100)
+    assert (claim.is_granted, bucket.level) == (False, -debt)
+    add(bucket, 16)
+    assert (claim.paid, claim.count, bucket.level) == (paid, 100 - paid, 16 - debt - paid)
+
+
+def test_a_queue_in_debt_saves_up_parts_of_a_token_only_while_it_waits(bucket):
+    def add_in_debt(tokens):
+        bucket.level = -32
+        add(bucket, tokens)
+
+    add_in_debt(1.5)
+    claim = bucket.claim(ANN, 100)
+    for tokens, paid, unpaid in (1.5, 0, 99.25), (1, 1, 98.75), (1, 1, 98.25), (500, 33, 67):
+        add_in_debt(tokens)
+        assert (claim.paid, bucket.wait_s(ANN)) == (paid, (unpaid + 1) / 64)
+
+
+def test_a_part_of_a_token_that_is_left_counts_for_the_queue(bucket):
+    add(bucket, 0.75)
+    claim = bucket.claim(ANN, 1)
+    assert (claim.is_granted, bucket.wait_s(ANN)) == (False, 1.25 / 64)
+    add(bucket, 0.25)
+    assert claim.is_granted
+
+
+def test_the_wait_counts_the_claims_of_the_flow_or_group(bucket):
+    for flow, count in (ANN, 2), (ANN, 3), (ANNS_OTHER, 7), (BOB, 11), (HTTP, 17):
+        bucket.claim(flow, count)
+    flows = ANN, ANN[:2], ANN[:1], (), ("zk", "eve", 1)
+    assert [bucket.wait_s(flow) * 64 for flow in flows] == [6, 13, 24, 41, 1]
+
+
+def test_what_a_withdrawn_claim_has_paid_goes_to_its_protocol_or_else_to_the_others(bucket):
+    ann, bob, eve, http = (bucket.claim(*each) for each in ((ANN, 7), (BOB, 20), (("zk", "eve", 5), 20), (HTTP, 50)))
+    for _ in range(18):
+        add(bucket, 1)
+    bucket.withdraw(bob)
+    assert (ann.paid + eve.paid, http.paid, bob.is_granted) == (9, 9, False)
+    while ann.count:
+        add(bucket, 1)
+    served = bucket.served
+    bucket.withdraw(eve)
+    assert (http.paid, bucket.served, eve.is_granted) == (served - 32 - 7, served, False)
+
+
+def test_lifting_the_rate_grants_every_claim_that_still_waits(bucket):
+    claims = [bucket.claim(flow, 70) for flow in (ANN, ANN, BOB, HTTP)]
+    bucket.withdraw(claims[0])
+    bucket.lift()
+    assert (granted(claims), bucket.served) == ([False, True, True, True], 242)
