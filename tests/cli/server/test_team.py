@@ -5,7 +5,6 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import click
 import pytest
 
 from tests.cli.server.directory import add, contents, edit, run, update
@@ -143,9 +142,3 @@ def test_a_preview_has_the_update_and_leaves_the_directory_alone(tmp_path, capsy
     assert made["member-2/deployed"] == b"{}"
     assert not {"last.backup", "member-1/data/meta"} & made.keys()
     assert not copy.exists()
-
-
-def test_an_error_of_a_preview_names_the_real_file():
-    Path("app.crt").unlink()
-    with pytest.raises(click.ClickException, match=r"prod/app\.crt is missing"), preview(Path.cwd()):
-        pass

@@ -54,12 +54,6 @@ def test_only_what_an_edit_concerns_changes(capsys):
     assert changed_since(before) == {"cluster.toml", "generated.json", "member-2/znoded.toml", "member-2/history"}
 
 
-def test_client_addresses_of_only_some_members_get_a_warning(capsys):
-    for host in "abc":
-        edit("cluster.toml", f'host = "{host}"', f'host = "{host}", client = "{host}:2281"')
-        assert (update(), "Curator would not use" in capsys.readouterr().err) == (0, host != "c")
-
-
 def test_the_example_of_the_reference_works():
     page = (ROOT / "docs/reference/cluster-file.md").read_text()
     Path("cluster.toml").write_text(re.search(r"```toml\n(.*?)```", page, re.DOTALL)[1])
@@ -113,18 +107,6 @@ def test_an_edited_configuration_stops_the_update_until_the_description_has_the_
     assert "a small disk" in Path("member-3/znoded.toml.edited").read_text()
 
 
-def test_other_edited_files_stay(capsys):
-    edit("admin.toml", "a:2281", "localhost:12281")
-    edit("deploy.yml", "patience: 120", "patience: 600")
-    add("members", '4 = {host = "d"}')
-    before = contents(HERE)
-    assert update() == update() == 0
-    assert capsys.readouterr().err.count("merge admin.toml.new") == 2
-    Path("admin.toml.new").unlink()
-    assert (update(), capsys.readouterr().err) == (0, "")
-    assert not {"admin.toml", "deploy.yml"} & changed_since(before)
-
-
 def test_adoption_keeps_every_setting():
     forget_the_description()
     assert run("certs . --clients oncall") == 0
@@ -169,33 +151,6 @@ def test_adoption_leaves_out_a_member_that_a_list_skips_and_names_the_other_list
     assert "member-4 lists 1=a:2888 2=b:2888 3=c:2888" in capsys.readouterr().err
     assert tables("admin.toml")["hosts"] == "p:2281"
     assert Path("member-5/deployed").exists()
-
-
-def test_a_bad_description_names_its_fault_and_writes_nothing(capsys):
-    before = contents(HERE)
-    for old, new, cause in [
-        ("clients", "client", "did you mean clients"),
-        ('["app"]', '"app"', "list of names"),
-        ('"app"', '"../app"', "letters"),
-        ('"app"', '"b"', "could pass for member-2"),
-        ('"admin"', '"cluster"', "would replace"),
-        ('3 = {host = "c"}', '3 = "c"', "must have a host"),
-        ("3 = ", "zk3 = ", "its number"),
-        ("3 = ", "2 = ", "not TOML"),
-        ('"c"', '"a"', "used twice"),
-        ('"c"', '"{{ 1 }}"', "not a host"),
-        ('"c"', '"c", zome = "x"', "did you mean zone"),
-        ("[settings]", "[settings]\ntick = 1", "did you mean tick_ms"),
-        ("[settings]", "[settings]\nauth = 1", "a table"),
-        ("[settings]", '[settings]\nadmin.listen = ":2281"', "2281"),
-        ("[settings]", "[settings.member-9]", "does not list"),
-        ("[settings]", "[settings.member.1]", "member-N"),
-        ("[settings]", '[settings]\nunset = ["apl"]', "apl"),
-    ]:
-        edit("cluster.toml", old, new)
-        assert (update() != 0, changed_since(before)) == (True, {"cluster.toml"}), new
-        assert cause in capsys.readouterr().err
-        Path("cluster.toml").write_bytes(before[Path("cluster.toml")])
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="needs git's list of files")

@@ -51,6 +51,10 @@ def branches(first, second):
     return f"if $X; then JVMFLAGS=-Dzookeeper.{first}; else JVMFLAGS=-Dzookeeper.{second}; fi"
 
 
+def without(case, name):
+    return replace(case, settings={key: value for key, value in case.settings.items() if key != name})
+
+
 def outcome(case):
     """The configuration, or None if it is refused."""
     with case.written():
@@ -133,7 +137,7 @@ def test_flags_that_cannot_be_known_refuse_the_start():
 def test_a_key_with_the_prefix_counts_unless_it_loosens_or_zookeeper_is_imitated():
     check(
         [
-            APPLIED("zookeeper.maxCnxns=70", notes="zookeeper.maxCnxns: maxCnxns"),
+            APPLIED("zookeeper.maxCnxns=70\ntickTime=3000", notes="zookeeper.maxCnxns: maxCnxns"),
             APPLIED("maxCnxns=70\nzookeeper.maxCnxns=30", notes="zookeeper.maxCnxns"),
             PLAIN("zookeeper.maxCnxns=70", as_zookeeper=True, notes="zookeeper.maxCnxns"),
             *(
@@ -158,7 +162,7 @@ def test_a_flag_under_a_condition_loosens_nothing():
 
 def test_a_protection_of_any_branch_is_on():
     for name, case in SWITCHES.items():
-        unset = replace(case, settings={key: value for key, value in case.settings.items() if key != name})
+        unset = without(case, name)
         either = unset.with_script(branches(f"{name}=true", f"{name}=false"))
         assert outcome(either) == outcome(unset(f"{name}=true")) != outcome(either(f"{name}=false")), name
 
@@ -169,6 +173,7 @@ def test_other_flags_under_a_condition():
         [
             APPLIED.with_script(f"$X && JVMFLAGS={FLAG}")(notes=f"maxCnxns {IN_SCRIPT}"),
             APPLIED.with_script(f"$X && A={OTHER_FLAG}\nJVMFLAGS={FLAG}"),
+            APPLIED.with_script(f"$X && A=-Dzookeeper.other=70\nJVMFLAGS={FLAG}"),
             PLAIN.with_script("$X && A=-Dzookeeper.enforceQuota=true"),
             crl.with_script("$X && A=-Dzookeeper.ssl.crl=true")(notes=f"ssl.crl {IN_SCRIPT}"),
             crl.with_script("$X && A=-Dzookeeper.ssl.crl=$(a)\nJVMFLAGS=-Dzookeeper.ssl.crl=true"),
@@ -240,7 +245,9 @@ def test_paths_start_at_the_directory_of_a_running_jvm(workdir):
     paths |= {"client.tls.certificate": "own.pem", "client.tls.client_ca": "ca.pem"}
     paths |= {"auth.kerberos.keytab": "zk.keytab", "auth.kerberos.krb5_conf": "other-secret"}
     keys = {key: f"run/{path}" for key, path in paths.items()} | {"audit.enabled": True, "limits.connections": 70}
-    check([TLS.with_jaas("")(lines, keys, files=files, jvm=jvm)])
+    jvm = replace(jvm, flags=("-Dzookeeper.ssl.trustStore.location=ca.pem",))
+    case = without(TLS, "ssl.trustStore.location").with_jaas("")
+    check([case(lines, keys, files=files, jvm=jvm)])
 
 
 def test_the_jaas_file_is_a_path_or_a_url(workdir):
