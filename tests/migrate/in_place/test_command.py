@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import errno
 import io
 import socket
 import socketserver
-import subprocess
 import threading
-from contextlib import closing, nullcontext
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import MagicMock, patch
+from unittest.mock import patch
 
 import pytest
 
@@ -19,22 +17,14 @@ from tests.support.ports import free_ports
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import AdminError, admin_client
-from znoded.cli.migrate.client import MigrationClient
 from znoded.command import main
-from znoded.migrate.errors import MigrationError, RequestFailed
-from znoded.migrate.in_place.commands import Commands
-from znoded.migrate.in_place.failure import frozen_text
 from znoded.migrate.in_place.handover import PORTS_TAKEN
-from znoded.migrate.in_place.interface import Options
-from znoded.migrate.in_place.member import Member
-from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.plan import make_plan, with_private_port, without_client_ports
 from znoded.migrate.in_place.ports import port_count
 from znoded.migrate.in_place.probe import Probe
 from znoded.migrate.in_place.processes import Process
-from znoded.migrate.in_place.steps import Action, Cluster, Listens, Step, next_step
+from znoded.migrate.in_place.steps import Action, Step
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
-from znoded.tree.migration.state import Board
 
 COMMANDS = ["--restart-command", "false", "--stop-command", "false"]
 
@@ -132,44 +122,6 @@ def test_another_program_at_the_admin_port_is_not_taken_for_the_member(run, tmp_
     assert (status, "of --start-command" in output) == (1, True), output
 
 
-@pytest.mark.parametrize(
-    ("stop", "restart", "problem"),
-    [
-        ("rm runs", "touch runs", None),
-        ("true", "touch runs", "still runs .* of --stop-command"),
-        ("rm runs; false", "touch runs", "--stop-command failed"),
-        ("mv runs respawns", "touch runs", "started again after --stop-command"),
-        ("rm runs", "true", "does not listen .* of --restart-command"),
-    ],
-)
-@pytest.mark.usefixtures("run")
-def test_the_commands_are_proven_by_their_effect(tmp_path, monkeypatch, stop, restart, problem):
-    def listens():
-        if Path("respawns").exists():
-            Path("respawns").rename("runs")
-            return Listens.NOWHERE
-        return Listens.PRIVATE if Path("runs").exists() else Listens.NOWHERE
-
-    class Untimed(Options):
-        def until(self, condition):
-            wait_until(lambda: all(each.poll() is not None for each in started))
-            return bool(condition())
-
-    def commands(stop):
-        options = Untimed(restart, stop, None, 1, (), True, False)
-        return Commands(plan, WorkDir(tmp_path), options, MagicMock(), listens)
-
-    plan = make_plan(str(tmp_path / "zoo.cfg"), free_ports(port_count(1))[0], None, None, None)
-    started, popen = [], subprocess.Popen
-    monkeypatch.setattr("subprocess.Popen", lambda *words, **how: started.append(popen(*words, **how)) or started[-1])
-    monkeypatch.setattr("znoded.migrate.in_place.commands.RECONNECT_S", 0)
-    monkeypatch.chdir(tmp_path)
-    Path("runs").touch()
-    with pytest.raises(MigrationError, match=problem) if problem else nullcontext():
-        commands(stop).prove()
-    assert (commands(stop).is_proven, commands("another").is_proven) == (not problem, False)
-
-
 @pytest.mark.parametrize("option", ["--yes", "--undo"])
 def test_an_edited_file_without_its_plan_is_refused(run, tmp_path, option):
     zoo_cfg = tmp_path / "zoo.cfg"
@@ -177,48 +129,6 @@ def test_an_edited_file_without_its_plan_is_refused(run, tmp_path, option):
     before = contents(tmp_path)
     status, output = run(*COMMANDS, option)
     assert (status, "has no plan" in output, contents(tmp_path)) == (1, True, before), output
-
-
-@pytest.mark.parametrize(
-    ("step", "problem"),
-    [(Step(Action.EXPORT, "exporting"), "No space left"), (Step(Action.WAIT, "waiting"), "waiting: not done within")],
-)
-def test_an_undo_that_fails_and_cannot_thaw_the_cluster_says_that_it_is_frozen(run, tmp_path, step, problem):
-    assert run(*COMMANDS, "--yes", "--start-command", "false")[0] == 1
-    WorkDir(tmp_path / "znoded").record(Mark.AGREED)
-    with (
-        patch("znoded.migrate.in_place.run.next_step", lambda *seen: next_step(*seen) if seen[0].failures else step),
-        patch.object(Member, "answers", return_value=True),
-        patch.object(Member, "cluster", return_value=Cluster("frozen", 9, False, Board(1, is_undoing=True))),
-        patch("znoded.cli.migrate.console.admin_client", return_value=MagicMock()),
-        patch.object(OldFiles, "import_export", side_effect=OSError(errno.ENOSPC, "No space left")),
-    ):
-        status, output = run(*COMMANDS, "--yes", "--undo", "--command-timeout", "10ms")
-    assert status == 1
-    assert all(text in output for text in (problem, "FROZEN", "export --live --abort --admin")), output
-
-
-def test_a_freeze_by_hand_is_not_said_to_end_by_the_command_that_has_just_refused_it():
-    text = frozen_text(Cluster("frozen", 9, False, Board()), "--admin here")
-    assert ("without --undo" in text, "export --live --abort --admin here" in text) == (False, True)
-
-
-def test_a_refused_freeze_is_announced_once_and_says_how_to_pass_the_check(run, tmp_path):
-    assert run(*COMMANDS, "--yes", "--start-command", "false")[0] == 1
-    WorkDir(tmp_path / "znoded").record(Mark.AGREED)
-    steps = [*[Step(Action.FREEZE, "freezing")] * 3, Step(Action.GIVE_UP, "enough")]
-    with (
-        patch("znoded.migrate.in_place.run.next_step", side_effect=steps),
-        patch.object(MigrationClient, "take_step", side_effect=RequestFailed("[stray-writes]", 409)),
-        patch("znoded.migrate.in_place.run.RETRY_S", 0),
-        patch("znoded.migrate.in_place.interface.REMINDER_S", 0),
-        patch("znoded.cli.migrate.console.admin_client", return_value=MagicMock()),
-        patch.object(Member, "answers", return_value=True),
-        patch.object(Member, "cluster", return_value=Cluster("following", 9, True, Board(1, is_undoing=True))),
-    ):
-        output = run(*COMMANDS, "--yes", "--undo")[1]
-    assert (output.count("freezing"), "add --waive NAME" in output) == (1, True), output
-    assert "the undo has to be finished" in output
 
 
 @pytest.mark.usefixtures("run")

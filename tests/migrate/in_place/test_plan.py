@@ -67,7 +67,7 @@ def test_the_plan_names_the_reads_and_the_round_trip_to_each_other_machine(run):
 
 
 def test_a_machine_that_does_not_answer_gets_no_figure(run):
-    with patch("znoded.migrate.in_place.peers._connect_s", side_effect=TimeoutError):
+    with patch("socket.socket.connect", side_effect=TimeoutError):
         status, output = run("--dry-run")
     assert (status, "server.2 not measured" in output) == (0, True), output
 

@@ -22,11 +22,9 @@ from tests.support.waiting import wait_until
 from znoded.cli.connection.admin_client import admin_client
 from znoded.migrate.in_place import log_writer
 from znoded.migrate.in_place.handover import PORTS_TAKEN
-from znoded.migrate.in_place.peers import Peers
 from znoded.migrate.in_place.plan import make_plan
 from znoded.migrate.in_place.ports import port_count
-from znoded.migrate.in_place.processes import arguments_of, ends_with_terminal, member_pid
-from znoded.migrate.in_place.rendezvous import Answer
+from znoded.migrate.in_place.processes import ends_with_terminal, member_pid
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 ZNODED = [sys.executable, "-m", "znoded"]
@@ -201,15 +199,6 @@ def test_all_machines_hand_over_at_once_and_keep_the_quorum(machines_of):
     assert "runs already, by --start-command" in last.output
 
 
-def test_of_two_machines_that_claim_a_restart_the_lower_keeps_its_claim(machines_of):
-    plans = [machine.plan for machine in machines_of(2)]
-    low, high = peers = [Peers(plan, {}) for plan in plans]
-    for each, other, plan in zip(peers, peers[::-1], plans[::-1], strict=True):
-        each.ask = lambda _, other=other, plan=plan: Answer(plan.offer, "", True, other.claims_restart)
-    assert (high.claim_restart(), low.claim_restart(), low.claims_restart) == ([], [2], True)
-    assert (high.claim_restart(), high.claims_restart, low.claim_restart()) == ([1], False, [])
-
-
 @pytest.mark.parametrize(("parent", "is_tied"), [(["migrate", "run"], True), (["supervise"], False)])
 def test_a_child_of_the_command_of_version_0_4_counts_as_tied_to_its_terminal(parent, is_tied):
     command = ["/bin/sh", "-c", "sleep 600 & echo $!; wait", *parent]
@@ -218,12 +207,6 @@ def test_a_child_of_the_command_of_version_0_4_counts_as_tied_to_its_terminal(pa
             assert ends_with_terminal(int(shell.stdout.readline())) == is_tied
         finally:
             os.killpg(shell.pid, signal.SIGKILL)
-
-
-def test_a_lock_file_that_names_another_process_is_not_believed(tmp_path):
-    (tmp_path / "lock").write_text(f"{os.getpid()}\n")
-    assert arguments_of(os.getpid())
-    assert member_pid(str(tmp_path), "znoded.toml") is None
 
 
 def test_the_log_is_bounded_and_keeps_its_end(tmp_path):

@@ -92,3 +92,25 @@ def test_a_snapshot_has_a_limit(monkeypatch):
     monkeypatch.setattr(packets, "SNAPSHOT_BYTES_MOST", 100)
     with pytest.raises(ProtocolError, match="more than 100 bytes"):
         PacketReader().feed(encode_packet(Kind.SNAP, 0) + snapshot([bytes(200)]))
+
+
+def test_a_stream_is_read_alike_at_once_byte_by_byte_and_cut_anywhere():
+    dump = snapshot([b"value", None, b""])
+    sent = [Packet(Kind.PING, -1, b""), Packet(Kind.SNAP, 7, None, (dump,)), Packet(Kind.INFORM, 9, b"txn")]
+    data = encoded(sent)
+    for cuts in (range(len(data)), *([at] for at in range(0, len(data), 3))):
+        assert read(data, cuts) == sent
+    assert read(data[:-1], ()) == sent[:2]
+
+
+def test_a_snapshot_with_a_wrong_length_or_signature_is_refused():
+    data = encode_packet(Kind.SNAP, 0) + snapshot([None])
+    for right, wrong in [(b"BenWasHere", b"BenWasGone"), (b"/0" + encode_int(-1), b"/0" + encode_int(-2))]:
+        with pytest.raises(ProtocolError):
+            PacketReader().feed(data.replace(right, wrong))
+
+
+def test_the_kinds_have_zookeepers_numbers():
+    names = "REQUEST PROPOSAL ACK COMMIT PING REVALIDATE SYNC INFORM COMMITANDACTIVATE NEWLEADER FOLLOWERINFO UPTODATE "
+    names += "DIFF TRUNC SNAP OBSERVERINFO LEADERINFO ACKEPOCH INFORMANDACTIVATE"
+    assert [Kind(number).name for number in range(1, 20)] == names.split()

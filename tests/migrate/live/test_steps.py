@@ -31,19 +31,6 @@ from znoded.tree.sessions import zookeeper_password
 from znoded.tree.txn_records import TxnRequest
 
 
-@pytest.fixture
-def cell():
-    migrating = Migrating().snap()
-    migrating.inform(files.create(b"/a"))
-    return migrating
-
-
-@pytest.fixture
-def own(cell):
-    cell.step(cell.control.cutover(), cell.answer)
-    return cell
-
-
 def status(cell):
     return cell.step(cell.control.status())
 

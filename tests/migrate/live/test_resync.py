@@ -1,0 +1,91 @@
+"""What a snapshot of ZooKeeper's changes in the cluster's tree, and which stray writes it shows."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.jute.factory import i4, i8
+from tests.migrate import zookeeper_files as files
+from tests.migrate.scripted import snapshot_of
+from tests.tree.world import only
+from znoded.jute.ops import Op
+from znoded.jute.primitives import Reader
+from znoded.jute.txns import decode_txn
+from znoded.migrate.errors import MigrationError
+from znoded.migrate.files.convert import to_tree
+from znoded.migrate.files.state import ZooKeeperState
+from znoded.migrate.live.resync import Dump, Resync, copy_of, count_strays, resync, tree_of
+from znoded.tree.migration.pieces import load_piece
+
+ACL = only(b"ip", b"10.0.0.1")
+TABLES = "nodes", "acls", "kinds", "created", "children_bytes", "sessions", "kept", "quotas"
+
+
+def state_of(*changes):
+    """Return the state after these changes, at the zxids from 11 on."""
+    state = ZooKeeperState.new()
+    for zxid, change in enumerate(changes, 11):
+        state.replay(decode_txn(files.txn(zxid, *change)))
+    return state
+
+
+def dump_of(*changes, txns=()):
+    return Dump([snapshot_of(state_of(*changes))], 10 + len(changes), list(txns))
+
+
+def test_the_pieces_bring_just_what_has_changed():
+    shared = [(Op.CREATE_SESSION, i4(7_000), 41), *map(files.create, (b"/same", b"/a", b"/a/b", b"/c"))]
+    later = [*map(files.delete, (b"/a/b", b"/a")), *map(files.create, (b"/d", b"/d/e")), files.set_acl(b"/c", ACL, 1)]
+    later += [(Op.CLOSE_SESSION, b"", 41), (Op.CREATE_SESSION, i4(9_000), 42)]
+    ours, theirs = to_tree(state_of(*shared)), to_tree(state_of(*shared, *later))
+    result = resync(dump_of(*shared, *later[:-1], txns=[files.txn(22, *later[-1])]), ours, 15, False)
+    [piece] = result.pieces
+    load_piece(ours, Reader(piece))
+    assert (result.zxid, b"/same" in piece, ours.nodes, ours.acls) == (
+        22,
+        False,
+        theirs.nodes,
+        {**theirs.acls, b"/c": ACL},
+    )
+    assert {each.id: each.timeout_ms for each in ours.sessions.values()} == {42: 9_000}
+
+
+def test_a_lost_write_counts_only_against_a_tree_that_zookeeper_had():
+    ours, dump = to_tree(state_of(files.create(b"/a"), files.create(b"/lost"))), dump_of(files.create(b"/a"))
+    result = resync(dump, ours, 12, False)
+    assert (result.zxid, result.pieces, bool(result.loss), resync(dump, ours, 0, False).loss) == (11, (), True, "")
+
+
+def test_an_acl_that_differs_without_a_txn_stays_the_clusters():
+    creates = files.create(b"/a"), files.create(b"/a", acl=ACL)
+    for ours, theirs in (creates, creates[::-1]):
+        assert resync(dump_of(theirs), to_tree(state_of(ours)), 11, False) == Resync(11, [])
+
+
+def test_an_acl_that_the_snapshot_lacks_is_taken_only_from_the_same_version_of_the_znode():
+    create = files.create(b"/a", b"data", acl=ACL)
+    head, data, rest = snapshot_of(state_of(create)).partition(b"data")
+    dump = Dump([head + data + i8(99) + rest[8:]], 11, [])
+    assert tree_of(dump, to_tree(state_of(create))).acls[b"/a"] == ACL
+    for changes in ([], [files.create(b"/b"), create], [create, files.set_acl(b"/a", ACL, 1)]):
+        with pytest.raises(MigrationError, match="'/a'"):
+            tree_of(dump, to_tree(state_of(*changes)))
+
+
+def test_stray_writes_are_those_of_clients_after_the_cutover_each_counted_once():
+    changes = [*map(files.create, (b"/a", b"/b")), files.set_data(b"/a", b"", 1), files.create(b"/c")]
+    changes.append(files.set_data(b"/zookeeper/config", b"new", 1))
+    txns = [files.txn(zxid, *files.delete(b"/b"), cxid=cxid) for zxid, cxid in [(14, 5), (16, 6), (17, 0), (18, -7)]]
+    assert count_strays(dump_of(*changes), 12) == Resync(15, stray_writes=2)
+    for ours, zxid, count in [(12, 18, 3), (14, 18, 1), (30, 30, 0)]:
+        assert count_strays(dump_of(*changes, txns=txns), ours) == Resync(zxid, stray_writes=count)
+
+
+def test_a_copy_does_not_change_with_the_tree():
+    tree = to_tree(state_of())
+    for name in TABLES:
+        getattr(tree, name)[b"/a"] = name
+    copied = copy_of(tree)
+    for name in TABLES:
+        getattr(tree, name).clear()
+    assert tuple(getattr(copied, name)[b"/a"] for name in TABLES) == TABLES
