@@ -6,14 +6,19 @@ import os
 import socket
 import threading
 from contextlib import suppress
+from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, urlsplit
 
+import boto3
 import pytest
 from twisted.logger import capturedLogs
 
 from tests.backup.member import Member
 from znoded.backup import backups
+
+#: Each new session would parse the description of S3 again.
+shared_session = cache(boto3.Session)
 
 
 class Bucket(ThreadingHTTPServer):
@@ -112,7 +117,9 @@ def bucket(monkeypatch):
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     monkeypatch.setenv("AWS_CONFIG_FILE", os.devnull)
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", os.devnull)
+    monkeypatch.setattr(boto3, "Session", shared_session)
     with Bucket() as bucket:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"{bucket.url}/default")  # a store that loses its endpoint stays here
         threading.Thread(target=bucket.serve_forever, args=(0.01,), daemon=True).start()
         yield bucket
         bucket.answers_uploads.set()

@@ -7,13 +7,22 @@ import pytest
 from tests.migrate import zookeeper_files as files
 from tests.migrate.scripted import Migrating
 from znoded.jute.records import Acl
-from znoded.migrate.files.state import STAT_AT, STORED_STAT
+from znoded.jute.txns import decode_txn
+from znoded.migrate.files.state import STAT_AT, STORED_STAT, ZooKeeperState
 from znoded.migrate.live.control import StepRefused
 
 QUEUE, SECRET_ACL = b"/queue", (Acl(31, b"digest", b"user:hash"),)
 _FIELDS = ("czxid", "mzxid", "ctime", "mtime", "version", "creates", "aversion", "owner", "pzxid")
 ZOOKEEPER = b"Zookeeper version: 3.8.4-9316c2a7, built on 2024-02-12 22:16 UTC\nZxid: 0x100000002\nMode: %s\n"
 FOLLOWER = ZOOKEEPER % b"follower"
+
+
+def state_after(*changes, first_zxid=1):
+    """A new ZooKeeper's state after these changes. Each is an op, a record and perhaps a session."""
+    state = ZooKeeperState.new()
+    for zxid, change in enumerate(changes, first_zxid):
+        state.replay(decode_txn(files.txn(zxid, *change)))
+    return state
 
 
 def shift(state, path, **by):

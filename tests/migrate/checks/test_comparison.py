@@ -2,40 +2,33 @@
 
 from __future__ import annotations
 
-from copy import deepcopy
 from unittest.mock import patch
 
 import pytest
 from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 
 from tests.admin.harness import SUPER, Admin
-from tests.jute.factory import frame, i4, i8, string, strings
+from tests.jute.factory import frame, i4
 from tests.migrate import zookeeper_files as files
+from tests.migrate.checks.client_port import OldServer
 from tests.migrate.checks.states import QUEUE, SECRET_ACL, item, shift, with_queue
 from tests.migrate.scripted import CLIENT_PORT, LEADER
 from znoded.access.viewer import Viewer
-from znoded.config import parse
 from znoded.jute.errors import ErrorCode
-from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
-from znoded.jute.primitives import Reader
-from znoded.jute.records import ACL_VECTOR, Acl
+from znoded.jute.records import Acl
 from znoded.jute.txns import decode_txn
 from znoded.migrate.checks import tree_walk
-from znoded.migrate.checks.behaviour import Behaviour, mismatches
 from znoded.migrate.checks.comparison import Comparison
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.tree_walk import WINDOW_REQUESTS
 from znoded.migrate.errors import shown
-from znoded.migrate.files.convert import to_tree
 from znoded.migrate.live.control import DIGEST_CHECK_S
 from znoded.migrate.live.conversation import TICK_MS
 from znoded.migrate.live.packets import Kind
 from znoded.migrate.live.routes import Migration
 from znoded.migrate.live.status import HIDDEN
-from znoded.tree.acl import OPEN_ACL, redacted
 from znoded.tree.migration.state import Phase
-from znoded.tree.znode import stat_of
 
 FIRST_ITEM, SHARED_ACL = QUEUE + b"/item-0000000000", (*SECRET_ACL, Acl(1, b"world", b"anyone"))
 
@@ -125,42 +118,6 @@ def test_without_a_digest_the_snapshot_is_compared_before_the_cutover(cell):
     cell.say(Kind.INFORM, cell.state.zxid + 1, cell.commit(files.create(b"/old"))[:-12])
     shift(cell.state, FIRST_ITEM, mzxid=-1)
     assert "as of zxid" in cell.step(cell.control.status()).failed_checks["digest"][0]
-
-
-class OldServer:
-    """The client port of a server with a copy of this state, for a client without a login."""
-
-    def __init__(self, state, number=11, error=0, skips_acls=False):
-        self.skips_acls = skips_acls
-        self.state, self.number, self.error = deepcopy(state), number, error
-        self.sessions, self._splitter = 0, FrameSplitter(1 << 20)
-
-    def __call__(self, data):
-        return b"".join(map(self._answer, map(Reader, self._splitter.feed(data))))
-
-    def _answer(self, reader):
-        if not self.sessions:
-            self.sessions, self.tree = 1, to_tree(deepcopy(self.state))
-            return frame(i4(0), i4(30_000), i8(self.number << 56 | 9), string(bytes(16)))
-        xid, op = reader.int(), reader.int()
-        self.sessions -= op == Op.CLOSE_SESSION
-        error, body = (0, b"") if op == Op.CLOSE_SESSION else self._read(op, reader.ustring())
-        return frame(i4(xid), i8(self.state.zxid), i4(error), body)
-
-    def _read(self, op, path):
-        node, acl = self.tree.nodes.get(path), self.tree.acls.get(path, OPEN_ACL)
-        if self.error or node is None:
-            return self.error or ErrorCode.NO_NODE, b""
-        if acl == SECRET_ACL and op != Op.EXISTS and not self.skips_acls:
-            return ErrorCode.NO_AUTH, b""
-        names = [child.rpartition(b"/")[2] for child in self.tree.children.get(path, ())]
-        return 0, {
-            Op.SYNC: string(path),
-            Op.GET_DATA: node,
-            Op.EXISTS: stat_of(node),
-            Op.GET_ACL: ACL_VECTOR.encode(redacted(acl)) + stat_of(node),
-            Op.GET_CHILDREN: strings(*names),
-        }[op]
 
 
 def verified(cell, server):
@@ -324,11 +281,3 @@ def test_a_login_that_only_zookeeper_requires_blocks_the_cutover_until_it_is_gon
 def test_an_old_server_that_shows_a_protected_znode_fails_the_verification(cell):
     verified(cell, OldServer(cell.state, skips_acls=True))
     assert "was seen to skip ACLs" in str(cell.step(cell.control.verify()).problems)
-
-
-@pytest.mark.parametrize(
-    ("auth", "count"), [({}, 0), ({"require": ["ip"]}, 0), ({"require": ["digest"]}, 1), ({"skip_acl": True}, 1)]
-)
-def test_a_member_is_compared_with_an_ordinary_zookeeper(auth, count):
-    seen = {"old server 11": Behaviour(requires_login=False, skips_acls=False)}
-    assert [each.check for each in mismatches(seen, parse({"auth": auth}))] == [Check.LOGINS] * count

@@ -22,14 +22,12 @@ from znoded.config.schema import MigrateConfig
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer
-from znoded.migrate.checks import whereabouts
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.old_ports import UNIDENTIFIED_LOOKS, WATCH_S
 from znoded.migrate.live.listener import RETREAT_S
 from znoded.server.cluster_probe import THIS_CLUSTER
 from znoded.tree.migration.state import Phase
 from znoded.tree.reconfig import CONFIG
-from znoded.tree.sessions import AT_A_PROXY
 
 OFF = None
 LINES = "server.11=old1:2888:3888\nserver.12=old2:2888:3888\nserver.13=old3:2888:3888\n"
@@ -227,19 +225,6 @@ def test_a_session_that_may_have_gone_back_without_a_write_blocks_the_cutover(zo
     cluster.client().drop()
     told = cluster.step(cluster.control.status(), lambda: zookeeper(cluster))
     assert (told.step, list(told.failed_checks), bool(told.stragglers[0].address)) == ("move", ["sessions"], True)
-
-
-def test_beyond_the_limit_of_questions_a_session_counts_while_a_proxy_hears_it(monkeypatch):
-    monkeypatch.setattr(whereabouts, "ASKED_MOST", 0)
-    cluster = Guarded()
-    cluster.client(timeout_ms=10_000).drop()
-    assert cluster.status().step == "move"
-    (live,) = cluster.member.state.sessions
-    live.attach |= AT_A_PROXY
-    cluster.member.state.monotonic_ms = lambda: live.heard_ms + 4_999
-    assert cluster.status().step == "cutover"
-    cluster.member.state.monotonic_ms = lambda: live.heard_ms + 5_000
-    assert cluster.status().step == "move"
 
 
 def test_status_names_a_straggler_by_its_address_and_ephemerals():

@@ -11,8 +11,9 @@ from tests.jute.factory import i4
 from tests.migrate import zookeeper_files as files
 from tests.migrate.checks.states import failed_checks
 from tests.migrate.scripted import CLIENT_PORT, Migrating
+from tests.support.naming import Naming
 from znoded.jute.ops import Op
-from znoded.migrate.checks.named import Check
+from znoded.migrate.checks.named import CHECKS, Check, UnknownCheck, checks_named, judge, lines_of
 from znoded.migrate.live.control import StepRefused
 from znoded.migrate.live.routes import Migration
 from znoded.tree.migration.state import Phase
@@ -71,3 +72,30 @@ def test_the_routes_take_waivers_and_name_the_checks(cluster):
     assert cutover(["sessions"])[0] == 400
     told = admin.json("/migration?waive=sessions&waive=link")[1]
     assert (told["step"], told["blockers"], list(told["waived_checks"])) == ("cutover", [], ["sessions"])
+
+
+def test_each_step_has_its_checks():
+    both = "members digest acl-schemes limits ttl-nodes session-timeouts max-buffer logins tls quotas connections"
+    both += " settings unsupported rehearsal"
+    expected = {
+        "verify": f"{both} old-servers",
+        "cutover": f"{both} link diverged retreat sessions ports-closed ports-reachable addresses",
+        "finish": "ports-closed stray-writes",
+        "freeze": "stray-writes",
+        "thaw": "ports-closed",
+        "retreat": "ports-open",
+        "discard": "old-leader",
+    }
+    guards = {(step, name) for name, check in CHECKS.items() for step in check.steps}
+    assert guards == {(step, name) for step, names in expected.items() for name in names.split()}
+    assert [check.name.lower().replace("_", "-") for check in Check] == list(CHECKS)
+
+
+def test_every_problem_is_listed_under_its_check():
+    problems = zip((Check.TLS, Check.LINK, Check.DIGEST, Check.TLS, Check.LIMITS), "abcde", strict=True)
+    judgement = judge(problems, checks_named(["link", "limits"]))
+    assert (judgement.blockers, judgement.waived) == (["a", "d", "c"], {"link": ["b"], "limits": ["e"]})
+    assert lines_of(judgement.failed) == [Naming("tls", "a"), Naming("tls", "d"), Naming("digest", "c")]
+    with pytest.raises(UnknownCheck) as raised:
+        checks_named(["x" * 99])
+    assert raised.value == Naming("x" * 60, *CHECKS)

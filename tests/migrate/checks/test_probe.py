@@ -21,6 +21,8 @@ from twisted.test.iosim import FakeTransport, connectedServerAndClient
 from tests.migrate.checks.states import FOLLOWER, ZOOKEEPER
 from tests.net.tls.certificates import Authority, Files
 from tests.server.harness import Transport
+from tests.support.inline_reactor import result_of
+from tests.support.naming import Naming
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
@@ -68,6 +70,12 @@ def probed(method, *answers):
         ([REFUSED, NO_IPV6], Found.CLOSED, ""),
         ([DROPPED], Found.UNREACHABLE, "cannot be checked (no answer"),
         ([REFUSED, DROPPED], Found.UNREACHABLE, "cannot be checked (no answer"),
+        ([NO_IPV6, REFUSED], Found.UNREACHABLE, "cannot be checked"),
+        ([REFUSED, ConnectError(errno.ENETUNREACH)], Found.CLOSED, ""),
+        ([REFUSED, ConnectError(errno.EAFNOSUPPORT)], Found.CLOSED, ""),
+        ([REFUSED, ConnectError(errno.EHOSTUNREACH, "no route")], Found.UNREACHABLE, "no route)"),
+        ([ZOOKEEPER % b"leader", DROPPED], Found.ZOOKEEPER, "leader"),
+        ([FOLLOWER, SILENT], Found.OTHER, "is open"),
         ([], Found.UNREACHABLE, "cannot be resolved"),
         ([FOLLOWER], Found.ZOOKEEPER, "is open (ZooKeeper, follower)"),
         ([THIS_CLUSTER, ZOOKEEPER % b"observer"], Found.ZOOKEEPER, "observer"),
@@ -107,14 +115,90 @@ def test_a_port_that_drops_plain_text_is_asked_with_tls(tmp_path, wants_certific
     context = ReloadingContext(TlsSettings(str(made.server_certificate), str(made.server_key), trusted))
     server = TLSMemoryBIOFactory(context, False, Factory.forProtocol(Answering), clock)
 
-    result = Deferred.fromCoroutine(Prober(clock, partial(wiring.connect, clock, None)).look_at("192.0.2.1:2281"))
-    for _, _, factory, _, _ in clock.tcpClients:  # the second is added when the first has ended
+    prober = Prober(clock, partial(wiring.connect, clock, None))
+    result = Deferred.fromCoroutine(prober.look_at("192.0.2.1:2281"))
+    answer = Deferred.fromCoroutine(prober.answer_to(b"srvr", "192.0.2.1:2281", is_tls=True))
+    for _, _, factory, _, _ in clock.tcpClients:  # another is added when the first has ended
         client = partial(factory.buildProtocol, None)
         pump = connectedServerAndClient(partial(server.buildProtocol, None), client, clientTransportFactory=Socket)[2]
         for _ in range(5):
             clock.advance(0)
             pump.flush()
     assert result.result == (Found.ZOOKEEPER, f"is open ({text})", True)
+    assert answer.result == (b"" if wants_certificate else FOLLOWER)
+
+
+def test_only_a_server_that_closes_the_connection_has_refused_a_request():
+    for answer, expected in ((b"imok", b"imok"), (b"", b""), (SILENT, None), (DROPPED, None), (REFUSED, None)):
+        assert probed(lambda prober, address: prober.answer_to(b"ruok", address, False), answer) == expected
+        assert probed(Prober.accepts, answer) == (answer not in (DROPPED, REFUSED))
+    assert probed(lambda prober, address: prober.answer_to(b"ruok", address, True), b"") is None
+
+
+class Dialled(list):
+    """The address, protocol and Deferred of each connection of `prober`, for the test to complete."""
+
+    def __init__(self, **options):
+        self.clock = Clock()
+        self.clock.advance(50)
+        self.prober = Prober(self.clock, self.connect, lambda: "own", **options)
+
+    def connect(self, address, protocol):
+        self.append((address, protocol, Deferred()))
+        return self[-1][2]
+
+    def accept(self):
+        _, protocol, connecting = self[-1]
+        protocol.makeConnection(Transport())
+        connecting.callback(protocol)
+        return protocol
+
+
+@pytest.mark.parametrize(
+    ("method", "request_", "answer", "expected"),
+    [
+        (Prober.look_at, question_for("own"), FOLLOWER, (Found.ZOOKEEPER, Naming("follower"), False)),
+        (Prober.clients_at, b"cons", b" /\xff:1[1](sid=0x1f)", {31: "\ufffd:1"}),
+        (lambda prober, address: prober.answer_to(b"ruok", address, False), b"ruok", b"imok", b"imok"),
+    ],
+    ids=["srvr", "cons", "ruok"],
+)
+def test_a_slow_answer_in_pieces_counts_and_the_connection_ends_after_two_seconds(method, request_, answer, expected):
+    dialled = Dialled()
+    result = Deferred.fromCoroutine(method(dialled.prober, "[fd00::1]:2181"))
+    dialled.clock.advance(1.75)
+    protocol = dialled.accept()
+    protocol.dataReceived(answer[:-3])
+    protocol.dataReceived(answer[-3:])
+    dialled.clock.advance(0.25)
+    assert (result_of(result), [each[0] for each in dialled]) == (expected, ["[fd00::1]:2181"])
+    assert (protocol.transport.value(), protocol.transport.aborted) == (request_, True)
+
+
+def test_a_knock_sends_nothing_and_an_endless_answer_is_cut_off():
+    dialled = Dialled()
+    result = Deferred.fromCoroutine(dialled.prober.accepts("zk:2888"))
+    dialled.clock.advance(1.75)
+    wire = dialled.accept().transport
+    assert (result_of(result), wire.value(), wire.aborted, dialled.clock.getDelayedCalls()) == (True, b"", True, [])
+    Deferred.fromCoroutine(dialled.prober.answer_to(b"cons", "zk:2181", False))
+    protocol = dialled.accept()
+    for size_bytes, is_cut in ((4 << 20, False), (1, True)):
+        protocol.dataReceived(bytes(size_bytes))
+        assert protocol.transport.aborted == is_cut
+
+
+def test_resolving_counts_against_the_time_and_sixteen_addresses_are_tried():
+    names = {"slow": Deferred(), "never": Deferred(), "fd00::1": succeed(["found"])}
+    dialled = Dialled(resolve=names.get)
+    assert result_of(dialled.prober.ips_of("[fd00::1]")) == ["found"]
+    results = [Deferred.fromCoroutine(dialled.prober.look_at(f"{name}:7")) for name in ("slow", "never")]
+    dialled.clock.advance(1.75)
+    names["slow"].callback([f"192.0.2.{number}" for number in range(20)])
+    dialled.accept()
+    dialled.clock.advance(0.25)
+    assert [result_of(each).found for each in results] == [Found.OTHER, Found.UNREACHABLE]
+    assert [(address, each.called) for address, _, each in dialled] == [(f"192.0.2.{n}:7", True) for n in range(16)]
 
 
 def test_cons_gives_the_address_of_each_session():

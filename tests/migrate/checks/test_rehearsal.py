@@ -12,7 +12,7 @@ from tests.jute.factory import i4
 from tests.migrate import zookeeper_files as files
 from tests.migrate.scripted import ENSEMBLE, Migrating
 from tests.server.harness import HandReplica, set_data
-from tests.tree import world
+from tests.support.naming import Naming
 from tests.tree.following import CHECK, OLD, failed, multi
 from tests.tree.tenants import KEY, onboard
 from tests.tree.world import World, only
@@ -21,12 +21,11 @@ from znoded.config import parse
 from znoded.config.schema import MigrateConfig
 from znoded.config.zoo_cfg import Translation
 from znoded.daemon.member import assemble_member
-from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
 from znoded.jute.txns import Create, CreateSession, Delete, SetAcl, SetData, Txn
 from znoded.member.replication import replica_options
 from znoded.migrate.checks.named import Check
-from znoded.migrate.checks.refusals import RULES, Rules, request_bytes
+from znoded.migrate.checks.refusals import RULES, Rules
 from znoded.migrate.checks.rehearsal import Rehearsal, judge_rehearsal
 from znoded.migrate.live.control import StepRefused
 from znoded.server.state import tree_options
@@ -73,13 +72,6 @@ def test_sessions_and_the_path_of_policies_are_judged_too():
     house.session()
     assert list(rules.broken_by(house.tree, CreateSession(10_000))) == ["sessions"]
     assert list(rules.broken_by(house.tree, Delete(b"/zookeeper/tenants/mine"))) == ["tenant_policy"]
-
-
-def test_the_size_of_a_request_is_never_overstated():
-    changes = Create(Op.CREATE, b"/a0000000007", b"abc", only(b"sasl", b"x" * 99), False, 0, 0), SetData(b"/a", b"z", 1)
-    sent = world.create(b"/a", b"abc", 2, only(b"auth", b"")), world.set_data(b"/a", b"z")
-    assert request_bytes(Op.MULTI, changes) == 8 + len(MultiRequest(sent).encode())
-    assert request_bytes(Op.SET_DATA, changes[1:]) == 8 + len(sent[1][1].encode())
 
 
 def test_a_write_that_would_be_refused_is_applied_and_blocks_the_cutover_until_it_is_waived():
@@ -145,13 +137,98 @@ def test_the_strictest_member_and_the_highest_load_count():
     assert (figures["writes"], figures["peak_writes_per_second"], figures["largest_request_bytes"]) == (5, 3, 2521)
 
 
-@pytest.mark.parametrize(("limit", "checks"), [(2, [Check.CONNECTIONS]), (3, []), (0, [])])
-def test_the_clients_of_one_address_must_fit_at_the_members(limit, checks):
-    house = World()
-    hosts = {house.session(OLD + number).id: "192.0.2.1" if number else "192.0.2.2" for number in range(6)}
-    report = report_of(house.tree, {"limits": {"connections_per_address": limit}})
-    problems, _, figures = judge_rehearsal(house.tree, {1: report, 2: report}, hosts)
-    assert ([each.check for each in problems], figures["clients_by_address"]["192.0.2.1"]) == (checks, 5)
+def test_a_member_counts_each_write_once_and_keeps_the_last_that_broke_each_rule():
+    place, service = World(), Translation("", {}, table={"tick_ms": 2000, "auth": {"skip_acl": True}})
+    place.session()
+    limits = {"frame_bytes": 1024, "sessions": 1, "connections": 70, "connections_per_address": 60}
+    rehearsal = Rehearsal(place.tree, parse({"limits": limits}), service)
+    writes = [
+        (4_999, Op.SET_DATA, SetData(b"/a", bytes(1002), 1)),
+        (5_000, Op.SET_DATA, SetData(b"/b", bytes(2000), 1)),
+        (5_001, Op.SET_DATA, SetData(b"/c", bytes(2000), 1)),
+        (5_500, Op.RECONFIG, SetData(b"/zookeeper/config", bytes(3000), 1)),
+        (5_600, Op.MULTI, Delete(b"/d"), SetData(b"/e", bytes(1000), 1)),
+        (5_999, Op.CREATE_SESSION, CreateSession(4000)),
+        (6_000, Op.DELETE, Delete(b"/f")),
+    ]
+    for zxid, (time_ms, op, *changes) in enumerate(writes, 21):
+        for change in changes:
+            rehearsal.note(Txn(OLD, 1, zxid, time_ms, op, tuple(changes), None), change)
+    assert rehearsal.largest_request_bytes == 2022
+    assert rehearsal.report() == {
+        "problems": [("max-buffer", Naming(1024)), ("logins", Naming("auth.skip_acl"))],
+        "notes": [Naming("limits.connections", 70)],
+        "load": load(6, 4_999, 4, 2022, "'/b'"),
+        "refused": {"frame_bytes": refusals(3, "'/d'", 25), "sessions": refusals(1, Naming("session"), 26)},
+        "connections_per_address": 60,
+        "connections": 70,
+    }
+
+
+def load(*values):
+    names = "writes", "since_ms", "peak_writes_per_second", "largest_request_bytes", "largest_request_path"
+    return dict(zip(names, values, strict=True))
+
+
+def refusals(writes, path, zxid):
+    return {"writes": writes, "path": path, "zxid": zxid}
+
+
+def test_reports_are_merged_by_their_maxima_and_name_the_members_that_differ():
+    tree, worst = World().tree, {"later rule": refusals(2, "/c", 7), "quota": refusals(9, "/a", 0x1F)}
+    plain, some = report_of(tree, {}) | {"notes": ["all"]}, {"problems": [("tls", "two")], "notes": ["all", "some"]}
+    reports = {
+        6: plain | some | {"load": load(5, 300, 40, 11, "/x"), "refused": worst},
+        5: plain | {"load": load(90, 200, 3, 12, "/y"), "problems": [("later check", "one")]},
+        4: plain | some | {"load": load(7, 100, 2, 800, "/z"), "refused": {"quota": refusals(8, "/b", 0x2F)}},
+    }
+    problems, notes, figures = judge_rehearsal(tree, reports, {})
+    assert problems == [
+        (Check.TLS, Naming(4, 6, "two", without=[5])),
+        (Check.SETTINGS, Naming(5, "one")),
+        (Check.REHEARSAL, Naming(2, "/c", "0x7", "later rule")),
+        (Check.REHEARSAL, Naming(9, "/a", "0x1f", "tree.enforce_quota")),
+    ]
+    assert notes == ["all", Naming(4, 6, "some")]
+    assert figures == figures | load(90, 200, 40, 800, "/z") | {"refused": worst}
+
+
+def test_the_twenty_busiest_addresses_and_shortest_timeouts_are_shown_and_all_are_counted():
+    place = World()
+    for number in range(30, 0, -1):
+        place.session(-number, timeout_ms=15_007 - number)
+    hosts = {-number: f"host{min(number, 22)}" for number in range(1, 28)} | {5: "ended"}
+    problems, notes, figures = judge_rehearsal(place.tree, {}, hosts)
+    assert (problems, notes) == ([], [Naming(23, 15_000)])
+    assert figures == load(0, 0, 0, 0, "") | {
+        "refused": {},
+        "clients_by_address": {"host22": 6} | {f"host{number}": 1 for number in range(3, 22)},
+        "addresses": 22,
+        "clients_without_address": 3,
+        "short_timeouts": [
+            {"session": hex((1 << 64) - number), "timeout_ms": 15_007 - number, "address": hosts.get(-number, "")}
+            for number in range(30, 10, -1)
+        ],
+        "short_timeouts_count": 23,
+    }
+
+
+def test_the_clients_must_fit_at_the_members_together():
+    place = World()
+    for number in range(1, 13):
+        place.session(number)
+    hosts, plain = {number: "busy" if number > 3 else "quiet" for number in range(1, 11)}, report_of(place.tree, {})
+    for key, limits, *named in [
+        ("connections_per_address", (1, 1), "busy", 7, 2),
+        ("connections_per_address", (2, 4), "busy", 7, 6),
+        ("connections_per_address", (3, 4)),
+        ("connections_per_address", (0, 4)),
+        ("connections", (5, 6), 12, 11),
+        ("connections", (5, 7)),
+    ]:
+        reports = {member: plain | {key: limit} for member, limit in enumerate(limits)}
+        expected = [(Check.CONNECTIONS, Naming(*named, f"limits.{key}"))] * bool(named)
+        assert judge_rehearsal(place.tree, reports, hosts).problems == expected
 
 
 def test_a_member_without_a_report_of_its_settings_fails_the_verification(monkeypatch):

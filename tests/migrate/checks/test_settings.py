@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.naming import Naming
 from tests.support.pki import PASSWORD, Pki
 from tests.tree.world import World
 from znoded.config import kerberos as kerberos_config
@@ -201,3 +202,32 @@ def test_a_quota_that_zookeeper_never_enforced_fails_only_if_it_is_hard(director
     client.create(b"/zookeeper/quota/app")
     client.create(b"/zookeeper/quota/app/zookeeper_limits", limits)
     assert [each.check for each in compared(directory, "", parse(MEMBERS), house.tree)[0]] == checks
+
+
+def test_a_setting_without_a_counterpart_is_named_only_if_it_is_in_use(directory):
+    failing = {
+        "allowSaslFailedClients": "TRUE",
+        "-Dznode.container.maxNeverUsedIntervalMs": 10,
+        "emulate353TTLNodes": "true",
+    }
+    noted = dict.fromkeys(("connection_throttle_tokens", "request_throttle_max_requests", "throttled_op_wait_time"), 90)
+    noted["localSessionsEnabled"] = "true"
+    config = derived(directory, "")
+    problems, notes = compared(
+        directory, "".join(f"{key}={value}\n" for key, value in (failing | noted).items()), config
+    )
+    assert problems == [(Check.UNSUPPORTED, Naming(key.removeprefix("-D"))) for key in failing]
+    assert notes == [Naming(key) for key in noted]
+    assert compared(directory, "".join(f"{key}=0\n" for key in failing | noted), config) == ([], [])
+
+
+def test_a_setting_that_is_ignored_or_changed_is_a_note_and_tuning_is_not(directory):
+    text = TLS + "snapCount=7\nskipACL=true\n-Djute.maxbuffer=50000000\nssl.ciphersuites=TLS_AES_256_GCM_SHA384,ODD\n"
+    problems, notes = compared(directory, text + "maxCnxns=70", derived(directory, text))
+    assert [[key in note for note in notes].count(True) for key in ("snapCount", "skipACL", "maxbuffer", "ODD")] == [
+        0,
+        1,
+        1,
+        1,
+    ]
+    assert problems == [(Check.CONNECTIONS, Naming("maxCnxns", 70, 12_000))]

@@ -1,5 +1,6 @@
-"""Loads and corrupts ZooKeeper data directories."""
+"""Writes, loads and corrupts ZooKeeper data directories."""
 
+from tests.migrate import zookeeper_files as files
 from znoded.migrate.files.data_dir import ZooKeeperDirectory
 from znoded.migrate.files.txn_log import TxnLog
 
@@ -21,3 +22,15 @@ def overwrite(path, offset, content):
     with path.open("r+b") as file:
         file.seek(offset)
         file.write(content)
+
+
+def log_of(first_zxid, *changes):
+    """The name and content of a log, for `written`."""
+    return {f"log.{first_zxid:x}": files.log(files.txn(zxid, *each) for zxid, each in enumerate(changes, first_zxid))}
+
+
+def written(directory, contents):
+    (directory / "version-2").mkdir(parents=True, exist_ok=True)
+    for name, content in contents.items():
+        (directory / "version-2" / name).write_bytes(content)
+    return directory

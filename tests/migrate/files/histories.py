@@ -1,8 +1,12 @@
 """Generates valid ZooKeeper histories, and writes their snapshots."""
 
+import struct
+from zlib import adler32
+
 import cramjam
 
 from tests.migrate import zookeeper_files as files
+from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer
 from znoded.jute.records import Acl
 from znoded.jute.txns import decode_txn
@@ -49,3 +53,37 @@ def dump(state, between=lambda: None):
 def snappy(content):
     blocks = (bytes(cramjam.snappy.compress_raw(content[at : at + 100])) for at in range(0, len(content), 100))
     return b"\x82SNAPPY\0\0\0\0\1\0\0\0\1" + b"".join(map(encode_buffer, blocks))
+
+
+def sealed(*sections):
+    """A snapshot file of these sections, each with the checksum of all that comes before it."""
+    content = b""
+    for section in sections:
+        content += section
+        content += adler32(content).to_bytes(8) + encode_buffer(b"/")
+    return content
+
+
+def body_of(state):
+    """The first section of a snapshot that a server wrote, which is not marked as an export."""
+    return b"ZKSN" + struct.pack(">iq", 2, -1) + dump(state)[16:-46]
+
+
+def digest_section(zxid, digest, version=2):
+    return struct.pack(">qiq", zxid, version, digest)
+
+
+def opened(session, timeout_ms=10_000):
+    return Op.CREATE_SESSION, timeout_ms.to_bytes(4), session
+
+
+def ephemeral(path, session):
+    return *files.create(path, ephemeral=True), session
+
+
+def container(path):
+    return Op.CREATE_CONTAINER, files.create(path)[1][:-5] + struct.pack(">i", -1)
+
+
+def timed(path, ttl_ms):
+    return Op.CREATE_TTL, container(path)[1] + ttl_ms.to_bytes(8)

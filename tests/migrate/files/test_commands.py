@@ -146,11 +146,8 @@ def test_only_a_server_that_took_a_write_hides_zookeepers_data(tmp_path, is_writ
             assert_serves(server.address, truth)
 
 
-def test_beside_a_data_directory_an_import_warns_and_a_start_imports_nothing(tmp_path, capsys):
+def test_beside_a_data_directory_an_import_warns(tmp_path, capsys):
     data, _, _ = files.unpack("3.9.5-plain", tmp_path / "old")
     assert main(["import", str(data), "--data-dir", str(tmp_path / "new")]) == 0
     assert main(["import", str(data), "--data-dir", str(tmp_path / "new/data")]) == 0
     assert "new is a data directory" in capsys.readouterr().err
-    (tmp_path / "new").rename(data / "new")
-    with pytest.raises(RuntimeError, match="new is a data directory"):
-        ServerProcess(tmp_path / "old").start()

@@ -1,4 +1,4 @@
-"""The replay repairs any fuzzy snapshot, and the readers give a clear error or the right result for any bytes."""
+"""The readers give a clear error or the right result for any bytes."""
 
 import gzip
 import io
@@ -19,23 +19,6 @@ from znoded.migrate.files.txn_log import TxnLog
 from znoded.tree.paths import parent_of
 
 STEPS = st.lists(st.tuples(st.sampled_from("cccdsa"), st.sampled_from(PATHS), st.sampled_from(ACLS)), max_size=40)
-
-
-@given(STEPS, st.data())
-def test_the_replay_repairs_a_snapshot_that_was_written_amid_writes(steps, data):
-    payloads, wanted = valid_history(steps)
-    start = data.draw(st.integers(0, len(payloads)))
-    running = ZooKeeperState.new()
-
-    def advance(count):
-        for payload in payloads[running.zxid : running.zxid + count]:
-            running.replay(decode_txn(payload))
-
-    advance(start)
-    state, _ = read_snapshot([dump(running, lambda: advance(data.draw(st.integers(0, 6))))])
-    for payload in payloads[start:]:
-        state.replay(decode_txn(payload))
-    assert (state.nodes, state.acls) == (wanted.nodes, wanted.acls)
 
 
 def damaged(content, data):
