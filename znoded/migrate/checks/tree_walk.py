@@ -107,7 +107,7 @@ class TreeWalk:
                     self._take(payload)
         except JuteError:
             self.end("it does not answer in ZooKeeper's protocol; a port with TLS cannot be read")
-        if self._has_session and not self._is_closing:
+        if self._has_session and not self._is_closing and not self.has_ended:
             self._ask_more()
 
     def tick(self, elapsed_ms: int, silence_ms: int) -> None:
