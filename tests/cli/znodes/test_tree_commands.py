@@ -1,6 +1,5 @@
 """The tree commands on a default znoded."""
 
-import json
 import signal
 from itertools import islice
 
@@ -9,6 +8,7 @@ from click import ClickException
 from kazoo.protocol.states import KeeperState
 
 from tests.cli.running import Znoded, connected
+from tests.cli.scene import dump
 from tests.cli.znodes.tree_commands import ONLY_ANN, WatchCommands
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
@@ -16,7 +16,6 @@ from znoded import __version__
 from znoded.cli.cluster import cluster_view
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.subtree.dump_format import BadDump, parse_dump
 from znoded.cli.znodes import past_values
 from znoded.cli.znodes.watch import Watcher
 from znoded.testing.certificates import make_certificates
@@ -205,40 +204,9 @@ def test_mutual_tls(start_server, tmp_path):
 
 def test_more_children_than_one_page(server):
     znoded, count = Znoded(server.address, server.admin_port), 10_500
-    znodes = [{"path": f"/wide/{number}"} for number in range(count)]
+    znodes = {f"/wide/{number}": "" for number in range(count)}
     znoded.ok("load", "/wide", stdin=dump(znodes, root="/wide"))
     with connected(server.address) as client:
         then = client.exists("/wide").pzxid
     assert znoded.json("rm", "-r", "/wide") == {"deleted": count + 1}
     assert len(znoded.json("ls", "/wide", "--at", then)) == count
-
-
-def dump(znodes, root="/a", encoding="utf-8"):
-    return json.dumps({"format": "znoded-dump", "version": 1, "root": root, "znodes": znodes}).encode(encoding)
-
-
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_dump_is_read_in_any_order_and_encoding(encoding):
-    entries = parse_dump(dump([{"path": "/a/b", "value": "é"}, {"path": "/a"}], encoding=encoding)).entries
-    assert [(each.path, each.value) for each in entries] == [("", b""), ("/b", "é".encode())]
-
-
-@pytest.mark.parametrize(
-    ("content", "message"),
-    [
-        (b"", "line 1"),
-        (b"[]", "not a dump"),
-        (dump([{"path": "/a"}])[:-2], "not valid JSON"),
-        (dump([{"path": "/ab"}]), "not below"),
-        (dump([{"path": "/a/../b"}]), "absolute path"),
-        (dump([{"path": "/a"}, {"path": "/a"}]), "twice"),
-        (dump([{"path": "/a", "value": 1}]), "in quotes"),
-        (dump([{"path": "/a", "data": ""}]), 'unknown key "data"'),
-        (dump([{"path": "/a", "value_base64": "?"}]), "not base64"),
-        (dump([{"path": "/a", "acl": ["digest:ann:x:r"]}]), "no password hash"),
-        (dump([{"path": "/a", "ephemeral": True}, {"path": "/a/b"}]), "child of an ephemeral"),
-    ],
-)
-def test_a_bad_dump_is_refused_with_its_cause(content, message):
-    with pytest.raises(BadDump, match=message):
-        parse_dump(content)
