@@ -9,9 +9,10 @@ from tests.cli.scene import Scene
 
 
 @pytest.fixture
-def memory_network(quick_path):
-    with Network(quick_path).installed() as network:
-        yield network
+def memory_network(tmp_path_factory, monkeypatch):
+    network = Network(tmp_path_factory.mktemp("network"))
+    network.install(monkeypatch)
+    return network
 
 
 @pytest.fixture

@@ -8,11 +8,9 @@ import io
 import json
 import socket
 from concurrent.futures import Future
-from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from types import SimpleNamespace
-from unittest.mock import patch
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, ConnectionDropped, SessionExpiredError, ZookeeperError
@@ -348,8 +346,7 @@ class Network:
             if each.is_of_command:
                 each.connect()
 
-    @contextmanager
-    def installed(self):
+    def install(self, monkeypatch):
         queue = KazooClient._call
 
         def call(client, request, result):
@@ -372,16 +369,14 @@ class Network:
             "znoded.net.reactor.interface.time": self.clock,
             "znoded.status.cluster_survey.BURST_S": 3600,  # the reactors' clocks stand still
         }
-        without_threads = patch.multiple(
-            SequentialThreadingHandler,
-            start=lambda _self: None,
-            create_connection=lambda _self, address, **_: self.dial(address),
-            dispatch_callback=lambda _self, callback: callback.func(*callback.args),
-        )
-        with ExitStack() as patches, without_threads:
-            patches.enter_context(patch.object(socket, "create_connection", self.dial))
-            patches.enter_context(patch.object(ServerStatus, "client_port", property(client_port)))
-            patches.enter_context(patch.object(KazooClient, "_call", call))
-            for name, replacement in replacements.items():
-                patches.enter_context(patch(name, replacement))
-            yield self
+        for name, replacement in replacements.items():
+            monkeypatch.setattr(name, replacement)
+        for owner, name, replacement in [
+            (socket, "create_connection", self.dial),
+            (ServerStatus, "client_port", property(client_port)),
+            (KazooClient, "_call", call),
+            (SequentialThreadingHandler, "start", lambda _self: None),
+            (SequentialThreadingHandler, "create_connection", lambda _self, address, **_: self.dial(address)),
+            (SequentialThreadingHandler, "dispatch_callback", lambda _self, callback: callback.func(*callback.args)),
+        ]:
+            monkeypatch.setattr(owner, name, replacement)

@@ -105,7 +105,8 @@ class Scene:
         for path, each in znodes.items():
             value, text = each if isinstance(each, tuple) else (each, "")
             if (CHROOT + path).rstrip("/").encode() not in self.server.tree.nodes:
-                self.client.create(path, value.encode(), acl(text or "all"), makepath=True)
+                self.client.ensure_path(path.rpartition("/")[0])
+                self.client.create(path, value.encode(), acl(text or "all"))
                 continue
             self.client.set(path, value.encode())
             if text:
