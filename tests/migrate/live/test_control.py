@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.task import Clock
 
 from tests.admin.harness import SUPER, Admin
 from tests.jute.factory import i4
@@ -46,10 +47,16 @@ def overtake(cell):
     cell.replica.propose([set_board(0, Board(board.version + 1, not board.is_undoing))])
 
 
-def control_of(cell, follower=None, offload=maybeDeferred, **more):
+def control_of(cell, follower=None, clock=None, **more):
     parts = cell.member.state, cell.member.availability, cell.replica
     return Control(
-        *parts, notes=[], reactor=cell.clock, follower=follower, connect=cell.follower.connect, offload=offload, **more
+        *parts,
+        notes=[],
+        reactor=clock or cell.clock,
+        follower=follower,
+        connect=cell.follower.connect,
+        offload=maybeDeferred,
+        **more,
     )
 
 
@@ -235,3 +242,19 @@ def test_a_stop_leaves_no_timer(cell):
         each.start()
         each.stop()
     assert len(cell.clock.getDelayedCalls()) == before
+
+
+def test_a_discard_reports_success_only_if_the_tree_was_dropped(cell):
+    overtake(cell)
+    assert (bool(refusal(cell, cell.control.follow(discard=True))), cell.migration.has_whole_tree) == (True, True)
+    assert (cell.step(cell.control.follow(discard=True)), cell.migration.has_whole_tree) == (
+        {"waived_checks": {}},
+        False,
+    )
+    slow_clock, answers = Clock(), []
+    slow = control_of(cell.snap(), clock=slow_clock)
+    Deferred.fromCoroutine(slow.follow(discard=True)).addBoth(answers.append)
+    cell.commit_all()
+    cell.snap()
+    slow_clock.advance(1)  # it looks only when the new tree is there
+    assert answers == [{"waived_checks": {}}]

@@ -275,7 +275,11 @@ class Control:
         """End a retreat; with `discard`, take ZooKeeper's tree whatever the cluster has."""
         migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
         if discard:
-            return await self._checked_decision("discard", waive, Command.MIGRATION_DISCARD, Phase.FOLLOWING)
+            reloaded_at = migration.generation + 3  # at the earliest: after the discard, LINK and LINK_UP
+            answer = await self._checked_decision("discard", waive, Command.MIGRATION_DISCARD, Phase.FOLLOWING)
+            if self._migration.has_whole_tree and self._generation < reloaded_at:
+                raise StepRefused("the cluster changed meanwhile and has kept its tree; try again")
+            return answer
         if migration.phase is Phase.DIVERGED:
             raise StepRefused("the cluster has diverged; --discard drops the writes that only the cluster has")
         await self._show_config(migration, None)
