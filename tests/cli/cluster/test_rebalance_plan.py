@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from znoded.cli.cluster.rebalance_plan import SCORE_MOST, Load, Plan, excess
+from znoded.cli.cluster.rebalance_plan import SCORE_MOST, Load, Plan, excess, shares
 
 
 class Client:
@@ -55,6 +55,8 @@ SEEDS = range(200)
         ([2, 0, 0], {1: 1}),
         ([105, 100, 95], {}),
         ([106, 100, 94], {1: 6}),
+        ([9, 7, 0], {1: 3, 2: 1}),
+        ([4, 4, 4, 4, 1], {1: 1, 2: 1}),
         ([5], {}),
         ([], {}),
     ],
@@ -107,3 +109,56 @@ def test_the_other_members_are_balanced_without_one_that_no_client_knows():
     for seed in range(50):
         counts, _, plan = run(seed, 4, [(21, 1, ALL, "nothing"), (9, 2, ALL, "nothing")])
         assert (counts, plan.unreached) == ([10, 10, 10, 0], {4})
+
+
+def test_a_step_takes_from_the_member_with_most_left():
+    assert (shares({1: 2, 2: 7, 3: 5}, 6), shares({1: 2, 2: 1}, 6)) == ({2: 4, 3: 2}, {1: 2, 2: 1})
+
+
+def loads(*counts, prefix=""):
+    sessions = (
+        {f"{prefix}{number}-{each}": "nothing" for each in range(count)} for number, count in enumerate(counts, 1)
+    )
+    return {number: Load(len(each), each) for number, each in enumerate(sessions, 1)}
+
+
+def test_steps_double_only_when_the_spread_is_the_best_so_far():
+    plan = Plan(0.1, 12, spares_ephemerals=False)
+    counts = (90, 0), (88, 2), (88, 2), (89, 1), (88, 2), (60, 30, 0), (80, 10), (70, 20), (50, 40), (47, 43)
+    assert [len(plan.next_step(loads(*each))) for each in counts] == [2, 4, 4, 4, 4, 4, 8, 12, 5, 0]
+    assert len(Plan(0.1, 1, spares_ephemerals=False).next_step(loads(9, 0))) == 1
+
+
+@pytest.mark.parametrize(
+    ("spares", "back", "expected"),
+    [(False, 2, "abababeeelll"), (False, 1, "ababeell"), (True, None, "ababab")],
+)
+def test_sessions_take_turns_in_the_order_of_what_they_hold(spares, back, expected):
+    plan, closed = Plan(0.1, 1, spares), ""
+    holds = {"l": "locks", "e": "ephemerals", "a": "nothing", "b": "nothing"}
+    while step := plan.next_step({1: Load(90 - len(closed), holds), 2: Load(0, {})}):
+        closed += "".join(step)
+        plan.moved(step, dict.fromkeys(step, back))
+    assert (closed, plan.closed_count, plan.bounced_count) == (expected, len(closed), len(closed) * (back == 1))
+    assert plan.unreached == {2} - {back}
+
+
+@pytest.mark.parametrize(("counts", "step_size", "steps"), [((90, 0), 1, 10), ((90, 0, 30), 2, 10), ((90, 0), 16, 3)])
+def test_it_gives_up_after_ten_vain_closes_for_each_other_member_and_three_steps(counts, step_size, steps):
+    plan, made = Plan(0.1, step_size, spares_ephemerals=False), 0
+    for more in 3, 2, 1:
+        plan.moved(plan.next_step(loads(counts[0] + more, *counts[1:])), {})
+    while step := plan.next_step(loads(*counts, prefix=f"{made}-")):
+        plan.moved(step, {})
+        made += 1
+    assert (made, plan.closed_count, plan.unreached) == (steps, 0, set())
+
+
+def test_without_an_unreached_member_only_the_sessions_that_came_back_stay_excluded():
+    plan = Plan(0.1, 5, spares_ephemerals=False)
+    for _ in range(SCORE_MOST):
+        plan.moved({"moves": 1, "returns": 1}, {"moves": None, "returns": 1})
+    step = plan.next_step(
+        {1: Load(20, dict.fromkeys(("returns", "moves"), "nothing")), 2: Load(10, {}), 3: Load(0, {})}
+    )
+    assert (step, plan.unreached) == ({"moves": 1}, {3})

@@ -60,3 +60,8 @@ def backup_of(server, cluster_id=""):
     """Within the block, every backup has the tree of an in-memory server."""
     header = SimpleNamespace(created="yesterday", cluster_id=cluster_id)
     return patch("znoded.cli.backup.znodes.read_backup", return_value=("newest.backup", header, server.tree))
+
+
+def forget(server):
+    """Empty the history of an in-memory server."""
+    server.tree.history.log.drop_all(server.tree.zxid)

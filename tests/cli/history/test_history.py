@@ -1,9 +1,14 @@
 """`znoded history`, and reading the past with `--at`."""
 
+import re
+
 import pytest
 
+from tests.cli.history.reverting import forget
 from tests.cli.running import Znoded, connected
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN, Chrooted
+from znoded.cli.history import history
+from znoded.cli.subtree import tree_reader
 
 
 @pytest.fixture
@@ -68,3 +73,120 @@ class TestInAChroot(Chrooted):
         assert "the history reaches back to 20" in znoded.fails("ls", "/p", "--at", "2 days ago")
         assert "in the future" in znoded.fails("ls", "/p", "--at", "2999-01-01")
         assert znoded("ls", "/p", "--at", "soon").status == 2
+
+
+def rows(scene, *arguments, **options):
+    return [line.split("\t") for line in scene.znoded.ok("history", *arguments, **options).splitlines()]
+
+
+def with_changes(**fields):
+    return lambda page: page | {"changes": [each | fields for each in page["changes"]]}
+
+
+def test_each_change_is_shown_once_across_pages(scene, monkeypatch):
+    monkeypatch.setattr(history, "PAGE_CHANGES", 2)
+    first, *_ = (scene.put({"/a": value}) for value in ("one", "two"))
+    scene.clock.sleep(5)
+    scene.delete("/a")
+    expected = [
+        [str(first + 2), "2026-03-01T13:00:05Z", "deleted", "-", "-"],
+        [str(first + 1), "2026-03-01T13:00:00Z", "data_changed", "1", "two"],
+        [str(first), "2026-03-01T13:00:00Z", "created", "0", "one"],
+    ]
+    assert (rows(scene, "/a"), len(scene.server.sent("/znode/history"))) == (expected, 2)
+    assert rows(scene, "/a", "-n1") == expected[:1]
+    *below, top = rows(scene, "/", "-r")
+    assert (below, top[3]) == ([[*row[:3], "/a", *row[3:], "-"] for row in expected], "/")
+    ends = [each[end] for each in scene.run("history", "/a").out for end in ("current", "previous")]
+    versions = [each and (each["value"], each["stat"]["version"]) for each in ends]
+    assert versions == [None, ("two", 1), ("two", 1), ("one", 0), ("one", 0), None]
+    (heading,), _, removed = rows(scene, "/", "-r", "-n1", "--diff")
+    assert (heading.split()[1:], removed) == ([*expected[0][:3], "/a"], ["-two"])
+
+
+def test_only_a_terminal_gets_a_subtrees_changes_cut(scene, monkeypatch):
+    monkeypatch.setattr(history, "TERMINAL_CHANGES", 2)
+    for path in "/a", "/a", "/a", "/b", "/b":
+        scene.put({path: "value"})
+    for words, is_terminal, *expected in [
+        ("/a -r", True, 2, True),
+        ("/b -r", True, 2, False),
+        ("/a -r -n1", True, 1, False),
+        ("/a -r --json", True, 3, False),
+        ("/a", True, 3, False),
+        ("/a -r", False, 3, False),
+    ]:
+        done = scene.znoded("history", *words.split(), "--data-dir", scene.server.data_dir, terminal=is_terminal)
+        assert [done.out.count("digest:super"), bool(done.err)] == expected, words
+
+
+def test_an_author_is_shown_as_far_as_it_is_known(scene):
+    scene.put({"/a": ""})
+    known = {"session": "0x7", "logins": ["sasl:a", "sasl:b"], "address": "192.0.2.7"}
+    for author, shown in [
+        ({"cause": "api", **known}, "sasl:a,sasl:b 192.0.2.7 0x7"),
+        ({"cause": "expiry", **known}, "expiry.* 0x7 sasl:a,sasl:b 192.0.2.7"),
+        ({"cause": "ttl"}, ".*TTL"),
+        ({"cause": "container"}, ".*container"),
+        (None, "unknown"),
+    ]:
+        scene.server.rewrite("/znode/history", with_changes(author=author), times=1)
+        assert re.fullmatch(shown, rows(scene, "/a")[0][5])
+
+
+def test_what_is_not_listed_is_counted_over_all_pages(scene, monkeypatch):
+    monkeypatch.setattr(history, "PAGE_CHANGES", 2)
+    oldest = scene.put({"/quiet": ""})
+    forget(scene.server)
+    assert scene.run("history", "/quiet") == (0, [], [f"/quiet {oldest}"])
+    for value in ("", "bob"), "1", "2":
+        scene.put({"/hidden": value})
+    scene.server.rewrite("/znode/history", lambda page: page | {"omitted": 4})
+    assert scene.run("history", "/hidden") == (1, [], ["/hidden 8", "/hidden 3"])
+    assert scene.run("history", "/", "-r") == (1, [], ["/"])
+
+
+def test_the_revision_to_revert_to_is_that_of_the_latest_mass_deletion(scene):
+    scene.fill("/q", 6)
+    scene.delete("/q")
+    assert scene.run("history", "/q", "-r", "--no-fold").err == scene.run("history", "/q", "-r").err == []
+    _, newest = (scene.put({"/a": ""}) for _ in range(2))
+    scene.server.rewrite("/znode/changes", with_changes(count=2))
+    assert scene.run("history", "/a", "-r").err == [str(newest - 1)]
+
+
+def test_a_hint_knows_the_deleted_siblings(scene):
+    scene.put(dict.fromkeys(("/app/orders", "/app/invoices", "/app/deep/offers"), ""))
+    scene.delete("/app/invoices", "/app/deep/offers")
+    for name, hint in ("order", " /app/orders"), ("invoice", " /app/invoices"), ("offer", ""):
+        assert scene.run("history", f"/app/{name}").err[1:] == [f"/app/{name}{hint}"]
+
+
+def test_a_missing_route_names_the_release_and_any_other_refusal_is_passed_on(scene):
+    for route, words, release in [
+        ("/znode/changes", "history -r /", "0.5"),
+        ("/znode/changes", f"revert / -n --deleted-only --to {scene.revision}", "0.5"),
+        ("/znode/revision", "get / --at now", "0.5"),
+        ("/znode", "get / --at now", "0.2"),
+    ]:
+        for status, named in (404, f"znoded {release}"), (500, "500"):
+            scene.server.refuse(route, status, times=1)
+            assert re.search(f"{scene.server.admin_url}.*{named}", scene.znoded.fails(*words.split()))
+    scene.server.refuse("/znode/subtree", 500)
+    assert "500" in scene.znoded.fails("tree", "--at", "now")
+
+
+def test_the_past_is_read_in_pages(scene, monkeypatch):
+    monkeypatch.setattr(tree_reader, "PAGE_CHILDREN", 2)
+    scene.fill("/a/q", 5)
+    then, server = scene.put({"/a/hidden": ("", "bob"), "/a/z": "1"}), scene.server
+    live = scene.run("tree", "/a", "-v")
+    scene.delete("/a")
+    server.refuse("/znode", 503, times=1)
+    assert scene.run("tree", "/a", "-v", "--at", then) == live
+    assert [len(server.sent(f"/znode{each}")) for each in ("", "/subtree", "/children")] == [2, 1, 0]
+    scene.run("tree", "/a", "-d1", "--at", then)
+    server.refuse("/znode/subtree", 404, times=1)
+    assert (scene.run("tree", "/a", "-v", "--at", then), len(server.sent("/znode/subtree"))) == (live, 2)
+    server.rewrite("/znode/subtree", lambda page: page | {"znodes": page["znodes"][:3]})
+    assert scene.run("tree", "/a", "-v", "--at", then) == live

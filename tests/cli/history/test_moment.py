@@ -1,11 +1,14 @@
 """Revisions, times and ages as people type them."""
 
+import re
 import time
 from datetime import UTC, datetime
 
 import pytest
 
-from znoded.cli.subtree.moment import Moment, parse_moment
+from tests.cli.in_memory import START_MS
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.subtree.moment import Moment, parse_moment, point_of
 
 NOW = datetime(2026, 3, 1, 13, 10, tzinfo=UTC)
 
@@ -85,3 +88,52 @@ def test_the_hour_that_repeats_when_summer_time_ends(monkeypatch, now, text, mea
 )
 def test_what_is_unclear_is_refused(text):
     assert parse_moment(text, NOW) is None
+
+
+def test_the_ends_of_a_day_a_year_and_the_range():
+    for text, meant in {
+        "14:11:00": "2026-03-01T13:11",
+        "14:11:01": "2026-02-28T13:11:01",
+        "today 23:00": "2026-03-01T22:00",
+        "yesterday 1am": "2026-02-28T00:00",
+        "12pm": "2026-03-01T11:00",
+        "today 01:00+12:00": "2026-03-01T13:00",
+        "Sep 30 12:00": "2026-09-30T11:00",
+        "Oct 01 12:00:00.5": "2025-10-01T11:00:00.5",
+        "Sun 01 Mar 2026 02:05:30 PM": "2026-03-01T13:05:30",
+        "Sun, 01 Mar 2026 08:05:30 -0500": "2026-03-01T13:05:30",
+        "2026-03-01 2:05 pm": "2026-03-01T13:05",
+        "1960-01-01": "1970-01-01T00:00",
+    }.items():
+        assert parse_moment(text, NOW) == ("time_ms", datetime.fromisoformat(f"{meant}Z").timestamp() * 1000), text
+    assert [parse_moment(text, NOW) for text in ("0am", "13:05pm", "today 5")] == [None] * 3
+    assert parse_moment("999999999999d", NOW) == ("age_ms", 2**63 - 1)
+
+
+def test_a_time_or_an_age_is_shown_with_the_revision_that_it_means(scene):
+    scene.clock.now_ms = START_MS + 20_000
+    then = scene.put({"/a": "old"})
+    scene.clock.now_ms = START_MS + 3_750_000
+    scene.put({"/a": "new"})
+    scene.clock.now_ms = START_MS + 3_755_000
+    both_zones = r"2026-03-01T13:00:30Z = 2026-03-01T14:00:30\+01:00.* 1h2m5s "
+    for moment, shown in ("2026-03-01 14:00:30", both_zones), ("3725s", both_zones), ("70s", ":01:25Z.* 1m10s "):
+        done = scene.znoded("get", "/a", "--at", moment)
+        assert (done.out, bool(re.search(f" {then} .*{shown}", done.err))) == ("old", True)
+    assert scene.run("get", "/missing", "--at", "70s").err == [f"/missing {then}"]
+    assert scene.znoded("get", "/a", "--at", then) == (0, b"old", "")
+    admin = Connection(scene.hosts).admin
+    point = point_of(admin, Moment("revision", then))
+    assert (point[:2], bool(re.search("14:02:30Z.* 5s ", point.when))) == ((then, START_MS + 3_750_000), True)
+    assert point_of(admin, Moment("time_ms", START_MS + 30_000))[:2] == (then, START_MS + 30_000)
+    assert [point_of(admin, Moment("revision", each)).revision for each in (-5, 2**70)] == [-5, 2**70]
+    scene.server.refuse("/znode/revision", 404)
+    assert point_of(admin, Moment("revision", then)) == (then, None, "")
+
+
+def test_a_time_outside_the_history_is_shown_with_the_nearest_that_works(scene):
+    assert re.search("2027-01-01T00.*2026-03-01T13:00:00Z", scene.znoded.fails("ls", "--at", "2027-01-01T00:00Z"))
+    for oldest_ms in START_MS + 1, START_MS + 1000:
+        oldest = {"oldest_time_ms": oldest_ms, "oldest_revision": 77}
+        scene.server.rewrite("/znode/revision", lambda answer, oldest=oldest: answer | oldest)
+        assert re.search("02-27T13:00:00Z.*03-01T13:00:01Z.* 77", scene.znoded.fails("ls", "--at", "2d"))

@@ -13,7 +13,7 @@ def difference(then, now, skip_denied=False):
     return Difference(state(then), state(now), skip_denied=skip_denied)
 
 
-def plan(then, now, root="/a", above="all"):
+def plan(then, now, root="/", above="all"):
     (found := difference(then, now)).keep_counters({}, 100)
     return Plan(found, AS_ANN, root, None, node("", above)._replace(path="/"))
 
@@ -132,7 +132,8 @@ def test_an_acl_is_set_when_it_allows_the_other_writes_and_exposes_no_value():
 
 def test_a_new_parent_admits_the_caller_until_its_children_are_there():
     then = {"/a": node("", "bob", kind=CONTAINER), "/a/b": node("", "all:c"), "/a/b/c": node("", "eve")}
-    made = plan(then, {})
+    made = plan(then, {}, root="/a")
+    assert (writes(plan(then, {})), plan(then, {}).temporary) == (writes(made), ["/a"])
     assert writes(made) == ["create /a= bob ann", "create /a/b= all:c", "create /a/b/c= eve", "acl /a bob"]
     assert (made.temporary, list(made)[-1].may_be_swept) == (["/a"], True)
     with pytest.raises(Refusal, match=r"^/a: .*create"):
@@ -158,8 +159,9 @@ def test_only_an_untouched_znode_with_the_temporary_acl_is_unfinished():
     for final in "all:c", "all:d":
         assert is_unfinished(node("1", f"{final} ann"), node("1", final), AS_ANN)
     touched = node("1", "bob ann", version=2), node("1", "bob ann", aversion=2), node("2", "bob ann")
-    for now in *touched, node("1", "bob eve"), HIDDEN:
+    for now in *touched, node("1", "bob eve ann"), HIDDEN:
         assert not is_unfinished(now, node("1", "bob"), AS_ANN)
+    assert not is_unfinished(node("1", "ann"), node("1", "bob"), AS_ANN)
     assert not is_unfinished(node("1", "all:cd ann"), node("1", "all:cd"), AS_ANN)
 
 

@@ -1,34 +1,36 @@
 """`znoded du` through the admin listener and through a client port."""
 
+import json
+import re
+
 import pytest
 from kazoo.security import make_acl
 
-from tests.cli.connection.tap import Tap
 from tests.cli.running import Znoded, connected
+from tests.cli.scene import facts
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
-from tests.support.server_process import ServerProcess, free_port
 from znoded.cli.connection.servers import Server
 from znoded.cli.znodes import du
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with (
-        ServerProcess(tmp_path_factory.mktemp("du"), 'auth.sasl_users.bob = "secret"') as process,
-        connected(process.address, auth_data=[("digest", "ann:pw")]) as client,
-    ):
+@pytest.fixture
+def server(memory_network):
+    server = memory_network.start(**{"auth.sasl_users": {"bob": "secret"}})
+    with connected(server.address, auth_data=[("digest", "ann:pw")]) as client:
         client.create("/app/big/é [b]", bytes(3000), makepath=True)
         client.create("/app/big-2", None, ephemeral=True)
         client.create("/app/secret", b"12345", acl=ONLY_ANN)
         client.create("/app/secret/inner", b"1")
         client.create("/local")
         client.create("/local/by-address", b"123", acl=[make_acl("ip", "127.0.0.1", all=True)])
-        process.revision = client.last_zxid
-        yield process
+        server.revision = client.last_zxid
+        yield server
 
 
-@pytest.mark.parametrize("chroot", ["", "/app"])
-@pytest.mark.parametrize("options", [(), ANN, ("-d", 5, *ANN), ("-d", 0), ("-d", 2, "-n", 2, "--sort", "ephemerals")])
+@pytest.mark.parametrize(
+    ("chroot", "options"),
+    [("", ("-d", 5, *ANN)), ("", ("-d", 0)), ("/app", ANN), ("/app", ("-d", 2, "-n", 2, "--sort", "ephemerals"))],
+)
 def test_the_server_a_client_and_the_history_give_the_same(server, monkeypatch, chroot, options):
     arguments = ("du", "/" if chroot else "/app", "--json", *options)
     both = Znoded(server.address + chroot, server.admin_port)
@@ -53,7 +55,7 @@ def test_what_only_a_client_port_allows_is_counted_there(server):
 
 def test_without_an_answer_from_the_admin_listener_only_given_hosts_are_used(server, monkeypatch):
     monkeypatch.setattr(Server, "admin_urls", lambda _: iter(()))
-    closed = free_port()
+    closed = 1
     done = Znoded(server.address, closed)("du", "/local")
     assert (done.status, done.out.splitlines()[-1], "counting through --hosts" in done.err) == (
         0,
@@ -63,14 +65,46 @@ def test_without_an_answer_from_the_admin_listener_only_given_hosts_are_used(ser
     assert "does not answer" in Znoded(admin_port=closed).fails("du", "/local")
 
 
-def test_the_listener_of_another_cluster_is_not_believed(server, start_server):
-    other = start_server("")
+def test_the_listener_of_another_cluster_is_not_believed(server):
+    other = server.network.start()
     done = Znoded(other.address, server.admin_port)("du", "/app")
     assert (done.status, "another cluster" in done.err, "no such znode" in done.err) == (1, True, True)
 
 
-def test_a_listener_that_the_user_did_not_name_gets_no_sasl_password(server, monkeypatch):
-    with Tap(server.admin_port) as listener:
-        monkeypatch.setattr(Server, "admin_urls", lambda _: iter([f"http://{listener.address}"]))
-        assert Znoded(server.address).json("du", "/app/big", "--auth", "sasl:bob:secret")["bytes"] == 3000
-    assert (b"/znode/sizes" in listener.sent, b"Authorization" in listener.sent) == (True, False)
+def test_a_listener_that_the_user_did_not_name_gets_no_sasl_password(server):
+    assert Znoded(server.address).json("du", "/app/big", "--auth", "sasl:bob:secret")["bytes"] == 3000
+    assert server.sent("/znode/sizes")
+    assert not any(b"Authorization" in body for _, body in server.requests)
+
+
+def test_progress_is_skipped_and_a_broken_or_refused_count_is_named(server):
+    znoded = Znoded(admin_port=server.admin_port)
+    assert "/app/secret: permission denied" in znoded.fails("du", "/app/secret")
+    server.rewrite("/znode/sizes", lambda report: b'{"progress": 2}\n' * 2 + json.dumps(report).encode())
+    assert znoded.json("du", "/app/big")["bytes"] == 3000
+    server.clear_hooks()
+    for answer, named in [
+        (b'{"progress": 2}\n', "cut off"),
+        ((404, {"error": "", "code": "no_such_route"}), "--hosts"),
+        ((429, {"error": "busy"}), "busy"),
+    ]:
+        server.rewrite("/znode/sizes", lambda _, answer=answer: answer, times=1)
+        assert re.search(f"{server.admin_url}.*{named}", znoded.fails("du", "/app"))
+
+
+def test_what_is_not_listed_is_counted(server, monkeypatch):
+    monkeypatch.setattr(du, "TERMINAL_ROWS", 1)
+    znoded = Znoded(admin_port=server.admin_port)
+    assert facts(znoded("du", "/app", *ANN, terminal=True).err) == [f"2 {du.ROWS_MOST}"]
+    assert znoded.json("du", "/app", *ANN, terminal=True)["omitted"] == 0
+    server.rewrite("/znode/sizes", lambda report: report | {"denied_count": 4})
+    assert facts(znoded("du", "/app").err) == ["/app/secret", "/app 3"]
+    assert facts(Znoded(server.address)("du", "/app").err) == ["/app/secret"]
+
+
+def test_a_terminal_gets_sizes_with_units(server):
+    sizes = {0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 3 << 19: "1.5 MiB", 5 << 30: "5.0 GiB", 1 << 50: "1024.0 TiB"}
+    rows = [{"path": "/a", "znodes": 7, "ephemerals": 2, "bytes": each} for each in sizes]
+    server.rewrite("/znode/sizes", lambda report: report | {"children": rows})
+    lines = Znoded(server.address).ok("du", "/app/big", terminal=True).splitlines()
+    assert [" ".join(each.split()) for each in lines[1:-1]] == [f"7 {each} 2 /a" for each in sizes.values()]

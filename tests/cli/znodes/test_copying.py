@@ -1,0 +1,91 @@
+"""`znoded cp` and `mv`: what they report and refuse, and sequence counters."""
+
+from unittest.mock import ANY
+
+import pytest
+
+from tests.cli.scene import ANN, BOB, facts
+from znoded.cli.znodes import copying
+from znoded.jute.ops import Op
+
+SOURCE = {"/a": "1", "/a/b": "2", "/a/b/c": "3", "/a/d": "4", "/a/e": "5"}
+COPY = {"/to" + path[2:]: value for path, value in SOURCE.items()}
+
+
+def test_cp_counts_each_znode_once(scene):
+    scene.put(SOURCE | {"/to": "old", "/to/b": ("old", "ann"), "/to/d": ("4", "ann"), "/to/other": ("", "bob")})
+    scene.client.create("/a/lock", ephemeral=True)
+    was, command = scene.state(), ("cp", "-r", "/a", "/to", "--overwrite", *ANN)
+    report, warned = {"created": 2, "overwritten": 3, "atomic": False, "skipped_ephemeral": 1}, ["2 /to/b", "1"]
+    assert (scene.run(*command, "-n"), scene.state()) == ((0, report | {"undo": None, "dry_run": True}, warned), was)
+    assert (scene.run(*command), scene.state()) == ((0, report | {"undo": ANY, "dry_run": False}, warned), was | COPY)
+    assert (scene.undo(*ANN).status, scene.state()) == (0, was)
+    scene.run("cp", "/a/e", "/new")
+    assert (scene.printed, scene.state()["/new"]) == ([], "5")
+
+
+def test_mv_counts_each_znode_once(scene):
+    scene.put(was := SOURCE | {"/to": "old", "/to/d": "4"})
+    command, report = ("mv", "/a", "/to", "--overwrite"), {"created": 3, "overwritten": 1, "deleted": 5, "atomic": True}
+    assert (scene.run(*command, "-n"), scene.state()) == ((0, report | {"undo": None, "dry_run": True}, []), was)
+    assert (scene.run(*command), scene.state()) == ((0, report | {"undo": ANY, "dry_run": False}, []), COPY)
+    assert scene.printed[0][5].startswith("1."), "the checksums of open values need no private file"
+
+
+def test_a_single_znode_may_be_copied_within_its_subtree(scene):
+    scene.put(was := SOURCE | {"/a/hidden": ("", "bob")})
+    done = scene.znoded("cp", "/a", "/a/new")
+    assert (done.out, facts(done.err), scene.counter("/a/new")) == ("", ["/a"], 0)
+    scene.znoded.ok("cp", "/a/d", "/a", "--overwrite")
+    assert scene.state() == was | {"/a/new": "1", "/a": "4"}
+
+
+@pytest.mark.parametrize("command", [("cp", "-r"), ("mv",)])
+def test_a_refusal_names_its_znodes(scene, command):
+    scene.server.is_zookeeper = True
+    scene.put(SOURCE | {"/hidden/b": ("", "bob"), "/hidden/d": ("", "bob"), "/closed": ("", "all:r")})
+    scene.client.create("/lock/b", ephemeral=True, makepath=True)
+    for source, target, expected in [
+        ("/a/b", "/a", ["/a/b /a"]),
+        ("/a", "/a/b", ["/a /a/b"]),
+        ("/closde", "/to", ["/closde /closed"]),
+        ("/hidden", "/to", ["/hidden/b", "/hidden/d", "2"]),
+        ("/a", "/hidden", ["/hidden/b"]),
+        ("/a", "/hidden/d", ["/hidden/d"]),
+        ("/lock/b", "/to", ["/lock/b"]),
+        ("/a", "/lock", ["/lock/b"]),
+        ("/a", "/lock/b/x/y", ["/lock/b"]),
+        ("/a", "/closed/x", ["/closed"]),
+    ]:
+        assert scene.run(*command, source, target, "--overwrite", "-n") == (1, None, expected)
+    assert scene.refusal(command[0], "/a", "/a", "--overwrite") == ["/a /a"]
+
+
+def test_counters_are_kept_up_to_a_limit_or_given_up_when_asked(scene, monkeypatch):
+    scene.server.is_zookeeper = True
+    scene.advance("/a/near", 3)
+    scene.advance("/a", 4)
+    assert scene.run("cp", "-r", "/a", "/b", "--max-sequence-steps", 3).err == ["/b 4"]
+    scene.run("cp", "/a/near", "/leaf")
+    assert [scene.counter(path) for path in ("/b", "/b/near", "/leaf")] == [1, 3, 3]
+    monkeypatch.setattr(copying, "SEQUENCE_STEPS_MOST", 3)
+    assert scene.refusal("mv", "/a", "/c") == ["/a 7"]
+    scene.run("mv", "/a", "/c", "--allow-sequence-reuse")
+    scene.run("mv", "/b", "/d")
+    assert [scene.counter(path) for path in ("/c", "/c/near", "/d/near")] == [1, 0, 3]
+    scene.undo()
+    assert scene.counter("/b/near") == 3
+
+
+def test_mv_sets_no_acl_and_brings_back_no_vanished_container(scene):
+    scene.container("/a")
+    scene.put({"/b": ("", "all bob")})
+    assert scene.refusal("mv", "/a", "/b", "--overwrite") == ["/b"]
+    scene.server.before(Op.MULTI, lambda: scene.delete("/a"))
+    assert (scene.run("mv", "/a", "/c").status, list(scene.state())) == (1, ["/b"])
+
+
+def test_the_first_new_parent_is_named_with_its_users_but_no_hash(scene):
+    scene.put({"/a": "1", "/p": ("", "ann bob:c")})
+    message = scene.znoded("cp", "/a", "/p/x/y/a", *BOB).err
+    assert (facts(message), "digest:bob," in message, scene.state()["/p/x/y"]) == (["/p/x"], True, ("", "bob"))

@@ -1,0 +1,90 @@
+"""`znoded find`: its tests, and a search or a deletion that meets refusals, lost connections and other clients."""
+
+import pytest
+from kazoo.exceptions import ConnectionDropped, NoAuthError, QuotaExceededError, UnimplementedError
+
+from tests.cli.in_memory import ALWAYS
+from znoded.cli.connection.repeats import MAX_REPEATS
+from znoded.cli.znodes import find, scan
+from znoded.jute.ops import Op
+
+
+def test_each_test_alone_lets_it_delete_in_the_root(scene):
+    scene.server.is_zookeeper = True
+    scene.put({"/old": "1"})
+    scene.clock.sleep(90)
+    scene.put(
+        {"/zookeeper": "1", "/zookeeper-2": "1", "/a-zookeeper": "1", "/text": "x" * 600 + "needle", "/empty": ""}
+    )
+    scene.client.create("/null", None)
+    scene.client.create("/lock", b"needle", ephemeral=True)
+    for test, deleted in [
+        (["--older-than", "1m"], ["/old"]),
+        (["--name", "zoo*r"], ["/zookeeper"]),
+        (["--value", "ne+dle"], ["/text"]),
+        (["--empty"], ["/empty", "/null"]),
+        (["--ephemeral"], ["/lock"]),
+        (["--value", ""], ["/a-zookeeper", "/zookeeper-2"]),
+        (["--empty"], []),
+    ]:
+        assert scene.run("find", "--delete", *test).out["deleted"] == deleted
+    assert scene.client.get_children("/") == []
+
+
+def test_the_report_tells_deleted_refused_denied_and_kept_znodes_apart(scene, monkeypatch):
+    monkeypatch.setattr(find, "WINDOW", 2)
+    scene.put({"/a/closed": ("", "all:r"), "/a/closed/x": "", "/a/h1": ("", "bob"), "/a/h2": ("", "bob")})
+    scene.fill("/a/q", 4)
+    was, deleted, denied = scene.state(), [f"/a/q/00{each}" for each in range(4)], ["/a/h1", "/a/h2"]
+    report = {"paths": sorted(was.keys() - denied), "read": 8, "denied": denied}
+    assert scene.run("find", "/a") == (1, report, [*denied, "2"])
+    report |= {"deleted": deleted, "refused": ["/a/closed/x"]}
+    assert scene.run("find", "/a", "--delete") == (1, report, ["", *denied, "/a/closed/x", "3", "2"])
+    assert (len(scene.server.sent(Op.DELETE)), scene.undo().status, scene.state()) == (5, 0, was)
+
+
+def test_what_changes_after_the_last_check_is_neither_deleted_nor_undone(scene):
+    scene.fill("/q", 4)
+    scene.server.before(Op.DELETE, lambda: (scene.put({"/q/000": "theirs", "/q/001/x": ""}), scene.delete("/q/002")))
+    status, report, warnings = scene.run("find", "/q", "--empty", "--delete")
+    assert (status, report["deleted"], report["refused"], warnings[-1]) == (0, ["/q/003"], [], "3")
+    scene.undo()
+    assert sorted(scene.client.get_children("/q")) == ["000", "001", "003"]
+
+
+def test_there_is_an_undo_unless_only_ephemerals_are_deleted(scene):
+    scene.client.create("/lock", ephemeral=True)
+    assert (scene.run("find", "--ephemeral", "--delete").err, scene.printed, scene.state()) == ([], [], {})
+
+
+def test_a_deletion_is_repeated_a_few_times_and_a_stop_prints_what_is_gone(scene):
+    scene.server.is_zookeeper = True
+    scene.fill("/q", 3)
+    scene.server.before(Op.DELETE, ConnectionDropped, containing="001", times=MAX_REPEATS - 2)
+    scene.server.after(Op.DELETE, ConnectionDropped, containing="001")
+    assert sorted(scene.znoded.ok("find", "/q", "--delete").split()) == ["/q/000", "/q/001", "/q/002"]
+    assert len(scene.server.sent(Op.SYNC)) == MAX_REPEATS, "each attempt may be at a follower that is behind"
+    scene.fill("/q", 2)
+    scene.server.before(Op.DELETE, ConnectionDropped, containing="001", times=MAX_REPEATS)
+    assert scene.znoded("find", "/q", "--delete")[:2] == (1, b"/q/000\n")
+
+
+@pytest.mark.parametrize("error", [None, QuotaExceededError, NoAuthError, UnimplementedError])
+def test_a_search_passes_vanished_znodes_also_without_multi_reads(scene, error):
+    scene.put({"/a/gone": "x", "/a/hidden": ("x", "bob"), "/a/in/deep": "x"})
+    scene.server.before(Op.MULTI_READ, error, times=ALWAYS if error else 0)
+    for op in Op.MULTI_READ, Op.GET_DATA:
+        scene.server.before(op, lambda: scene.delete("/a/gone"), containing="gone")
+    assert scene.run("find", "/a", "--value", "x").out == {"paths": ["/a/in/deep"], "read": 3, "denied": ["/a/hidden"]}
+    assert (len(scene.server.sent(Op.MULTI_READ)) == 1) == (error is UnimplementedError)
+
+
+def test_large_values_and_long_paths_are_read_in_small_requests(scene, monkeypatch):
+    scene.fill("/q", 20, bytes(300))
+    monkeypatch.setattr(scan, "REPLY_BYTES", 500)
+    assert scene.run("find", "/q", "--empty").out["read"] == 21
+    assert max(body.count(b"/q/") for body in scene.server.sent(Op.MULTI_READ)) <= 4
+    scene.server.requests.clear()
+    monkeypatch.setattr(scan, "PATHS_BYTES", 100)
+    assert scene.run("find", "/q", "--empty", "--name", "007").out["read"] == 21
+    assert (max(map(len, scene.server.sent(Op.MULTI_READ))) <= 100, len(scene.server.sent(Op.GET_DATA))) == (True, 1)

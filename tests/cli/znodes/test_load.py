@@ -1,0 +1,98 @@
+"""`znoded load`: its options beside existing znodes and ACLs, and what it leaves when it stops."""
+
+import pytest
+from kazoo.exceptions import ConnectionDropped, NoAuthError, QuotaExceededError
+
+from tests.cli.running import Znoded
+from tests.cli.scene import ANN, dump, entries, facts, short
+from znoded.jute.ops import Op
+
+GUARDED = {"/a": ("1", "bob"), "/a/b": ("2", "all:r"), "/a/b/c": ("3", "eve")}
+
+
+def counts(*numbers):
+    return dict(zip(("created", "overwritten", "skipped_existing", "skipped_ephemeral"), numbers, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("options", "numbers", "changed"),
+    [
+        (["--skip-existing"], (3, 0, 2, 1), {}),
+        (["--overwrite"], (3, 2, 0, 1), {"/a": ("1", "ann"), "/a/b": ("2", "all:r")}),
+        (["--overwrite", "--no-acl"], (3, 2, 0, 1), {"/a": ("1", "ann"), "/a/b": "2", "/a/c": "3"}),
+    ],
+)
+def test_existing_znodes_are_skipped_or_overwritten_only_when_asked(scene, options, numbers, changed):
+    scene.put(old := {"/a": ("old", "ann"), "/a/b": "old", "/a/other": "old"})
+    new = {"/a/c": ("3", "bob"), "/a/d": "4", "/a/x/y": "5"}
+    file = dump({"/a": "1", "/a/b": ("2", "all:r"), "/a/e": {"ephemeral": True}, **new}, root="/a")
+    assert scene.refusal("load", "/a", *ANN, stdin=file) == ["/a"]
+    assert facts(scene.znoded.ok("load", "/a", "-n", *options, *ANN, stdin=file)) == [" ".join(map(str, numbers))]
+    assert scene.state() == old
+    opened = "/a/c 2 /a" if "--no-acl" in options else "/a/d 1 /a"
+    assert scene.run("load", "/a", *options, *ANN, stdin=file) == (0, counts(*numbers), [opened])
+    assert scene.state() == old | new | {"/a/x": ""} | changed
+
+
+def test_wrong_input_changes_nothing(scene):
+    assert scene.refusal("load", "/a", "--overwrite", "--skip-existing", stdin=dump({"/": ""}))
+    assert scene.refusal("load", "/a", stdin=dump({"/": "", "/b": 5})) == ["2 /b"]
+    file = dump({"/": "", "/zookeeper": ""})
+    assert "/zookeeper" in Znoded(scene.server.address).fails("load", "/", "--overwrite", stdin=file)
+    assert (scene.run("load", "/", stdin=file).out, scene.state()) == (counts(1, 0, 1, 0), {"/zookeeper": ""})
+
+
+def test_a_missing_chroot_and_unlisted_parents_are_created(scene):
+    file = dump({"/": "top", "/a/b/c": "1", "/a/d/e": "2", "/f/g": "3"})
+    Znoded(f"{scene.hosts}/new/root").ok("load", "/", stdin=file)
+    found = {path.removeprefix("/new/root"): value for path, value in scene.state().items() if value}
+    assert found == {"": "top", "/a/b/c": "1", "/a/d/e": "2", "/f/g": "3"}
+
+
+def test_an_open_child_of_a_protected_new_znode_is_named(scene):
+    file = dump({"/": ("", "bob"), "/given": ("", "all"), "/open": "", "/open/too": ""})
+    assert scene.run("load", "/a", stdin=file).err == ["/a/open /a"]
+
+
+def test_counters_are_restored_up_to_the_limit_of_steps(scene):
+    scene.put({"/old": ""})
+    scene.advance("/ahead", 4)
+    wanted = {"/near": 4, "/far": 5, "/old": 1, "/ahead": 2, "/leaf": 2}
+    znodes = {path: {"next_sequence": number, "acl": entries("all:r")} for path, number in wanted.items()}
+    file = dump(znodes | dict.fromkeys(("/near/x", "/far/x"), ("", "all")))
+    assert scene.run("load", "/", "--overwrite", "--max-sequence-steps", 3, stdin=file).err == ["/far 4 4"]
+    assert {path: scene.counter(path) for path in wanted} == wanted | {"/far": 1, "/ahead": 4}
+    assert {scene.state()[path] for path in wanted} == {("", "all:r")}
+    scene.znoded.ok("load", "/", "--skip-existing", stdin=file)
+    assert scene.counter("/far") == 1
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+def test_it_goes_on_after_lost_connections_and_leaves_no_entry_of_its_own(scene, when):
+    for op in Op.CREATE, Op.SET_ACL:
+        getattr(scene.server, when)(op, ConnectionDropped, containing="/a/b")
+    assert (scene.run("load", "/", stdin=dump(GUARDED)), scene.state()) == ((0, counts(3, 0, 0, 0), []), GUARDED)
+    assert scene.client.exists("/a/b/c").aversion == 0
+
+
+def test_a_load_that_stops_names_the_znode_and_removes_its_entries(scene):
+    scene.server.before(Op.CREATE, QuotaExceededError, containing="/a/b")
+    assert (scene.run("load", "/", stdin=dump(GUARDED)), scene.state()) == ((1, None, ["/a/b"]), {"/a": ("1", "bob")})
+    scene.server.before(Op.CREATE, lambda: scene.put({"/z": "theirs"}), containing="/z")
+    assert scene.run("load", "/z", stdin=dump({"/": "mine"})) == (1, None, ["/z"])
+
+
+def test_an_entry_that_cannot_be_removed_fails_the_load(scene):
+    scene.server.before(Op.SET_ACL, NoAuthError, times=2)
+    file = dump(GUARDED | {"/a/b/c/d": ("", "all")})
+    assert scene.run("load", "/", stdin=file) == (1, None, ["/a/b/c", "/a/b", "2"])
+
+
+def test_a_znode_is_closed_before_its_new_value_and_opened_again_if_that_stops(scene):
+    scene.put(old := {"/a": ("old", "all:wa eve:r")})
+    command, file, seen = ("load", "/a", "--overwrite", "--auth", "digest:eve:pw"), dump({"/": ("new", "bob")}), []
+    scene.server.after(Op.SET_ACL, KeyboardInterrupt)
+    assert (scene.znoded(*command, stdin=file).status, scene.state()) == (130, old)
+    scene.server.before(Op.SET_DATA, lambda: seen.append(short(scene.client.get_acls("/a")[0][:-1])))
+    scene.znoded.ok(*command, stdin=file)
+    assert (seen, scene.state()) == (["bob:wa"], {"/a": ("new", "bob")})

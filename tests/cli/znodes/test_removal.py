@@ -1,0 +1,106 @@
+"""`znoded rm`: what it deletes and counts, and the undo that it prints."""
+
+import pytest
+from kazoo.exceptions import ConnectionDropped
+
+from tests.cli.running import Znoded
+from tests.cli.scene import ANN
+from znoded.cli.subtree.footprint import parse_footprint
+from znoded.cli.znodes import removal
+from znoded.jute.ops import Op
+
+
+@pytest.fixture(autouse=True)
+def small_batches(monkeypatch):
+    monkeypatch.setattr(removal, "BATCH_CHILDREN", 4)
+
+
+def to_restore(scene):
+    """Return what each printed undo brings back; None for the whole subtree."""
+    footprints = (parse_footprint(words[words.index("--only") + 1]) for words in scene.printed)
+    return [None if each.deletes_all else each.deleted for each in footprints]
+
+
+def test_one_znode_is_deleted_only_at_its_version(scene):
+    for _ in range(3):
+        scene.put({"/a/b": "", "/a/c": ""})
+    for options in ["--version", 1], ["--version", 1, "-f"], ["--version", 2, "-r"]:
+        assert scene.refusal("rm", "/a/b", *options)
+    for options in [], ["--version", 2]:
+        assert scene.run("rm", "/a/b", "-n", *options) == (0, {"would_delete": ["/a/b"]}, [])
+    assert scene.run("rm", "/a/b", "-n", "--version", 1) == (0, {"would_delete": []}, ["/a/b"])
+    assert scene.run("rm", "/a", "-f") == (1, {"deleted": 0}, ["/a"])
+    assert (scene.run("rm", "/a/b", "--version", 2), scene.printed) == ((0, {"deleted": 1}, []), [])
+    assert scene.run("rm", "/gone", "-rf") == (0, {"deleted": 0}, [])
+    assert scene.run("rm", "/gone", "-nf") == (0, {"would_delete": []}, [])
+    scene.server.before(Op.DELETE, lambda: scene.delete("/a/c"))
+    assert (scene.run("rm", "/a/c", "-f").status, scene.state()) == (0, {"/a": ""})
+
+
+def test_the_root_and_the_servers_subtree_stay(scene):
+    assert scene.run("rm", "/", "--everything") == scene.run("rm", "/", "-r") == (1, None, ["/ /"])
+    assert (scene.run("rm", "-r", "/", "--everything"), scene.printed) == ((0, {"deleted": 0}, []), [])
+    assert "/zookeeper" in Znoded(f"{scene.server.address}/zookeeper").fails("rm", "-r", "/", "--everything")
+    scene.znoded, scene.client.chroot = Znoded(scene.server.address), ""
+    for path in "/a", "/b":
+        scene.client.create(path)
+    assert scene.run("rm", "-rn", "/", "--everything").out == {"would_delete": ["/chroot", "/b", "/a"]}
+    assert (scene.run("rm", "-r", "/", "--everything"), to_restore(scene)) == ((0, {"deleted": 3}, []), [None])
+    assert "quota" in scene.client.get_children("/zookeeper")
+
+
+def test_acls_keep_some_znodes_and_the_undo_has_the_others(scene):
+    kept = {"/a": ("", "all:dr"), "/a/closed": ("", "all:crwa ann"), "/a/closed/x": "", "/a/closed/y": ""}
+    scene.put(kept | {"/a/hidden": ("", "ann"), "/a/open": ""})
+    assert scene.run("rm", "-rn", "/a").err == ["/a/hidden", "/a/closed"]
+    assert scene.run("rm", "-rn", "/a", *ANN).err == []
+    assert scene.run("rm", "-n", "/a/hidden") == (0, {"would_delete": ["/a/hidden"]}, ["/a/hidden"])
+    assert scene.run("rm", "-r", "/a") == (1, {"deleted": 2}, ["/a/hidden", "/a/closed/y", "/a/closed/x", "", "4"])
+    assert (scene.state(), to_restore(scene)) == (kept, [None, ["/a/hidden", "/a/open"]])
+    assert all("--skip-denied" in words for words in scene.printed)
+
+
+def test_many_children_go_in_growing_transactions_after_the_undo_is_printed(scene):
+    scene.fill("/a", 12)
+    revision, was = scene.put({"/a/001/deep": ""}), scene.state()
+    assert (scene.run("rm", "-r", "/a"), scene.state()) == ((0, {"deleted": 14}, []), {})
+    assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == [1, 2, 4, 4, 1]
+    assert (to_restore(scene), scene.printed[0][:4]) == ([None], ["revert", "/a", "--to", str(revision + 1)])
+    assert "--skip-denied" not in scene.printed[0]
+    assert (scene.undo().status, scene.state()) == (0, was)
+
+
+def test_long_paths_make_smaller_transactions(scene, monkeypatch):
+    scene.server.is_zookeeper = True
+    monkeypatch.setattr(removal, "BATCH_BYTES", 35)
+    scene.fill("/a", 7)
+    assert scene.znoded("rm", "-r", "/a") == (0, b"", "")
+    assert [body.count(b"/a/") for body in scene.server.sent(Op.MULTI)] == [1, 2, 2, 2]
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+def test_it_goes_on_after_lost_connections(scene, when):
+    scene.fill("/a", 4)
+    for op in Op.MULTI, Op.DELETE:
+        getattr(scene.server, when)(op, ConnectionDropped)
+    assert (scene.run("rm", "-r", "/a").status, scene.state(), to_restore(scene)) == (0, {}, [None])
+
+
+def test_the_undo_of_an_interrupted_run_has_what_may_be_gone(scene):
+    scene.put({"/a/hidden": ("", "ann")})
+    scene.fill("/a/q", 4)
+    scene.server.after(Op.MULTI, KeyboardInterrupt, skip=1)
+    assert scene.run("rm", "-r", "/a").status == 130
+    assert to_restore(scene) == [None, ["/a/q/000", "/a/q/001", "/a/q/002"]]
+    assert "--skip-denied" in scene.printed[-1]
+
+
+@pytest.mark.parametrize(("op", "taken"), [(Op.MULTI, "/a/z/y/job"), (Op.DELETE, "/a/z/lock")])
+def test_only_a_persistent_znode_that_another_client_deletes_changes_the_undo(scene, op, taken):
+    scene.fill("/a/q", 4)
+    scene.put({"/a/z/job": "", "/a/z/y/job": ""})
+    scene.client.create("/a/z/lock", ephemeral=True)
+    was = scene.state()
+    scene.server.before(op, lambda: scene.delete(taken))
+    assert scene.run("rm", "-r", "/a").status == 0
+    assert to_restore(scene)[1:] == [sorted(was.keys() - {taken})] * (op == Op.MULTI)

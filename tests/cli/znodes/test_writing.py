@@ -1,0 +1,156 @@
+"""`znoded create`, `set`, `acl` and `edit`."""
+
+import json
+import shlex
+import sys
+from pathlib import Path
+from unittest.mock import Mock
+
+import click
+import pytest
+from kazoo.exceptions import ConnectionDropped
+from kazoo.protocol.states import KeeperState
+
+from tests.cli.running import Znoded
+from tests.cli.scene import ANN, dump, entries, facts
+from tests.cli.znodes.user_programs import kept
+from znoded.cli.connection.zk_client import Connection
+from znoded.cli.znodes import edit, writing
+from znoded.jute.ops import Op
+
+
+@pytest.mark.parametrize("command", ["create", "set"])
+def test_a_value_has_exactly_one_source(scene, tmp_path, monkeypatch, command):
+    monkeypatch.setattr(writing, "VALUE_BYTES_MOST", 5)
+    (file := tmp_path / "value").write_bytes(b"file\n")
+    for source, value in ("é", "é".encode()), ("", b""), ("-", b"in"), (f"-f{file}", b"file\n"), ("--null", None):
+        scene.put({"/a": "old"}) if command == "set" else scene.delete("/a")
+        report = scene.run(command, "/a", source, stdin=b"in").out
+        stored, stat = scene.client.get("/a")
+        assert (stored, report["path"], report["stat"]["mzxid"]) == (value, "/a", stat.mzxid)
+    for sources in ("", "--null"), ("x", f"-f{file}"), ("--null", f"-f{file}"):
+        assert scene.refusal(command, "/a", *sources) == [""]
+    assert scene.refusal(command, "/a", "-", stdin=b"123456") == ["5"]
+
+
+def test_create_passes_existing_parents_that_it_could_not_have_created(scene):
+    scene.put(old := {"/p": ("", "all:r"), "/p/q": ""})
+    assert scene.refusal("create", "/p/q/new/x") == ["/p/q/new/x /chroot/p/q/new"]
+    assert scene.refusal("create", "-p", "/p/new/x") == ["/chroot/p/new"]
+    assert scene.run("create", "-ps", "/p/q/new/n-", "--acl", *entries("bob")).out["path"] == "/p/q/new/n-0000000000"
+    assert scene.state() == old | {"/p/q/new": "", "/p/q/new/n-0000000000": ("", "bob")}
+
+
+def test_an_ephemeral_is_held_until_its_session_ends(scene, monkeypatch):
+    owners = []
+
+    def expire(_text):
+        owners.append(scene.client.exists("/e").ephemeralOwner)
+        scene.server.network.sessions[-1].disconnect(KeeperState.EXPIRED_SESSION)
+
+    monkeypatch.setattr(writing, "warn", expire)
+    status, report, warnings = scene.run("create", "-e", "/e")
+    assert (status, [int(report["stat"]["ephemeral_owner"], 16)], warnings) == (1, owners, ["/e"])
+
+
+def test_every_change_asks_first_whether_this_cluster_is_meant(scene, monkeypatch):
+    revision = scene.put({"/a": ""})
+    monkeypatch.setattr(Connection, "before_write", Mock(side_effect=click.ClickException("/not-meant")))
+    planned = "cp /a /b", "mv /a /b", "apply /b -"
+    others = "create /b", "set /a 1", "edit /a", "rm /a", "load /b", "find /a --delete", "acl /a world:anyone:r"
+    monkeypatch.setenv("VISUAL", "false")
+    for command in *planned, *others, f"revert /a -y --to {revision - 1}":
+        assert scene.refusal(*command.split(), stdin=dump({"/": ""})) == ["/not-meant"]
+    scene.server.is_zookeeper = True
+    for command in *(f"{each} -n" for each in planned), "find /a", "acl /a":
+        scene.znoded.ok(*command.split(), stdin=dump({}))
+
+
+class TestAcl:
+    def test_it_shows_one_znode_or_what_it_may_read_of_a_subtree(self, scene):
+        scene.put({"/a": ("", "ann all:r"), "/a/b": "", "/a/hidden": ("", "bob")})
+        top, below = entries("ann all:r"), entries("all")
+        assert scene.znoded.ok("acl", "/a", *ANN).split() == top
+        assert scene.run("acl", "-r", "/a", *ANN) == (1, {"/a": top, "/a/b": below}, ["/a/hidden"])
+        assert scene.znoded("acl", "-r", "/a", *ANN).out.split() == ["/a", top[0], "/a", top[1], "/a/b", *below]
+
+    def test_one_znode_is_changed_only_at_its_version_and_only_once(self, scene):
+        new, revision = entries("all:ra"), scene.put({"/a/b": ""})
+        for options in ["--version=1", *new], ["--version=0"], ["--version=0", "-r", *new], ["--at", revision, *new]:
+            assert scene.refusal("acl", "/a", *options)
+        assert scene.run("acl", "/a", "--version=0", *new) == (0, {"changed": 1}, [])
+        assert scene.refusal("acl", "/a", "--version=0", *entries("all")) == ["/a"]
+        scene.server.before(Op.SET_ACL, ConnectionDropped)
+        assert scene.refusal("acl", "/a", *entries("all")) == ["/a"]
+        assert (scene.znoded("acl", "/a", *new), scene.state()) == ((0, b"", ""), {"/a": ("", "all:ra"), "/a/b": ""})
+
+    @pytest.mark.parametrize("own", ["all:r", "all:a"], ids=["refused", "unreadable"])
+    def test_a_subtree_is_changed_as_far_as_it_may_be(self, scene, own):
+        scene.put(was := {"/a": "", "/a/b": ("", own), "/a/b/c": "", "/a/d": "", "/ab": ""})
+        scene.server.before(Op.SET_ACL, ConnectionDropped, containing="/a\0")
+        assert scene.run("acl", "-r", "/a", *entries("bob")) == (1, {"changed": 3}, ["/a/b"])
+        paths = "/a", "/a/d", "/a/b/c" if own == "all:r" else "/a/b"
+        assert scene.state() == was | dict.fromkeys(paths, ("", "bob"))
+
+    def test_the_servers_subtree_is_left_out(self, scene):
+        assert Znoded(scene.server.address).json("acl", "-r", "/", *entries("bob")) == {"changed": 2}
+
+
+class TestEdit:
+    @pytest.fixture
+    def shown(self):
+        return []
+
+    @pytest.fixture
+    def run(self, scene, monkeypatch, shown):
+        """Returns a function that edits /a on a terminal, with an editor that saves some texts in turn."""
+
+        def run(texts, *options, status=0, stdin=b""):
+            def editor(command, **_):
+                *_, name, file = shlex.split(command)
+                shown.append((name, Path(file).read_bytes()))
+                Path(file).write_bytes(texts.pop(0))
+                sys.stdin.isatty = sys.stderr.isatty = lambda: bool(stdin)
+                return status
+
+            monkeypatch.setattr(edit.subprocess, "call", editor)
+            scene.put({"/a": "[1]"})
+            done = scene.znoded("edit", "/a", *options, stdin=stdin, terminal=True)
+            return done, scene.state()["/a"]
+
+        return run
+
+    def test_it_stores_only_a_change(self, scene, run, shown):
+        for visual, editor, text, options, stored, is_changed in [
+            ("first", "second", b"[2]\n", [], "[2]", True),
+            ("", "second", b"[1]\n", [], "[1]", False),
+            ("", "", b"[1]\n", ["--keep-newline"], "[1]\n", True),
+        ]:
+            scene.znoded.environment |= {"VISUAL": visual, "EDITOR": editor}
+            scene.delete("/a")
+            done, value = run([text], "--json", *options)
+            report = json.loads(done.out)
+            assert (value, report["path"], shown.pop()) == (stored, "/a", (visual or editor or "vi", b"[1]"))
+            assert report["changed"] == report["stat"]["version"] == is_changed
+        assert [facts(run([text])[0].err) for text in (b"[1]", b"[2]")] == [["/a"], []]
+        assert not list(scene.server.network.directory.glob("znoded-edit-*"))
+
+    def test_it_keeps_what_it_does_not_write(self, scene, run, monkeypatch):
+        monkeypatch.setattr(edit, "VALUE_BYTES_MOST", 3)
+        scene.server.before(Op.MULTI, lambda: scene.put({"/a": "theirs"}))
+        scene.server.before(Op.MULTI, KeyboardInterrupt, skip=1)
+        for text, status, *expected in (
+            (b"[2]", 3, 1, "[1]"),
+            (b"[22]", 0, 1, "[1]"),
+            (b"[2]", 0, 1, "theirs"),
+            (b"[2]", 0, 130, "[1]"),
+        ):
+            done, value = run([text], status=status)
+            assert ([done.status, value], kept(done.err)) == (expected, text)
+        assert scene.refusal("edit", "/missing") == ["/missing"]
+
+    def test_only_a_person_who_wants_it_is_asked_about_broken_json(self, run):
+        for keys, *expected in (b"Y\n", 0, "[2"), (b"n\n", 1, "[1]"), (b"\n", 0, "[3]"), (b"", 0, "[2"):
+            done, value = run([b"[2", b"[3]"], "--ask", stdin=keys)
+            assert ([done.status, value], facts(done.err)[0]) == (expected, "/a 1 3")
+        assert run([b"[2"], stdin=b"n\n")[1] == "[2"
