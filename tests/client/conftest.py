@@ -1,4 +1,4 @@
-"""A running member, and a cell of three, with their APIs."""
+"""A server in memory, a running member, and a cell of three, with their APIs."""
 
 from __future__ import annotations
 
@@ -6,10 +6,19 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.client.world import World
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 
 LIMITS = "[limits]\nsession_timeout_min_ms = 500\n"
+
+
+@pytest.fixture
+def world(request: pytest.FixtureRequest) -> Iterator[World]:
+    """Under asyncio and with multiplexing, unless the test is marked with `worlds`."""
+    kind = getattr(request, "param", "asyncio")
+    with World("asyncio", multiplexes=False) if kind == "plain" else World(kind) as made:
+        yield made
 
 
 def api_table(port: int) -> str:

@@ -15,7 +15,7 @@ from znoded.client.twisted_io import TwistedIo
 
 T = TypeVar("T")
 
-#: The clock moves in steps so small that whatever waits for one another has its turn in time.
+#: The clock moves to the next timer, and at least this far.
 STEP_S = 0.01
 PORT = 2380
 
@@ -136,7 +136,8 @@ class FakeCell:
     def let_pass(self, time_s: float, is_enough: Callable[[], bool] = lambda: False) -> None:
         until_s = self.clock.seconds() + time_s
         while self.clock.seconds() < until_s and not is_enough():
-            self.clock.advance(STEP_S)
+            next_s = min([until_s, *(call.getTime() for call in self.clock.calls)])
+            self.clock.advance(max(STEP_S, next_s - self.clock.seconds()))
 
     def result(self, work: Coroutine[Any, Any, T] | Deferred[T], within_s: float = 200.0) -> T:
         """What comes of it, or the exception."""

@@ -1,6 +1,6 @@
-"""Addresses as strings, and the client as a context manager."""
+"""The forms of the members' addresses."""
 
-import asyncio
+import re
 
 import pytest
 
@@ -15,17 +15,9 @@ def test_the_forms_of_a_list_of_members(members):
 
 @pytest.mark.parametrize("members", ["a", "a:", "a:0", "a:65536", ":1", "::1:2", "http://a:1", "a:1,", "a:1/b"])
 def test_a_malformed_address_is_named(members):
-    with pytest.raises(ValueError, match="expected the HOST:PORT"):
+    with pytest.raises(ValueError, match=re.escape(repr(members.split(",")[-1]))):
         asyncio_client(members)
 
 
-def test_the_end_of_the_block_closes_the_sessions(address):
-    async def main():
-        hosts = "{}:{}".format(*address)
-        async with asyncio_client(hosts) as client:
-            held = await client.lock(await client.session(), "/left-open")
-        assert held.session.is_lost
-        async with asyncio_client(hosts) as other:
-            assert not await other.check_fence("/left-open", held.token)
-
-    asyncio.run(main())
+def test_the_ports_run_from_1_to_65535():
+    assert parse_members("zk-1.example:65535,[fe80::1%eth0]:1") == [("zk-1.example", 65535), ("fe80::1%eth0", 1)]

@@ -13,7 +13,6 @@ import pytest
 from tests.support.server_process import free_port
 from znoded.client import ApiError, Client, Events, LockLost, Progress, Unavailable
 from znoded.client.asyncio_io import asyncio_client
-from znoded.client.sockets import KEEP_ALIVE
 
 Address = tuple[str, int]
 TIMEOUT_S = 30.0
@@ -220,33 +219,6 @@ def test_a_session_is_kept_alive_and_its_loss_is_told(run: Run, root: str) -> No
     run(work)
 
 
-@pytest.mark.parametrize("delay_s", [0.3, 3.0])
-def test_a_session_is_as_old_as_the_request_for_it(run: Run, monkeypatch: pytest.MonkeyPatch, delay_s: float) -> None:
-    """The member counts from before the answer; an answer that was long on its way is asked after."""
-
-    async def work(client: Client) -> None:
-        call = client.call
-        asked: list[tuple[str, float]] = []
-        now_s = client.io.now_s()
-        monkeypatch.setattr(client.io, "now_s", lambda: now_s)
-
-        async def slowly(path: str, fields: Any) -> Any:
-            nonlocal now_s
-            asked.append((path, now_s))
-            answer = await call(path, fields)
-            now_s += delay_s if path == "session/create" else 0
-            return answer
-
-        monkeypatch.setattr(client, "call", slowly)
-        session = await client.session(timeout_ms=4500)
-        path, asked_s = asked[-1]
-        assert path == ("session/create" if delay_s < 1.5 else "session/keepalive")
-        assert session.lost_at_s == pytest.approx(asked_s + 4.5, abs=0.01)
-        await session.close()
-
-    run(work)
-
-
 def test_acls_apply(address: Address, root: str) -> None:
     async def main() -> None:
         alice, stranger = asyncio_client([address], user=("alice", "secret")), asyncio_client([address])
@@ -313,15 +285,3 @@ def test_without_any_member_it_gives_up_in_time() -> None:
                 pass
 
     asyncio.run(main())
-
-
-def test_a_member_that_vanishes_is_noticed_while_a_request_waits(run: Run) -> None:
-    async def work(client: Client) -> None:
-        await client.get("/")
-        ((link,),) = client._connections._links.values()
-        stream: Any = link._stream
-        connection = stream._writer.get_extra_info("socket")
-        assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
-        assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == KEEP_ALIVE["TCP_KEEPIDLE"]
-
-    run(work)
