@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -31,6 +32,9 @@ class Batch:
         self.alive: set[str] = set()
         self.keys: list[str] = []
         self.missing: set[str] = set()
+        #: How many of its sessions have stopped waiting for it.
+        self.cancelled_count = 0
+        self.cancel: Callable[[], None] = lambda: None
 
 
 class KeepAlives:
@@ -59,10 +63,17 @@ class KeepAlives:
             batch = self._collecting.get(key)
             if batch is None or len(batch.secrets) >= BATCH_SESSIONS or len(batch.keys) + len(keys) > BATCH_KEYS:
                 batch = self._collecting[key] = Batch(new_signal(io), until_s)
-                io.spawn(self._send_batch(batch, timeout_ms, tenant))
+                batch.cancel = io.spawn(self._send_batch(batch, timeout_ms, tenant))
             batch.secrets.append(secret)
             batch.keys += keys
-            await batch.done.wait()
+            try:
+                await batch.done.wait()
+            except BaseException:
+                batch.cancelled_count += 1
+                if batch.cancelled_count == len(batch.secrets):  # it could reconnect a client that is closed
+                    self._stop_collecting(key, batch)
+                    batch.cancel()
+                raise
             if secret in batch.alive:
                 return batch.missing
         answer = await self._call("session/keepalive", {"session": secret}, keys, max(until_s - io.now_s(), 0.001))
@@ -79,12 +90,15 @@ class KeepAlives:
                     raise
         return await self._client.call(path, fields, within_s=within_s)
 
+    def _stop_collecting(self, key: tuple[int, str | None], batch: Batch) -> None:
+        if self._collecting.get(key) is batch:
+            del self._collecting[key]
+
     async def _send_batch(self, batch: Batch, timeout_ms: int, tenant: str | None) -> None:
         io = self._client.io
         try:
             await io.sleep(DELAY_SHARE * timeout_ms / 1000)
-            if self._collecting.get((timeout_ms, tenant)) is batch:
-                del self._collecting[timeout_ms, tenant]
+            self._stop_collecting((timeout_ms, tenant), batch)
             fields = {"sessions": batch.secrets, **({"tenant": tenant} if tenant else {})}
             within_s = max(batch.until_s - io.now_s(), 0.001)
             with suppress(ApiError, Unavailable, TimeoutError, ForkError):
