@@ -52,7 +52,6 @@ class Session:
         self.secret = secret
         self.id = id
         self.timeout_ms = timeout_ms
-        self.lost_at_s = asked_s + timeout_ms / 1000
         self._client = client
         self._keep_alives = keep_alives or KeepAlives(client)
         self._tenant = tenant
@@ -60,6 +59,7 @@ class Session:
         if grace_s is None:
             grace_s = GRACE_S if survive_outage else math.inf
         self._tenure = Tenure(asked_s, timeout_ms / 1000, grace_s, survive_outage)
+        self.lost_at_s = self._tenure.certain_until_s
         self._closing: Cleanup | None = None
         self.held_keys = HeldKeys()
         self.lock_delays = LockDelays(client)
@@ -68,7 +68,7 @@ class Session:
         #: Called once if the session is lost: whatever was held in it may be held by another.
         self.on_lost: list[Callable[[], None]] = []
         self._stop_watching = client.io.spawn(self._report_jeopardy())
-        self._stop = client.io.spawn(self._keep_alive())
+        self._stop = client.io.spawn(self._keep_alive(asked_s))
 
     @property
     def standing(self) -> Standing:
@@ -149,20 +149,20 @@ class Session:
             await io.sleep(self._tenure.changes_in_s(io.now_s()))
         self.held_keys.doubt_all()
 
-    async def _keep_alive(self) -> None:
+    async def _keep_alive(self, asked_s: float) -> None:
         self._keep_alives.session_count += 1
         try:
-            await self._until_lost()
+            await self._until_lost(asked_s)
         finally:
             self._keep_alives.session_count -= 1
         self._end()
         if not self.is_closing:
             self._stop_delaying = self._client.io.spawn(self._close_after_delays())
 
-    async def _until_lost(self) -> None:
+    async def _until_lost(self, asked_s: float) -> None:
         io, timeout_s = self._client.io, self.timeout_ms / 1000
         interval_s = timeout_s / KEEP_ALIVES
-        due_s = self.lost_at_s - timeout_s + interval_s
+        due_s = asked_s + interval_s
         while not self.is_lost:
             await io.sleep(max(min(due_s, self._tenure.ends_s) - io.now_s(), 0))
             if self.is_lost:
