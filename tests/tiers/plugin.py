@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
+from importlib import import_module
 
 import pytest
 
@@ -40,6 +42,20 @@ def pytest_ignore_collect(collection_path, config):
         file = os.path.relpath(collection_path, config.rootpath)
         return config.option.tier not in TIERS.possible_in(file) or None
     return None
+
+
+def pytest_collection(session):
+    """Let each xdist worker import its own share of the tier's files first.
+
+    pytest compiles a test file slowly and caches the result. In a fresh checkout, all workers would compile every file.
+    """
+    config = session.config
+    if hasattr(config, "workerinput") and config.option.tier and config.args == ["tests"]:
+        number, count = int(config.workerinput["workerid"].removeprefix("gw")), config.workerinput["workercount"]
+        for path in sorted(config.rootpath.glob("tests/**/test_*.py"))[number::count]:
+            if not pytest_ignore_collect(path, config):
+                with suppress(Exception, pytest.skip.Exception):  # the collection reports it
+                    import_module(".".join(path.relative_to(config.rootpath).with_suffix("").parts))
 
 
 @pytest.hookimpl(trylast=True)
