@@ -188,8 +188,9 @@ fencing: $(VENV)/installed-test ## test fencing tokens and locks under pauses, k
 	$(BIN)/python -m tests.client.lock_simulation $(FIRST_SEED) $(SEEDS)
 	$(BIN)/python -m tests.fencing --seeds $(FIRST_SEED) $(SEEDS) --rounds $(ROUNDS)
 
-mutants: $(VENV)/installed-interop ## mutation testing: remove each safety check from a copy of the source; a test must fail
+mutants: $(VENV)/installed-interop $(VENV)/installed-lint ## mutation testing: remove each safety check from a copy of the source; a test must fail
 	$(BIN)/python -m tests.mutants
+	$(BIN)/python -m pytest --tier=$@
 
 mutate: $(VENV)/installed-lint ## list generated mistakes that `make test` misses: ARGS=znoded/api, or ARGS="--since main"; needs bubblewrap
 	$(BIN)/python -m tests.mutants.generated $(ARGS)
