@@ -35,6 +35,10 @@ def test_a_member_that_is_starting_or_stopping_is_waited_for(detached):
     detached.is_listening = False
     assert not lacking(detached.fails(), "127.0.0.1:7802", detached.pid, "member.log", " 10 MB")
     assert detached.events == []
+    detached.after(1, is_listening=True)
+    with detached.work_dir.lock("foreground"):
+        assert (detached.run(start_command=None), detached.took_s) == ([], 1)
+    detached.is_listening = False
     detached.after(1, detached.end_member, is_listening=True)
     assert (detached.run(), detached.took_s) == (["start"], 1)
 
@@ -49,6 +53,8 @@ def test_only_a_supervisors_sigterm_ends_the_member_with_the_command(detached):
         assert (console.count("SIGTERM"), console.count("member.log")) == (not has_terminal, 1)
         assert console.done[1:] == (False, False)
     assert (detached.events, detached.pid) == (["terminate"], None)
+    detached.after(1, lambda: detached.end_member() or detached.start() or interrupt())
+    assert detached.run(start_command=None) == ["spawn"]  # and not a supervisor's member that has replaced it
 
 
 def test_the_command_stays_as_long_as_its_member_and_fails_with_it(detached):
@@ -116,6 +122,9 @@ def test_a_member_that_was_started_by_hand_is_handed_over_once(host):
     assert (host.run(start_command=None), host.console.done[1:]) == ([], (True, True))
     host.in_terminal = True
     assert (host.run(start_command=None), host.console.done[1:]) == ([], (False, True))
+    host.is_visible = False  # in a container, which is a supervisor
+    assert (host.run(), host.console.done[1:]) == ([], (True, True))
+    host.is_visible, host.console.said[:] = True, []
     assert (host.run(), host.console.done[1:]) == (["terminate", "start"], (True, True))
     assert (host.run(), host.console.count("--start-command")) == ([], 1)
     assert ("--start-command start" in host.fails(start_command="another"), host.events) == (True, [])
@@ -165,13 +174,14 @@ def test_a_handover_that_fails_leaves_a_member_running(detached):
         (ends_soon, ["spawn"]),
         (host.start_detached, []),
         (lambda: host.start() + 17, []),
+        (lambda: is_slow("is_visible", False) + 17, []),
         (lambda: is_slow("phase", None), []),
         (lambda: is_slow("is_listening", False), ["SIGKILL to start"]),
     ]:
         host.instead["start"] = [start]
         host.fails()
         assert (host.events, bool(host.pid), host.console.done) == (["terminate", "start", *then], True, None)
-        host.sleep(2)
+        host.sleep(TIMEOUT_S + 1)
         host.end_member()
         host.start_detached()
     assert host.interrupted(0.1) == ["terminate", "spawn"]

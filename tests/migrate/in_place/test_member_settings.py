@@ -84,6 +84,7 @@ def test_members_have_the_roles_and_the_client_addresses_of_their_servers(host):
     (host.home / "dynamic").write_text(lines)
     host.configure(f"dynamicConfigFile={host.home}/dynamic\nznoded.zone.5=east\nznoded.priority.5=7\nforceSync=no\n")
     assert (host.plan.interface, host.plan.voters, host.plan.offer.plain) == ("", 2, ("", 2183))
+    assert [javaproperties.loads(each.after).get("clientPort") for each in host.plan.edits] == ["7803", None]
     host.offers[5] = replace(host.offers[5], plain=("127.0.1.5", 2185), secure=("", 2285))
     host.offers[8] = replace(host.offers[8], plain=None, secure=("::1", 2288))
     config = load_toml(host.agreed().plan.config_path)
@@ -183,3 +184,16 @@ def test_each_file_at_risk_is_named_with_its_key_or_option(host):
     (host.home / "link").symlink_to("/srv")
     is_temporary = bool(warnings(host.home))
     assert [f"{host.home}/link," in each for each in warnings(host.home / "link/x")] == [True] * is_temporary
+
+
+def test_only_zoo_cfg_gets_an_absolute_data_dir_and_a_file_without_a_change_is_left_alone(host, monkeypatch):
+    monkeypatch.chdir(host.home)
+    Path("logs").mkdir()
+    Path("dynamic").write_text(LINES)
+    Path("java.env").write_text("JVMFLAGS='-Dzookeeper.skipACL=yes -Djute.maxbuffer=5000'")
+    host.zoo_cfg.write_text("dataDir=.\ndataLogDir=logs\nclientPort=2181\ndynamicConfigFile=dynamic\n")
+    host.jvm = Jvm("process 7", ("-Djute.maxbuffer=5000",), gap="")
+    plan = host.new_plan(data_dir="member", log_dir="member")
+    [edit], [note] = plan.edits, [each for each in plan.notes if "process 7" in each]
+    assert [line for line in edit.after.splitlines() if line.startswith("dataDir")] == [f"dataDir={host.home}"]
+    assert (plan.directories, plan.log_dir, "skipACL" in note) == ([str(host.home), f"{host.home}/logs"], None, True)

@@ -12,6 +12,8 @@ import pytest
 from tests.support.ports import free_ports
 from znoded.command import main
 from znoded.config.old_ensemble import read_ensemble
+from znoded.config.zoo_cfg import NO_JVM
+from znoded.migrate.in_place import old_process
 from znoded.migrate.in_place.old_files import OldFiles
 from znoded.migrate.in_place.old_process import find_jvm
 from znoded.migrate.in_place.paths_at_risk import path_warnings
@@ -139,3 +141,31 @@ def test_the_command_warns_of_a_path_behind_a_link(machine, capsys):
     (machine.home / "link").symlink_to("/dev/shm")
     assert machine.dry_run(f"--data-dir={machine.home}/link/member") == 0
     assert f"warning: the member's data ({machine.home}/link/member) is in /dev/shm" in capsys.readouterr().out
+
+
+def test_a_process_is_known_by_its_program_its_main_class_and_its_own_view_of_the_file(tmp_path, monkeypatch):
+    def found(*arguments, pid=77, comm="other", cwd=tmp_path, root="/"):
+        (home := tmp_path / str(pid)).mkdir(exist_ok=True)
+        (home / "cmdline").write_text("\0".join([*arguments, ""]))
+        (home / "comm").write_text(f"{comm}\n")
+        for name, target in {"cwd": cwd, "root": root}.items():
+            (home / name).unlink(missing_ok=True)
+            if target:
+                (home / name).symlink_to(target)
+        return find_jvm(zoo_cfg)
+
+    monkeypatch.setattr(old_process, "Path", {"/proc": tmp_path}.get)
+    Path(zoo_cfg := f"{tmp_path}/zoo.cfg").touch()
+    (tmp_path / "70").mkdir()  # it has ended
+    (tmp_path / "args").write_text('"-Da=\\t\\n\\r\\f"')
+    assert found("sh", MAIN, zoo_cfg) is found("java", "Editor", zoo_cfg) is NO_JVM
+    assert found("java", MAIN, zoo_cfg, root=tmp_path) is found("java", MAIN, "zoo.cfg", cwd="/") is NO_JVM
+    jvm = found("renamed", "@args", "-jar", "ZooKeeper.jar", "server", "zoo.cfg", comm="java")
+    assert (jvm.flags, jvm.directory, "77" in jvm.name) == (("-Da=\t\n\r\f", "-jar"), str(tmp_path), True)
+    assert ("environment" in jvm.gap, "77" in jvm.gap) == (True, True)
+    for option in ("-classpath", "-p", "--module-path", "--add-opens", "--limit-modules", "--patch-module"):
+        jvm = found("/bin/java", option, "x", SKIP, MAIN, zoo_cfg, cwd=None, root=None)
+        assert (jvm.flags, jvm.directory) == ((option, SKIP), "")
+    assert "'gone'" in found("java", "-XX:VMOptionsFile=gone", MAIN, zoo_cfg).gap
+    gap = found("java", MAIN, zoo_cfg, pid=78).gap
+    assert ("process 77" in gap, "process 78" in gap) == (True, True)

@@ -168,6 +168,9 @@ def test_a_failed_turn_leaves_the_client_ports_with_an_owner(host):
 def test_a_run_ends_after_its_third_failure(host):
     host.agreed().instead["look"] = [RequestFailed(f"denied {n}", 401) for n in range(5)]
     assert lacking(host.fails(), *(f"denied {n}" for n in range(4)), host.plan.admin_options) == ["denied 3"]
+    host.instead["look"] = [None, *[OSError("reset")] * 2]
+    host.phase, host.instead["stop"] = "own", [lambda: setattr(host, "phase", "frozen") or 17]
+    assert "FROZEN" in host.fails()  # by a look after the last failure
 
 
 def test_a_zookeeper_that_took_its_ports_back_at_a_reboot_is_moved_again(host):
@@ -219,7 +222,11 @@ def test_an_observer_does_not_count_for_the_quorum_of_an_export(host):
     host.configure(f"clientPort=2181\n{LINES.rstrip()}:observer\n")
     stages = {3: Stage.EXPORTED, 5: Stage.STANDBY, 8: Stage.EXPORTED, FREEZE_KEY: Freeze.CALLED_OFF}
     host.moved().phase, host.board = "frozen", Board(7, True, None, stages)
-    assert (host.run(), host.times["stop"]) == (["start", "stop", "thaw"], [host.began_s])
+    board, host.keeps_pace = host.board, False
+    host.board = replace(board, stages=stages | {5: Stage.EXPORTED})
+    assert host.interrupted(0.25) == ["start"]
+    host.board, host.keeps_pace = board, True
+    assert (host.run(), host.times["stop"]) == (["stop", "thaw"], [host.began_s])
 
 
 def test_an_undo_waits_one_timeout_for_a_machine_whose_zookeeper_has_its_ports(host):
@@ -257,3 +264,29 @@ def test_one_run_and_one_command_are_at_work_at_a_time(host):
         host.console.said.clear()
         host.after(1, lock.close)
         assert (host.run(), host.took_s, len(host.console.said)) == (["start"], 1, 3)
+
+
+def test_an_undo_without_a_leader_waits_one_timeout_if_somebody_else_gave_zookeeper_its_ports(host):
+    host.agreed().work_dir.record(Mark.EDITING)
+    host.phase, host.public = None, {5: "leader", 8: "follower"}
+    assert (host.run(is_undo=True), TIMEOUT_S < host.took_s < TIMEOUT_S + 1) == (["start", "leave"], True)
+
+
+def test_the_freeze_waits_for_every_command_and_each_step_in_it_has_its_own_timeout(host):
+    host.migrated().board = Board(7, True, None, dict.fromkeys(host.offers, Stage.STANDBY))
+    host.after(3, others=dict(host.others))
+    del host.others[8]
+    host.instead = {
+        "export": [TimeoutError()] * 2,
+        "restart": [lambda: host.restart() or setattr(host, "phase", "frozen") or 0],
+    }
+    host.after(7.5, phase="diverged")
+    assert lacking(host.fails(is_undo=True), "diverged", "--command-timeout") == ["--command-timeout"]
+    assert (host.times["freeze"], host.work_dir.has(Mark.UNDO)) == ([host.began_s + 3], True)
+
+
+def test_a_zookeeper_that_cannot_be_stopped_after_the_cutover_keeps_its_data_and_fails_the_run(host):
+    host.moved().start_detached()
+    host.phase, host.instead["stop"], host.others[8]["has_verified"] = "own", [lambda: 17], False
+    assert lacking(host.fails(), "status 17", "--undo") == ["--undo"]
+    assert (host.events, host.took_s, len(host.files.data_files), host.console.done) == (["stop"], 0, 1, None)

@@ -115,7 +115,7 @@ def test_each_change_of_zookeepers_files_is_durable_and_leaves_them_to_its_user(
     (host.folder / "currentEpoch").touch()
     assert (files.first_zxid, files.last_zxid, len(files.data_files)) == (0x500000002, 0x500000007, 4)
     files.set_data_aside()
-    assert host.has_synced(home, host.folder, logs, *home.rglob("version-2.*"))
+    assert host.has_synced(home, host.folder, logs, logs.parent, *home.rglob("version-2.*"))
     assert (files.first_zxid, files.last_zxid, len(list(home.glob("logs/version-2.*/*")))) == (None, 0, 1)
     fence.unlink()
     assert (files.is_fenced, files.is_disabled) == (False, False)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
@@ -10,12 +12,16 @@ from tests.admin.harness import SUPER, Admin
 from tests.jute.factory import i4
 from tests.migrate import zookeeper_files as files
 from tests.migrate.scripted import CLIENT_PORT, LEADER, Migrating
+from tests.tree.following import OLD
+from znoded.config import parse
 from znoded.config.old_ensemble import OldEnsemble, OldServer
 from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.lock_queue import MAX_DELAY_MS
+from znoded.migrate.checks.behaviour import Behaviour
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.old_ports import WATCH_S
+from znoded.migrate.checks.probe import Finding, Found, Prober
 from znoded.migrate.live import control, link
 from znoded.migrate.live.control import DIGEST_CHECK_S, Control, OutcomeUnknown, StepRefused
 from znoded.migrate.live.routes import Migration
@@ -47,7 +53,7 @@ def overtake(cell):
     cell.replica.propose([set_board(0, Board(board.version + 1, not board.is_undoing))])
 
 
-def control_of(cell, follower=None, clock=None, **more):
+def control_of(cell, follower=None, clock=None, offload=maybeDeferred, **more):
     parts = cell.member.state, cell.member.availability, cell.replica
     return Control(
         *parts,
@@ -55,7 +61,7 @@ def control_of(cell, follower=None, clock=None, **more):
         reactor=clock or cell.clock,
         follower=follower,
         connect=cell.follower.connect,
-        offload=maybeDeferred,
+        offload=offload,
         **more,
     )
 
@@ -201,6 +207,7 @@ def test_the_metrics_count_links_lag_and_alarms(cell, monkeypatch):
         monkeypatch.setattr(link, "PROPOSED_BYTES", 1_000 * (number < 3))
         cell.inform(files.create(b"/%d" % number))
     expected = {"phaseown": 1, "link_up": 1, "links": 2, "stray_writes": 3, "lag_txns": 4, "old_ports_open": 1}
+    assert [each.unit for each in cell.control.metrics()] == [*[""] * 5, "writes", "ports", "txns", "links"]
     assert metrics() == {f"migration_{name}": value for name, value in expected.items()}
 
 
@@ -237,11 +244,12 @@ def test_only_a_leader_that_follows_compares_digests_and_less_often_for_a_large_
 
 def test_a_stop_leaves_no_timer(cell):
     cell.control.stop()
-    before = len(cell.clock.getDelayedCalls())
-    for each in (control_of(cell), control_of(cell, cell.follower)):
+    for follower in (None, cell.follower):
+        each = control_of(cell, follower, clock := Clock())
         each.start()
+        assert bool(clock.getDelayedCalls()) == bool(follower)
         each.stop()
-    assert len(cell.clock.getDelayedCalls()) == before
+        assert (clock.getDelayedCalls(), cell.parts.migration.follower) == ([], None)
 
 
 def test_a_discard_reports_success_only_if_the_tree_was_dropped(cell):
@@ -258,3 +266,58 @@ def test_a_discard_reports_success_only_if_the_tree_was_dropped(cell):
     cell.snap()
     slow_clock.advance(1)  # it looks only when the new tree is there
     assert answers == [{"waived_checks": {}}]
+
+
+def test_a_verification_has_what_the_old_ports_show_and_the_cutover_remembers_it(cell, monkeypatch):
+    class OldPort(Prober):
+        async def look_at(self, _address):
+            return Finding(Found.ZOOKEEPER, "is open", is_tls=True)
+
+        async def clients_at(self, _address):
+            return {OLD: "10.0.0.9:50000"}
+
+    async def try_port(_prober, address, is_tls, _config):
+        assert (address, is_tls) == (CLIENT_PORT, True)
+        return Behaviour(requires_login=True, words={"srvr": False})
+
+    monkeypatch.setattr(control, "try_port", try_port)
+    cell.client()
+    cell.inform((Op.CREATE_SESSION, i4(10_000)), cxid=0)
+    cell.replica.membership = SimpleNamespace(members={7: SimpleNamespace(number=107)})
+    probing = control_of(cell, cell.follower, prober=OldPort(cell.clock, cell.follower.connect))
+    verdict = cell.step(probing.verify())
+    assert ([each.check for each in verdict.problems], "srvr" in str(verdict.notes)) == (
+        [Check.LOGINS, Check.MEMBERS],
+        True,
+    )
+    assert verdict.rehearsal["clients_by_address"] == {"127.0.0.1": 1, "10.0.0.9": 1}
+    with pytest.raises(StepRefused) as raised:
+        cell.step(probing.cutover(waive=ALL - {Check.LOGINS}))
+    assert CLIENT_PORT in raised.value.failed_checks["logins"][0]
+
+
+def test_a_cutover_compares_the_trees_and_its_waivers_are_logged(cell, levels_of):
+    lose_a_write(cell)
+    admin = Admin(Migration(cell.control), settle=lambda: [cell.answer() or cell.run() for _ in range(3)])
+    for body, code in [(b'{"waive": [7]}', 400), (b"[]", 400), (b"", 409), (b'{"waive": ["digest"]}', 200)]:
+        status, text = admin.text("/migration/cutover", method="POST", body=body, user=SUPER)
+        assert (status, "'/a'" in text) == (code, code != 400)
+    assert levels_of("migration: cutover") == levels_of("cutover", "['digest']") == ["info"]
+
+
+def test_another_thread_gets_a_tree_that_later_writes_do_not_change(cell):
+    def offload(job):
+        trees.extend(each for each in job.args if isinstance(each, type(cell.tree)))
+        return maybeDeferred(job)
+
+    trees, threaded = [], control_of(cell, cell.follower, offload=offload)
+    cell.step(threaded.cutover(), cell.answer)
+    cell.step(threaded.freeze())
+    assert {each.nodes is cell.tree.nodes for each in trees} == {False}
+
+
+def test_a_caller_whom_the_client_ports_would_refuse_gets_a_status_without_paths(cell):
+    lose_a_write(cell)
+    admin = Admin(Migration(cell.control), config=parse({"auth": {"require": ["digest"]}}), settle=cell.run)
+    status, answer = admin.json("/migration")
+    assert (status, list(answer["failed_checks"]), "'/a'" in str(answer)) == (200, ["digest"], False)

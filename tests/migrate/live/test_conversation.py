@@ -58,5 +58,7 @@ def test_only_a_refusal_counts_as_a_closed_port():
     unreachable.dialling.errback(OSError("No route."))
     slow.clock.pump([0.5] * 5)
     assert [each.outcomes for each in (refused, unreachable, slow)] == [[REFUSED], ["No route"], []]
+    (dropped := Echo()).conversation.connectionLost()
+    assert dropped.outcomes[0] not in ("", REFUSED)
     slow.clock.advance(0.5)
     assert (slow.outcomes[0] in ("", REFUSED), slow.dialling.called) == (False, True)

@@ -185,3 +185,26 @@ def test_the_size_of_requests_is_lowered_after_one_above_twice_the_proven_size(l
         follower.doubt_max_buffer(size_bytes)
         assert follower.ensemble.max_buffer_bytes == limit_bytes
     assert levels_of(f"of {size_bytes} ", f"above {limit_bytes} ") == ["error"]
+
+
+def test_after_a_gap_a_snapshot_is_asked_for_until_one_has_come(cell):
+    cell.open.add("old1:2888")
+    cell.commit(files.create(b"/missed"))
+    cell.inform(files.create(b"/b"))
+    assert cell.greet() == -1
+    cell.hang_up()
+    cell.snap().hang_up()
+    assert cell.greet() == cell.state.zxid
+
+
+def test_a_snapshot_that_cannot_be_read_ends_the_link(cell, monkeypatch):
+    monkeypatch.setattr("znoded.migrate.live.link.resync", lambda *_: {}["unreadable"])
+    cell.hang_up()
+    assert (cell.snap().wire.aborted, "unreadable" in cell.follower.problem) == (True, True)
+
+
+def test_a_new_link_allows_one_tick_of_silence():
+    cell = Migrating(replace(ENSEMBLE, tick_ms=300)).snap()
+    cell.pings = False
+    cell.run(450)
+    assert " 300 ms" in cell.follower.problem

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from dataclasses import replace
 
 from tests.jute.factory import i4, i8, string
@@ -11,7 +12,9 @@ from tests.tree.following import CHECK, failed, multi
 from znoded.config.old_ensemble import OldEnsemble, OldServer
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
+from znoded.jute.txns import decode_txn
 from znoded.migrate.errors import MigrationError
+from znoded.migrate.files.convert import to_tree
 from znoded.migrate.files.state import ZooKeeperState
 from znoded.migrate.live import link
 from znoded.migrate.live.link import Link, Stage
@@ -37,14 +40,16 @@ DELETE = string(b"/a") + i4(-1)
 class Ends:
     """Both ends of a link: its `Host`, and ZooKeeper's leader."""
 
-    outstanding_bytes, is_writable = 0, True
+    outstanding_bytes, is_writable, snapshot = 0, True, SNAPSHOT
 
-    def __init__(self, ensemble=ENSEMBLE, wants_snapshot=False, **state):
+    def __init__(self, ensemble=ENSEMBLE, wants_snapshot=False, take_dump=None, **state):
         self.tree, self.proposed = Tree(TreeOptions()), []
         usual = {"phase": Phase.FOLLOWING, "generation": GENERATION, "epoch": EPOCH, "legacy_zxid": LAST}
         self.tree.migration = Migration(**usual | state)
         add_session(self.tree, SESSION, 9_000)
-        self.link = Link(self, ensemble, link=LINK, member=101, nonce=b"n", wants_snapshot=wants_snapshot)
+        self.link = Link(
+            self, ensemble, link=LINK, member=101, nonce=b"n", wants_snapshot=wants_snapshot, take_dump=take_dump
+        )
         self.link.opened()
 
     def propose(self, commands):
@@ -55,13 +60,13 @@ class Ends:
     def take_heard(self):
         return [(SESSION, 9_000), (24, 8_000)]
 
-    def offload(self, _job, then):
-        self.compared = then
+    def offload(self, job, then):
+        self.job, self.compared = job, then
 
     def say(self, kind, zxid=0, data=None):
         """Send a packet, and return the link's answer."""
         self.link.take_output()
-        self.link.received(encode_packet(kind, zxid, data) + SNAPSHOT * (kind is Kind.SNAP))
+        self.link.received(encode_packet(kind, zxid, data) + self.snapshot * (kind is Kind.SNAP))
         return self.link.take_output()
 
     def begin(self, kind=Kind.DIFF, epoch=EPOCH, zxid=LAST):
@@ -313,3 +318,30 @@ def test_a_proposal_counts_against_the_limit_once(monkeypatch):
         assert ends.link.has_ended == (zxid == LAST + 3)
         ends.say(Kind.COMMIT, zxid)
     assert ends.link.backlog == 0
+
+
+def test_a_link_for_a_comparison_only_fetches_the_snapshot_and_its_txns():
+    dumps = []
+    ends = Ends(take_dump=dumps.append).begin(Kind.SNAP, zxid=LAST + 5)
+    txn = ends.inform()
+    ends.say(Kind.NEWLEADER)
+    ends.say(Kind.UPTODATE)
+    assert (dumps, ends.link.has_ended, ends.link.problem, ends.proposed) == (
+        [((SNAPSHOT,), LAST + 5, [txn])],
+        True,
+        "",
+        [],
+    )
+
+
+def test_a_snapshot_is_compared_with_a_copy_of_the_tree_which_may_be_ahead_only_after_an_unfinished_load():
+    state = ZooKeeperState.new()
+    for zxid, change in enumerate([files.create(b"/a"), *[files.set_data(b"/a", b"", 1)] * 2], LAST):
+        nodes = to_tree(copy.deepcopy(state)).nodes
+        state.replay(decode_txn(files.txn(zxid, *change)))
+    for facts, expected in [({}, (True, 0)), ({"is_loading": True}, (False, 0)), ({"phase": Phase.OWN}, (False, 1))]:
+        ends = Ends(**facts)
+        ends.snapshot, ends.tree.nodes = snapshot_of(state), dict(nodes)
+        ends.sync(Kind.SNAP).tree.nodes.clear()
+        result = ends.job()
+        assert (bool(result.loss), result.stray_writes) == expected
