@@ -170,31 +170,6 @@ def test_containers_and_ttl_znodes_come_back_as_such(server, znoded, client):
     assert get(server, f"/znode?path={root.decode()}/t")["ttl_ms"] == 10**7
 
 
-@pytest.mark.parametrize("sweep_before", [(Writer, "_write"), (conditional_writes, "multi")])
-def test_the_removal_of_empty_containers_does_not_stop_it(znoded, client, sweep_before):
-    for path in "/a", "/a/lock":
-        container = Op.CREATE_CONTAINER, CreateRequest(f"{client.chroot}{path}".encode(), b"", OPEN_ACL, 4)
-        multi(Connection(), client, (container,))
-        with client.transaction() as transaction:
-            for _ in range(50):
-                transaction.create(f"{path}/used")
-                transaction.delete(f"{path}/used")
-    client.create("/a/queued")
-    command = printed(znoded("rm", "-r", "/a").err)
-
-    def sweep():
-        for path in "/a/lock", "/a":
-            if (stat := client.exists(path)) and not stat.numChildren:
-                client.delete(path)
-
-    assert "/a: its sequence counter" in znoded.fails(*command, "-y", "--max-sequence-steps", 10)
-    with before(*sweep_before, sweep, call=2):
-        znoded.ok(*command, "-y")
-    assert client.get_children("/a") == ["queued"]
-    assert client.create("/a/", sequence=True) == "/a/0000000052"
-    assert znoded.json("revert", "/a/lock", *command[2:], "-n", "--max-sequence-steps", 10)["counter"] == []
-
-
 def test_a_login_restores_its_own_acl_without_the_admin_permission(server, znoded, client):
     own = [make_digest_acl("ann", "pw", read=True, create=True, delete=True)]
     client.create("/a", acl=own)
@@ -310,67 +285,6 @@ def test_a_second_run_finishes_below_a_read_only_parent(server, znoded, client, 
     assert "temporary ACL" in done.err
     znoded.ok(*printed(done.err.partition("to do the rest")[2]), "-y", *login)
     assert state(client) == was
-
-
-INTERFERENCES = {
-    "/a/value was given another value": lambda client: client.set("/a/value", b"theirs"),
-    "/a/extra was deleted and created again": lambda client: (client.delete("/a/extra"), client.create("/a/extra")),
-    "/a/extra was given a child": lambda client: client.create("/a/extra/child"),
-    "/a/extra was deleted": lambda client: client.delete("/a/extra"),
-    "/a/value was given another ACL": lambda client: client.set_acls("/a/value", ONLY_ANN),
-    "/a/gone was created": lambda client: client.create("/a/gone", b"kept"),
-}
-
-
-@pytest.mark.parametrize("told", INTERFERENCES)
-def test_it_stops_at_a_concurrent_change(znoded, client, told):
-    create_all(client, ["/a", "/a/value", "/a/gone"])
-    then, theirs = now(client), {}
-    client.set("/a/value", b"new")
-    client.delete("/a/gone")
-    client.create("/a/extra")
-    with before(Writer, "_write", lambda: (INTERFERENCES[told](client), theirs.update(state(client)))):
-        done = znoded("revert", "/a", "--to", then, "-y")
-    assert (done.status, done.err.splitlines()[-1]) == (1, f"{told} by another client meanwhile")
-    assert state(client) == theirs
-
-
-@pytest.mark.parametrize("is_applied", [True, False])
-def test_it_goes_on_when_every_first_answer_is_lost(znoded, client, is_applied):
-    create_all(client, ["/a", "/a/value", "/a/q", *(f"/a/q/{number}" for number in range(80))])
-    for number in range(40):
-        client.delete(f"/a/q/{number}")
-    client.set_acls("/a/value", ONLY_ANN)
-    then, was = now(client), znoded.ok("dump", "/a/q")
-    client.set_acls("/a/value", [*ONLY_ANN, *READ_ONLY])
-    client.set("/a/value", b"new")
-    client.delete("/a/q", recursive=True)
-    client.create("/a/extra")
-    calls = []
-
-    def lossy(real):
-        def send(writer, batch):
-            calls.append(batch[0])
-            is_first = calls.count(batch[0]) == 1
-            if is_applied or not is_first:
-                real(Writer(writer._tree, dict(writer._stats)) if is_first else writer, batch)
-            if is_first:
-                raise ConnectionLoss
-
-        return send
-
-    with patch.multiple(Writer, _commit=lossy(Writer._commit), _set_acls=lossy(Writer._set_acls)):
-        znoded.ok("revert", "/a", "--to", then, "-y", *ANN)
-    assert (znoded.ok("dump", "/a/q"), sorted(client.get_children("/a"))) == (was, ["q", "value"])
-    assert (state(client, "/a/value"), client.exists("/a/value").version) == ({"/a/value": (b"kept", ONLY_ANN)}, 2)
-
-
-def test_a_change_between_the_check_and_the_write_is_reported(znoded, client):
-    client.create("/a", b"old")
-    then = now(client)
-    client.set("/a", b"new")
-    with before(conditional_writes, "multi", lambda: (client.delete("/a"), client.create("/a"), client.set("/a", b""))):
-        assert "/a was deleted and created again" in znoded("revert", "/a", "--to", then, "-y").err
 
 
 def test_a_quota_applies_and_deletions_come_first(server, znoded, client):

@@ -109,7 +109,8 @@ def test_only_ephemerals_may_change_during_the_question(scene):
     during_the_question(scene, lambda: scene.client.set_acls("/a/kept", scene.client.get_acls("/a")[0]))
     assert facts(scene.znoded(*command, stdin=b"y\n").err)[-1] == "/a/kept"
     during_the_question(scene, lambda: scene.server.refuse("/znode", 500))
-    assert "500" in scene.znoded(*command, stdin=b"y\n").err
+    message = scene.znoded(*command, stdin=b"y\n").err
+    assert ("500" in message, "--from-backup" in message) == (True, False)
     during_the_question(scene, lambda: scene.client.create("/a/lock", ephemeral=True))
     (undo,) = commands(scene.znoded(*command, stdin=b" YES \n").err)
     assert (list(scene.state()), int(undo[3])) == (["/a", "/a/kept", "/a/lock"], scene.client.exists("/a/lock").czxid)
@@ -231,3 +232,14 @@ def test_a_revert_needs_no_temporary_directory(scene, monkeypatch):
     scene.server.rewrite("/znode/revision", lambda answer: answer | {"history_limit_bytes": 100})
     assert "No such file" in scene.znoded("revert", "/a", "--to", then, "-y").err
     assert scene.state() == {"/a": "old"}
+
+
+def test_it_stops_at_a_change_since_its_read_but_not_for_a_swept_container(scene):
+    then = scene.put({"/a": "old"})
+    scene.container("/box")
+    scene.put({"/a": "new"})
+    scene.server.before(Op.MULTI, lambda: scene.put({"/a": "theirs"}))
+    assert scene.run("revert", "/", "--to", then, "-y") == (1, None, ["0 0 0 0", "", "/a"])
+    scene.server.before(Op.MULTI, lambda: scene.delete("/box"))
+    done = scene.znoded("revert", "/", "--to", then, "-y", terminal=True)
+    assert (done.status, scene.state(), "znoded revert" in done.out) == (0, {"/a": "old"}, False)

@@ -1,5 +1,6 @@
 """The writer makes each write once, and stops at the changes of other clients."""
 
+from collections import Counter
 from functools import partial
 
 import pytest
@@ -137,7 +138,8 @@ def test_a_write_whose_request_or_answer_is_lost_is_made_once(scene, start, when
         writer.run(own)
         stat = scene.client.exists("/a")
         assert (scene.state(), stat and (stat.version, stat.aversion, stat.cversion)) == (expected, counts)
-        assert (writer.done.total(), writer.written) == (len(own), {each.znode.path for each in own})
+        assert writer.done == Counter(each.action for each in own)
+        assert writer.written == {each.znode.path for each in own}
 
 
 def test_the_rest_of_some_acls_and_steps_is_sent_again(scene, start, others):
@@ -206,3 +208,9 @@ def test_no_request_exceeds_the_limit_of_bytes(scene, start):
     ):
         start(long).run(own, (sizes := []).append, 2100)
         assert (sizes, max(map(len, scene.server.sent(Op.MULTI))) <= 2100) == ([2, 2, 2], True)
+
+
+def test_a_written_znode_that_another_client_hides_is_not_written_again(start, others):
+    (writer := start("/a")).run([set_value("/a")])
+    others["hide"]()
+    stops(writer, [create("/a/b")])

@@ -66,6 +66,7 @@ def test_only_a_text_that_is_too_long_for_its_row_gets_a_diff(capsys, monkeypatc
         plan_text.print_changed_lines(difference({"/a": new}, {"/a": "old"}))
         lines = [each for each in capsys.readouterr().out.splitlines() if not each.startswith("@@")]
         assert lines == ["/a", "-old", *(f"+{each}" for each in new.split())] * has_diff
+    plan_text.print_changed_lines(difference({"/a": "x"}, {"/a": node()._replace(value=None)}))
     plan_text.print_changed_lines(difference({"/a": "x\ny\n"}, {"/a": "x\r\ny"}))
     assert capsys.readouterr().out == ""
 

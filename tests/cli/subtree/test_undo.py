@@ -7,7 +7,7 @@ import pytest
 
 from tests.cli.running import Znoded, connected
 from tests.cli.subtree.random_commands import RandomCommands
-from tests.cli.subtree.undo_commands import UndoCommands, last_undo
+from tests.cli.subtree.undo_commands import UndoCommands, Undos, last_undo
 from tests.cli.znodes.subtree_commands import meanwhile, state, undo, write_files
 from tests.cli.znodes.tree_commands import ANN, ONLY_ANN
 from znoded.cli.connection import zk_client
@@ -77,7 +77,7 @@ class TestWithHistory(UndoCommands, RandomCommands):
         Znoded().ok(*words[1:], "-y")
 
 
-class TestWithoutHistory(UndoCommands, RandomCommands):
+class TestWithoutHistory(Undos, RandomCommands):
     @pytest.fixture(autouse=True)
     def no_admin_listener(self, memory_server):
         memory_server.has_admin = False

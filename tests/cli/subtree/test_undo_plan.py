@@ -188,3 +188,9 @@ def test_a_footprint_names_the_tree_that_it_is_for():
     for fields, named in ({"cluster_id": "bb"}, "bb"), ({"chroot": "/x"}, "/x"), ({"hosts": ["h:3"]}, "h:3"):
         with pytest.raises(Refusal, match=named):
             replace(same, **fields).require_same_tree(connection)
+
+
+def test_a_move_back_names_only_the_copies_that_stay():
+    before, after = {"/a": "", "/a/x": "1"}, {"/b": new(children=1), "/b/x": new("1")}
+    found = undone(before, after, after | {"/a": new("theirs")}, moved=("/a", "/b"))
+    assert (changes(found), found.is_move) == ({"created": "/a/x", "deleted": "/b/x", "left": "/a /b"}, True)

@@ -26,7 +26,7 @@ def dump_of(*znodes):
     return json.dumps({"format": "znoded-dump", "version": 1, "root": "/", "znodes": znodes}).encode()
 
 
-class UndoCommands(Chrooted):
+class Undos(Chrooted):
     @pytest.fixture(autouse=True)
     def temporary_files(self, tmp_path_factory, monkeypatch):
         monkeypatch.setattr(tempfile, "tempdir", str(tmp_path_factory.mktemp("undo")))
@@ -154,6 +154,10 @@ class UndoCommands(Chrooted):
     def test_an_undo_refuses_another_chroot(self, znoded, hosts, tmp_path):
         words = shlex.split(last_undo(znoded("apply", "/a", tmp_path)))[1:]
         assert "ran in the chroot" in Znoded().fails(*words, "--hosts", hosts)
+
+
+class UndoCommands(Undos):
+    """Adds the cases about ACLs, to which a history makes no difference."""
 
     @pytest.mark.parametrize("rights", ["all", "create read", "create"])
     def test_a_new_parent_is_protected_and_its_creator_can_use_it(self, znoded, client, rights):

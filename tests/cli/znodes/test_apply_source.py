@@ -4,8 +4,8 @@ import json
 import os
 import shutil
 import subprocess
-import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -29,13 +29,12 @@ def hosts(memory_server):
     return memory_server.address
 
 
-@pytest.fixture(autouse=True)
-def environment(tmp_path_factory, monkeypatch):
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path_factory.mktemp("undo")))
-    for name in [name for name in os.environ if name.startswith("GIT_")]:
-        monkeypatch.delenv(name)
-    monkeypatch.setenv("GIT_CONFIG_GLOBAL", os.devnull)
-    monkeypatch.setenv("GIT_CONFIG_NOSYSTEM", "1")
+@pytest.fixture(scope="module", autouse=True)
+def environment():
+    others = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    own = {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1", "GIT_TEMPLATE_DIR": ""}
+    with patch.dict(os.environ, others | own, clear=True):
+        yield
 
 
 def git(directory, *arguments, check=True):
@@ -80,18 +79,27 @@ def mount(directory, files):
     return directory
 
 
-@pytest.fixture
-def repository(tmp_path):
-    return commit(tmp_path / "repository", {"top": b"1", "conf/eu/db": b"2", "conf/us/db": b"3"})
+@pytest.fixture(scope="module")
+def originals(tmp_path_factory):
+    """Repositories to copy, which is much cheaper than making them for each test."""
+    top = tmp_path_factory.mktemp("repositories")
+    plain = commit(top / "plain", {"top": b"1", "conf/eu/db": b"2", "conf/us/db": b"3"})
+    whole, shared = shutil.copytree(plain, top / "whole"), commit(top / "shared", {"file": b"4"})
+    git(shared, "submodule", "add", commit(top / "inner", {"file": b"5"}))
+    git(whole, "submodule", "add", commit(shared, {}), "conf/shared lib")
+    git(top, "clone", commit(whole, {}), "clone")
+    return top
 
 
 @pytest.fixture
-def clone(repository, tmp_path):
+def repository(originals, tmp_path):
+    return shutil.copytree(originals / "plain", tmp_path / "repository")
+
+
+@pytest.fixture
+def clone(originals, tmp_path):
     """Has the submodule `conf/shared lib`, which has the submodule `inner`. Neither is initialised."""
-    shared = commit(tmp_path / "shared", {"file": b"4"})
-    git(shared, "submodule", "add", commit(tmp_path / "inner", {"file": b"5"}))
-    git(repository, "submodule", "add", commit(shared, {}), "conf/shared lib")
-    git(tmp_path, "clone", commit(repository, {}), "clone")
+    git(shutil.copytree(originals / "clone", tmp_path / "clone"), "update-index", "--refresh")
     return tmp_path / "clone"
 
 
@@ -295,8 +303,8 @@ class TestCommand(Chrooted):
         assert znoded.json("apply", "/a", dump, "--prune")["leave"] == [{"path": "/a", "reason": "a partial dump"}]
         assert set(state(client, "/a")) == {"", "/other", "/other/child", "/saved"}
 
-    def test_an_incomplete_checkout_prunes_only_elsewhere(self, znoded, client, repository, clone):
-        znoded.ok("apply", "/a", repository)
+    def test_an_incomplete_checkout_prunes_only_elsewhere(self, znoded, client, originals, clone):
+        znoded.ok("apply", "/a", originals / "whole")
         was = state(client, "/a")
         client.create("/a/conf/stale")
         znoded.ok("apply", "/a", write_files(clone, {"top": POINTER}), "--prune")

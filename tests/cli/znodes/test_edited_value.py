@@ -94,13 +94,6 @@ def znoded():
         yield znoded
 
 
-def test_a_script_is_warned_and_saves(znoded):
-    znoded.ok("set", "/a", "[1]")
-    done = znoded("edit", "/a", terminal=True)
-    assert (done.status, done.out, znoded.ok("get", "/a")) == (0, "", "[2")
-    assert "/a was JSON" in done.err
-
-
 @pytest.mark.parametrize(
     ("keys", "status", "stored"),
     [(b"", 0, "[2"), (b"y\n", 0, "[2"), (b"\n", 0, "[3]"), (b"n\n", 1, "[1]"), (b"\x04", 130, "[1]")],

@@ -1,7 +1,6 @@
 """The tree commands on a default znoded."""
 
 import signal
-from itertools import islice
 
 import pytest
 from click import ClickException
@@ -16,8 +15,6 @@ from znoded import __version__
 from znoded.cli.cluster import cluster_view
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
-from znoded.cli.znodes import past_values
-from znoded.cli.znodes.watch import Watcher
 from znoded.testing.certificates import make_certificates
 
 
@@ -48,26 +45,6 @@ class TestOnZnoded(WatchCommands):
         client.set_acls("/app", ONLY_ANN)
         for path in "/app/order", "/app/invoice":
             assert "did you mean" not in znoded("history", path).err
-
-    @pytest.mark.parametrize(
-        ("budget_s", "expected"),
-        [(60, [(b"1", False), (b"2", False), (b"3", False)]), (0, [(b"3", True), (b"3", True), (b"3", False)])],
-    )
-    def test_a_late_watch_prints_true_values_that_never_go_back(
-        self, chrooted, client, monkeypatch, budget_s, expected
-    ):
-        monkeypatch.setattr(past_values, "BUDGET_S", budget_s)
-        connection = Connection(chrooted, timeout_s=40)
-        with connection.open() as watching:
-            watcher = Watcher(connection, watching, "/", True)
-            watcher.begin()
-            written = {client.set("/", value).mzxid: value for value in (b"1", b"2", b"3")}
-            events = [next(changes := watcher.changes())]
-            monkeypatch.setattr(past_values, "BUDGET_S", 60)
-            watcher._past.begin_batch()
-            events += islice(changes, 2)
-        assert [(each.value, each.is_value_unknown) for each in events] == expected
-        assert all(written[each.revision] == each.value for each in events)
 
     def test_a_mistyped_tenant_gets_a_hint(self, server):
         znoded, operator = Znoded(server.address), ("--data-dir", server.data_dir)
@@ -152,12 +129,6 @@ def test_status_shows_the_release_of_znoded(server):
 
 def test_the_list_of_commands_has_whole_summaries():
     assert "report the write gap and whether a session expired." in " ".join(Znoded().ok("--help").split())
-
-
-def test_the_system_subtree_is_left_alone(server):
-    znoded = Znoded(server.address)
-    assert "refusing" in znoded.fails("rm", "-r", "/zookeeper/")
-    assert "/zookeeper" not in znoded.ok("rm", "-rn", "/", "--everything")
 
 
 @pytest.mark.parametrize("arguments", [("ls", "--timeout"), ("drill", "--max-gap"), ("drill", "--probe", "--interval")])

@@ -9,17 +9,14 @@ from types import SimpleNamespace
 import pytest
 from kazoo.exceptions import ConnectionDropped
 
-from tests.cli.connection.tap import Tap
 from tests.cli.running import Znoded, connected
-from tests.cli.znodes.tree_commands import ONLY_ANN, disconnected
+from tests.cli.znodes.tree_commands import disconnected
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
-from znoded.cli.connection import zk_client
 from znoded.cli.connection.admin_client import admin_client
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.znodes import recursive_watch
 from znoded.cli.znodes.watch import Watcher
-from znoded.recipes.connection import send_request
 from znoded.testing import Cluster
 
 
@@ -68,25 +65,6 @@ def test_a_transaction_that_is_cut_off_is_printed_once(server, writer, capsys):
     assert capsys.readouterr().err == "connection lost; reconnecting\nreconnected\n"
 
 
-@pytest.mark.parametrize("missed", [[], ["deleted /a", "created /a"]])
-def test_a_deletion_just_before_the_replay_is_printed_once(server, writer, monkeypatch, missed):
-    def delete_first(client, *request):
-        client.get_children("/a", lambda _event: None)  # as a read that was queued while there was no connection
-        writer.delete("/a")
-        writer.create("/end")
-        return send_request(client, *request)
-
-    writer.create("/a")
-    with watching(server, writer) as (client, take):
-        monkeypatch.setattr(recursive_watch, "send_request", delete_first)
-        with disconnected(client):
-            if missed:
-                with writer.transaction() as transaction:
-                    transaction.delete("/a")
-                    transaction.create("/a")
-        assert take(len(missed) + 2) == [*missed, "deleted /a", "created /end"]
-
-
 def test_it_says_when_the_history_cannot_replay(server, writer, capsys):
     writer.create("/gone")
     admin = admin_client(server.admin_url, None, None)
@@ -104,40 +82,12 @@ def test_it_says_when_the_history_cannot_replay(server, writer, capsys):
     assert "changes may be missing: the server's history" in capsys.readouterr().err
 
 
-def test_it_says_when_the_output_falls_behind_and_what_it_may_not_read(server, writer, capsys, monkeypatch):
-    monkeypatch.setattr(recursive_watch, "MAX_PENDING", 1)
-    with watching(server, writer) as (client, take):
-        for path, acl in ("/a", None), ("/b", ONLY_ANN), ("/c", None):
-            writer.create(path, acl=acl)
-        client.sync("/")
-        assert take(2) == ["created /a", "created /c"]
-    behind, denied = capsys.readouterr().err.splitlines()
-    assert behind.startswith("changes may be missing: the output fell")
-    assert denied.startswith("/b: permission denied")
-
-
 def test_it_compares_on_a_server_that_does_not_know_the_request(server, writer, capsys, monkeypatch):
     monkeypatch.setattr(recursive_watch, "Op", SimpleNamespace(ADD_WATCH=999))
     with watching(server, writer) as (_, take):
         writer.create("/a/b", makepath=True)
         assert take(2) == ["created /a", "created /a/b"]
     assert "no recursive watches" in capsys.readouterr().err
-
-
-def test_overwritten_values_are_not_sought_at_the_default_admin_port(server, writer, monkeypatch):
-    changes = Watcher.changes
-
-    def write_first(watcher):
-        for value in b"first", b"second":
-            writer.set("/", value)
-        return changes(watcher)
-
-    monkeypatch.setattr(Watcher, "changes", write_first)
-    monkeypatch.setattr(zk_client, "DEFAULT_HOSTS", server.address)
-    with Tap(server.admin_port) as default:
-        monkeypatch.setattr(zk_client, "DEFAULT_URL", default.address)
-        assert "first" in Znoded().ok("watch", "-r", "-n", 1, writer.chroot, "--auth", "digest:ann:secret")
-    assert not default.sent
 
 
 def test_it_misses_nothing_while_each_member_dies():

@@ -1,0 +1,123 @@
+"""What `apply` reads from a directory without asking git: limits, links, mounts and exports."""
+
+import os
+
+import pytest
+
+from tests.cli.scene import facts
+from tests.cli.znodes.subtree_commands import write_files
+from znoded.cli.subtree import limits
+from znoded.cli.subtree.plan import Refusal
+from znoded.cli.znodes import source_directory
+from znoded.cli.znodes.exclusions import Exclusions
+
+
+@pytest.fixture(autouse=True)
+def without_git(monkeypatch):
+    monkeypatch.setenv("PATH", "")
+
+
+def read(directory, *globs, root="/r"):
+    exclusions = Exclusions(root, globs, str(directory))
+    return source_directory.read_directory(str(directory), root, exclusions, tracked_only=False, assume_complete=False)
+
+
+def link(directory, links):
+    for name, target in links.items():
+        (directory / name).symlink_to(target)
+    return directory
+
+
+def test_entries_are_in_the_order_of_a_walk_and_links_are_grouped_by_file(tmp_path):
+    top = link(write_files(tmp_path / "any\nname", {"a-b": b"1", "a/x": b"2", "c": b"3"}), {"soft": "a/x"})
+    os.link(top / "c", top / "hard")
+    source = read(top)
+    values = {"/r": None, "/r/a": None, "/r/a/x": b"2", "/r/a-b": b"1", "/r/c": b"3", "/r/hard": b"3", "/r/soft": b"2"}
+    assert [(path, each and each.value) for path, each in source.entries.items()] == list(values.items())
+    assert sorted(map(sorted, source.aliases)) == [["/r/a/x", "/r/soft"], ["/r/c", "/r/hard"]]
+    assert (source.gaps, source.ignored, source.warnings) == ({}, [], [])
+
+
+@pytest.mark.parametrize(
+    ("limit", "enough"), [("MAX_ZNODES", 7), ("MAX_BYTES", 16), ("VALUE_BYTES_MOST", 5), ("MAX_REPEATED_ZNODES", 2)]
+)
+def test_each_limit_counts_what_links_repeat(tmp_path, monkeypatch, limit, enough):
+    link(write_files(tmp_path, {"d/a": b"123", "d/b": b"12345"}), {"again": "d"})
+    monkeypatch.setattr(source_directory, limit, enough)
+    assert len(read(tmp_path).entries) == 7
+    monkeypatch.setattr(source_directory, limit, enough - 1)
+    with pytest.raises(Refusal, match=f"{tmp_path}/d/b " if "VALUE" in limit else f" {enough - 1} "):
+        read(tmp_path)
+
+
+def test_a_long_root_takes_fewer_files(tmp_path, monkeypatch):
+    monkeypatch.setattr(limits, "MAX_IMPLIED_CHARACTERS", 7000)
+    with pytest.raises(Refusal, match=" 3 "):
+        read(write_files(tmp_path, dict.fromkeys("abcd", b"")), root="/" + "r" * 3000)
+
+
+def test_a_refused_file_is_named_as_the_user_would_unless_it_is_excluded(tmp_path):
+    link(write_files(tmp_path, {"in/d/e/f": b"", "out": b""}), {"current": "in"})
+    for target in "missing", "../../../out", "..":
+        bad = link(tmp_path, {"in/d/e/bad": target}) / "current/d/e/bad"
+        with pytest.raises(Refusal) as refusal:
+            read(f"{tmp_path}/current/")
+        assert facts(refusal.value) == [str(bad)]
+        assert list(read(tmp_path / "current", f"{tmp_path}/./current/d/*").entries) == ["/r", "/r/d"]
+        bad.unlink()
+
+
+def test_only_a_link_to_a_hidden_sibling_directory_makes_a_mount(tmp_path):
+    for number, (file, target, expected) in enumerate(
+        [
+            ("..v/key", "..v", "key own"),
+            ("v/key", "v", "..data/key own v/key"),
+            ("d/..v/key", "d/..v", "..data/key d/..v/key own"),
+            ("..v", "..v", "..data ..v own"),
+        ]
+    ):
+        top = link(write_files(tmp_path / str(number), {file: b""}), {"..data": target, "own": file})
+        assert [path[3:] for path, each in read(top).entries.items() if each] == expected.split()
+
+
+def test_an_export_names_its_submodules_in_any_spelling(tmp_path):
+    modules = b'[submodule "a"]\n\tPath = lib/absent ; \xe9\npath="b#c"\r\npath = ./full\n# path = no\n'
+    source = read(write_files(tmp_path, {".gitmodules": modules, "b#c/.git": b"", "full/f": b"", "lib/f": b""}))
+    assert list(source.gaps) == ["/r/b#c", "/r/lib/absent"]
+    assert list(read(tmp_path, "b#c/*").gaps) == ["/r/lib/absent"]
+    with pytest.raises(Refusal, match="lib/absent"):
+        read(link(tmp_path, {"lib/absent": "nowhere"}))
+
+
+def test_the_last_setting_tells_whether_a_worktree_is_sparse(tmp_path):
+    write_files(tmp_path, {"top/in/.git": b"gitdir: ../../git/own\n", "git/own/commondir": b"..\n", "top/in/d/f": b""})
+    true = ((each, "", True) for each in ("True", "yes", "on", "1"))
+    for shared, own, is_sparse in *true, ("", "", False), ("true", "false", False), ("false", "true", True):
+        texts = {"git/config": shared, "git/own/config.worktree": own}
+        write_files(tmp_path, {name: f"\tsparsecheckout = {each}".encode() for name, each in texts.items()})
+        for directory, gap in ("top", "/r/in"), ("top/in", "/r"), ("top/in/d", "/r"):
+            source = read(tmp_path / directory)
+            assert (list(source.gaps), facts("\n".join(source.warnings))) == (
+                [gap] * is_sparse,
+                [f"{tmp_path}/top/in 2"],
+            )
+    assert list(read(write_files(tmp_path / "plain", {".git/config": b"sparseCheckout=true"})).gaps) == ["/r"]
+
+
+def test_only_a_whole_lfs_pointer_is_a_gap(tmp_path):
+    pointer = b"version https://git-lfs.github.com/spec/v1\r\next-0-a b\noid sha256:ab\r\nsize 5\r\n"
+    source = read(write_files(tmp_path, {"pointer": pointer, "manual": pointer + b"is an example"}))
+    assert (list(source.gaps), list(source.entries)) == (["/r/pointer"], ["/r", "/r/manual"])
+
+
+def test_a_pattern_is_relative_to_the_root_and_only_a_star_covers_all_children():
+    exclusions = Exclusions("/r.s", ["src/top", "one/?", "set/[^a]", "all/*", "", "idle"], "./src/")
+    paths = "/r.s/top", "/r.s/src/top", "/r.s/set/b", "/r.s/set/a", "/r.s/in/top", "/rxs/top", "/top"
+    assert list(filter(exclusions.covers, paths)) == list(paths[:3])
+    assert [exclusions.covers_children(f"/r.s/{name}") for name in ("top", "all", "one", "set")] == [
+        True,
+        True,
+        False,
+        False,
+    ]
+    assert exclusions.unmatched == ["one/?", "idle"]
