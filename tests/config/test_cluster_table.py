@@ -5,7 +5,7 @@ import tomllib
 import pytest
 
 from znoded.config import ConfigError, parse
-from znoded.config.inherited import inherit, settings_of
+from znoded.config.inherited import inherit
 from znoded.config.proxy_file import parse_proxy
 from znoded.config.toml_writing import to_toml
 
@@ -45,7 +45,3 @@ def test_a_proxy_keeps_its_own_value_under_either_name(name):
     config = inherit(config, own_keys, {"cell.election_ms": 900, "cell.heartbeat_ms": 30})
     assert (config.cell.election_ms, config.cell.heartbeat_ms) == (700, 30)
     assert notes == ["a proxy ignores these settings of members: cluster.log_tail_bytes"]
-
-
-def test_the_feed_names_inherited_keys_as_earlier_releases_do():
-    assert settings_of(parse({"cluster": TABLE}))["cell.election_ms"] == 500

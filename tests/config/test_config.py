@@ -208,7 +208,7 @@ def test_only_a_file_that_may_be_a_zoo_cfg_gets_the_advice_to_read_it_as_one(wor
 def test_on_request_the_paths_of_a_file_start_at_its_directory(workdir: Path) -> None:
     for switch, base in ("true", workdir / "etc"), ("false", workdir):
         with written({"etc/a.toml": f'paths_relative_to_file = {switch}\ndata_dir = "data"\nlog.dir = "wal"'}):
-            assert load_toml("etc/a.toml", {"tick_ms": 7}).data_dir == f"{base}/data"
+            assert {load_toml("etc/a.toml", each).data_dir for each in (None, {"tick_ms": 7})} == {f"{base}/data"}
             config = load_toml("etc/a.toml", {"data_dir": "option"})
             assert (config.data_dir, config.log.dir) == (f"{workdir}/option", f"{base}/wal")
 

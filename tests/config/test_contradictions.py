@@ -49,11 +49,9 @@ def test_members():
         [
             (MEMBERS | {"member": 4}, "member: 4 3 5 7"),
             (lines({"0.peer": "a:1", "254.peer": "a:2"}),),
-            *(
-                (lines({f"{n}.peer": "a:1"}), f"cluster.members.{n}: 0 254")
-                for n in ("255", "03", "-1", "a", "9" * 5000)
-            ),
+            *((lines({f"{n}.peer": "a:1"}), f"cluster.members.{n}: {n} 0 254") for n in ("255", "03", "-1", "a")),
             (lines({"8.client": "a:1"}), "cluster.members.8.peer: [cluster.members.8]"),
+            (lines({f"{'9' * 5000}.peer": "a:1"}), f"cluster.members.{'9' * 5000}"),
             (lines({"8": 17}), "cluster.members.8: 17 [cluster.members.8]"),
             ({"cluster.members": []}, "cluster.members: [cluster.members.1]"),
             (lines({"3.role": "learner", "5.role": "learner"}),),

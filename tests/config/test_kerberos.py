@@ -39,7 +39,7 @@ def test_the_name_of_a_principal(principal, settings, name):
 
 @pytest.mark.parametrize("principal", ["a/b/c@A.ORG", r"super\@x@A.ORG", "@A.ORG", "bob"])
 def test_a_principal_of_another_shape_has_no_name(principal):
-    with pytest.raises(ValueError, match="is not NAME@REALM"):
+    with pytest.raises(ValueError, match=principal[-3:]):
         KerberosConfig("keytab").name_of(principal, "A.ORG")
 
 

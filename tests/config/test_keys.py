@@ -77,7 +77,7 @@ def lists(kind):
     return [([], ()), (list(given), results)], [given[0], *([given[0], each] for each in kind[1])]
 
 
-_BAD_ENDPOINTS = ["2181", "tcp:65536", "tcp6:65536", "a.b:65536", "tcp:1:colour=blue"]
+_BAD_ENDPOINTS = ["2181", "tcp:65536", "tcp6:65536", "a.b:65536", "tcp:1:colour=blue", "systemd:7"]
 _SHORT_ENDPOINTS = {":7": "tcp:7", "a.b:7": "tcp:7:interface=a.b", "[::1]:7": r"tcp6:7:interface=\:\:1"}
 ENDPOINT = values(["tcp:0", "tcp6:65535", "unix:/a"], [*_BAD_ENDPOINTS, ""], _SHORT_ENDPOINTS)
 ADDRESS = values(["a.b:1", "[::1]:65535"], ["", "a", "a:0", "a:65536", ":7", "::1:7", "a:7:8"])

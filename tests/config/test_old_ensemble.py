@@ -87,7 +87,6 @@ def test_stores_and_the_learners_login_are_found_beside_the_file_and_not_shown(t
         ("dynamicConfigFile=/no/such/file\n", "/no/such/file cannot be read"),
         (SERVERS + "tickTime=soon\n", "tickTime"),
         (SERVERS + "sslQuorum=true\n", "ssl.quorum.keyStore.location: is not set"),
-        (SERVERS + "quorum.auth.learnerRequireSasl=true\n", "quorum SASL needs it"),
     ],
 )
 def test_a_file_that_cannot_be_followed_is_refused_with_the_cause(tmp_path, text, problem):
@@ -130,9 +129,12 @@ def test_the_address_of_a_shared_port_is_one_more_at_which_zookeeper_serves(quic
             ensemble = read_ensemble(written(quick_path, f"{lines}{key}=7\n{key}Address={text}"))
             assert ensemble.shared_ports == (SharedPort(7, ("b", "c"), interface),)
             assert [each.clients for each in ensemble.servers] == [("a:3", "a:4"), ("b:7", *more), ("c:7",)]
-    both = "server.1=a:1:2;3\nserver.2=b:1:2;;4\nclientPort=7\nsecureClientPort=8\nsecureClientPortAddress=b"
-    assert [each.clients for each in read_ensemble(written(quick_path, both)).servers] == [
-        ("a:3", "a:8", "b:8"),
+    both = "server.1=a:1:2;front:3\nserver.2=b:1:2;;4\nclientPort=7\nsecureClientPort=8\nsecureClientPortAddress=b"
+    ensemble = read_ensemble(written(quick_path, both))
+    assert ensemble.shared_ports == (SharedPort(7, ("b",)), SharedPort(8, ("a",), "b"))
+    assert read_ensemble(written(quick_path, "server.1=a:1:2;;4\nclientPort=7")).servers[0].clients == ("a:7", "a:4")
+    assert [each.clients for each in ensemble.servers] == [
+        ("front:3", "a:8", "b:8"),
         ("b:7", "b:4"),
     ]
 
@@ -157,12 +159,15 @@ def test_a_problem_names_its_cause_and_tells_a_missing_file_from_a_wrong_one(qui
         (f"{login}jaas", f"java.security.auth.login.config {quick_path}/jaas QuorumLearner"),
         (f"{login}gone", "gone"),
         (f"dynamicConfigFile={quick_path}/gone\ntickTime=x", "gone tickTime"),
+        ("initLimit=x\nsyncLimit=y", "initLimit syncLimit"),
+        ("quorum.auth.learnerRequireSasl=true", f"java.security.auth.login.config {quick_path}/java.env"),
         ("clientPortAddress=a b", "clientPortAddress"),
         ("a=\\u12", ""),
         *((f"server.13=a:{ports}", "server.13 65535") for ports in ("65536:1", "1:2;65536", "1:2;;65536")),
     ]:
         check_problems([(keys, f"migrate.zoo_cfg: {written(quick_path, SERVERS + text)} {named}")])
-        assert problems_of(keys)[0].is_missing_file == ("gone" in text)
+        (problem,) = problems_of(keys)
+        assert (problem.is_missing_file, problem.message.startswith(str(quick_path))) == ("gone" in text, True)
 
 
 def test_no_member_has_the_low_byte_of_a_server_id(quick_path):

@@ -97,6 +97,7 @@ def test_the_keys_of_the_manual_are_inherited_unless_the_proxy_sets_them():
     settings = sent(CLUSTER | {"limits.outstanding": 7, "auth.sasl_users.a": "b"})
     for own in {}, *({key: value} for key, (_, value) in VALUES.items()):
         assert following(settings, own) == parse({}, DEFAULTS | CLUSTER | own), own
+    assert all(key.replace("cluster.", "cell.") in settings for key in VALUES)  # as every release names them
     assert following({"words.allow": [], "of.a.later.release": 1}, {}) == parse({}, DEFAULTS | {"words.allow": []})
 
 

@@ -1,6 +1,7 @@
 """The cells of a proxy's file, and the listeners that its routes need."""
 
 import pytest
+from twisted.python.systemd import ListenFDs
 
 from tests.config.messages import check_problems
 from znoded.config import parse
@@ -68,6 +69,12 @@ def test_a_route_has_a_port_of_the_proxy_and_one_target_and_is_not_hidden():
         (TWO | {"proxy.routes": [port, name | {"tenant": "a"}]}, "proxy.routes[0]"),
     ]
     check_problems((listeners | keys, *expected) for keys, *expected in rows)
+
+
+def test_a_socket_from_systemd_may_have_any_port(monkeypatch):
+    monkeypatch.setattr(ListenFDs, "inheritedDescriptors", lambda _: [3])
+    listener = {"api.listen": "systemd:domain=INET:index=0", "api.tls": OWN}
+    check_problems([(routes({"port": 71, "server_name": "a.b"}) | listener,)])
 
 
 def test_a_server_name_needs_a_port_with_tls_and_a_subject_one_with_certificates(ssl_endpoint):

@@ -34,6 +34,11 @@ def changed_since(before):
     return {str(path) for path, _ in contents(HERE).items() ^ before.items()}
 
 
+def test_only_the_metrics_port_trusts_the_ca_of_prometheus():
+    ca, for_metrics = Path("ca.crt").read_text(), Path("metrics-ca.crt").read_text()
+    assert [Path("member-2", name).read_text() for name in ("ca.crt", "metrics-clients.crt")] == [ca, ca + for_metrics]
+
+
 def test_a_dry_run_names_what_an_update_then_writes(capsys):
     add("settings", 'member-2.logging.level = "debug"')
     edit("cluster.toml", '["admin"]', '["admin", "app"]')

@@ -110,6 +110,7 @@ DIRECTORIES = [
     PLAIN(r"dataDir=a\:b", {"data_dir": r"a\:b"}, files={r"a\:b/meta": ""}, notes=r"dataDir: a\:b"),
     PLAIN(r"dataDir=a\:b", {"data_dir": "a:b"}, files={r"a\:b/meta": "", "a:b/meta": ""}),
     PLAIN("dataDir=é", {"data_dir": "é"}),
+    PLAIN(r"dataDir=é\:b", {"data_dir": "Ã©:b"}, files={"Ã©:b/x": ""}, notes="dataDir"),
     PLAIN("dataDir=é", {"data_dir": "Ã©"}, files={"Ã©/x": ""}, notes="dataDir: Ã©"),
     PLAIN("dataDir=é", {"data_dir": "é"}, files={"Ã©/x": "", "é/x": ""}),
 ]
@@ -119,6 +120,7 @@ _CLUSTER_OF_ONE = {"cluster.members.7.peer": "zk7:2887", "cluster.listen": "tcp:
 _DYNAMIC = PLAIN("dynamicConfigFile=dynamic\nstandaloneEnabled=false")
 SERVERS = [
     CLUSTER,
+    CLUSTER(files={"data/meta": "member 5\nincarnation 9\n"}),
     CLUSTER("standaloneEnabled=true\nquorumListenOnAllIPs=false"),
     CLUSTER("standaloneEnabled=no\nquorumListenOnAllIPs=yes", refused=["standaloneEnabled", "quorumListenOnAllIPs"]),
     CLUSTER("quorumListenOnAllIPs=true", {"cluster.listen": "tcp:2885"}),

@@ -204,6 +204,7 @@ KERBEROS = [
     *(PLAIN(f"{name}={value}", refused=f"{name}: {JAAS}") for name, value in _RULES.items()),
     *(USERS(f"{name}={value}", notes=name) for name, value in _RULES.items()),
     PLAIN(f"{_HOST}=false"),
+    PLAIN(f"{_HOST}=true\nclientPort=x", refused=[_HOST, "clientPort"]),
 ]
 
 

@@ -138,7 +138,7 @@ def test_a_key_with_the_prefix_counts_unless_it_loosens_or_zookeeper_is_imitated
     check(
         [
             APPLIED("zookeeper.maxCnxns=70\ntickTime=3000", notes="zookeeper.maxCnxns: maxCnxns"),
-            APPLIED("maxCnxns=70\nzookeeper.maxCnxns=30", notes="zookeeper.maxCnxns"),
+            APPLIED("zookeeper.maxCnxns=30\nmaxCnxns=70", notes="zookeeper.maxCnxns"),
             PLAIN("zookeeper.maxCnxns=70", as_zookeeper=True, notes="zookeeper.maxCnxns"),
             *(
                 case(f"zookeeper.{line}", notes=f"zookeeper.{line.partition('=')[0]}")
