@@ -107,6 +107,8 @@ class Attempt:
     def _in_this_session(self) -> Lease | None:
         wanted = self._wanted
         session = self._take_place()
+        if not self._client.connected:  # a request waits for a connection; asking for the timeout would fail at once
+            self._await(per_client(self._client, Listings).ask(wanted.path))
         self._await(per_client(self._client, SessionTimeout).ask())  # to fail before a long wait, not after it
         while True:
             queue = self._await(per_client(self._client, Listings).ask(wanted.path))
