@@ -86,7 +86,8 @@ class Attempt:
         lease: Lease | None = None
         try:
             self._recipe_connection.wait(lambda: self._wait(0.0))
-            with self._wakeups.taking_part(self._wake):
+            # The dispatcher's thread is started first, and kept: a request that cannot start it would be sent later.
+            with self._dispatcher.after_each_loss(lambda: None), self._wakeups.taking_part(self._wake):
                 lease = self._contend()
             return lease
         finally:
