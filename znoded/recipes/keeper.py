@@ -23,6 +23,8 @@ from znoded.tenure import Standing
 CONFIRMATIONS = 4
 #: The pause between two reviews of all leases, for each lease. Their deadlines may all differ.
 REVIEW_PAUSE_S = 20e-6
+#: Before the session timeout is asked for again. In a process that cannot start a thread, asking fails at once.
+RETRY_PAUSE_S = 0.1
 
 log = logging.getLogger("znoded.recipes")
 
@@ -139,6 +141,7 @@ class Keeper:
         """Sync, and read a znode of some lease. A member that is cut off may answer reads, but no sync."""
         if isinstance(granted.error, SessionTimeoutUnknown):
             log.warning("leases are not confirmed: %s", granted.error)
+            self._confirm_s = self._clock.now_s() + RETRY_PAUSE_S
         holdings = self._all()
         if granted.error or not holdings:
             return

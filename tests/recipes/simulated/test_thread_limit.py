@@ -40,3 +40,15 @@ def test_an_acquire_that_fails_at_once_does_not_join_the_queue_later(sim, app, c
     app.can_start_threads = False
     pytest.raises(RuntimeError, FencedLock(client, LOCK).acquire)
     assert_locks_work_again(sim, client)
+
+
+def test_a_holder_that_cannot_ask_for_the_session_timeout_pauses_between_its_tries(sim, app, client):
+    lease = FencedLock(client, LOCK).acquire()
+    app.can_start_threads = False
+    app.disconnect()
+    sim.sleep(1)
+    warnings = sim.logged("WARNING")
+    assert 0 < len(warnings) <= 10
+    assert "thread" in warnings[0]
+    app.can_start_threads = True
+    assert lease.wait_until_safe(0.2)
