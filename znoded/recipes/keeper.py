@@ -109,8 +109,12 @@ class Keeper:
             return self._is_running
 
     def _step(self) -> None:
+        if self._origin.is_inherited:  # greenlets survive a fork
+            for holding in self._all():
+                holding.end()
+            return
         epoch = self._dispatcher.epoch
-        if epoch != self._epoch or self._origin.is_inherited:  # greenlets survive a fork
+        if epoch != self._epoch:
             self._epoch = epoch
             self._review_s = self._confirm_s = -math.inf
         if self._asked and self._asked[0].is_done:
