@@ -2,7 +2,8 @@
 
 Each reads a number from two resources and writes the next one back. One looks at tokens; the other does not, and the
 lock is all that protects it. The cell is three whole members in trouble; the names in the queue, the standing of a
-lease and the guard are the product's own.
+lease and the guard are the product's own. This tests the cluster, so its workers are clients whose every request the
+simulator checks. `tests/recipes/simulated` tests the library.
 
 To see one run:   python -m tests.simulation.locks SEED
 To try many:      python -m tests.simulation.locks SEED COUNT

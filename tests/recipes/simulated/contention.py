@@ -1,0 +1,277 @@
+"""Programs that contend for one lock under random faults, from one seed.
+
+They use every kind of lock and the election. Each writer reads a number from three resources and writes the next one
+back: one checks tokens, one is a znode behind a guarded transaction, and one has only the lock to protect it.
+"""
+
+import math
+from collections import Counter
+from contextlib import suppress
+from functools import partial
+from itertools import pairwise
+
+from kazoo.exceptions import ConnectionLoss, NoNodeError, SessionExpiredError, SessionMovedError
+
+from tests.fencing.resources import GuardedNumber, PlainNumber, Violation, require
+from tests.recipes.simulated.program import KAZOO_THREADS
+from tests.recipes.simulated.testbed import simulated
+from tests.recipes.simulated.threads import Hang, Thread
+from tests.recipes.simulated.witness import Hold, Witness
+from tests.tree.tables import state
+from znoded.fencing import StaleToken
+from znoded.jute.ops import Op
+from znoded.recipes import (
+    AcquireCancelled,
+    AcquireTimeout,
+    FencedElection,
+    FencedLock,
+    FencedReadLock,
+    FencedWriteLock,
+    LeaseLost,
+    SessionTimeoutUnknown,
+    Standing,
+)
+from znoded.tree.tree import Tree
+
+LOCK, TOKENS = "/locks/report", "/tokens"
+PROGRAMS = 3
+FAULTS_S = 30.0
+#: For sessions to expire, a lock-delay to end and idle threads to exit.
+CLEANUP_S = 30.0
+UNANSWERED = (ConnectionLoss, SessionExpiredError, SessionMovedError)
+
+
+class Contention:
+    """One run. Equal seeds give equal runs."""
+
+    def __init__(self, testbed):
+        self.testbed, self.world, self.chance = testbed, testbed.world, testbed.world.chance
+        self.counts = Counter()
+        self.plain, self.guarded = PlainNumber(), GuardedNumber()
+        self.is_calm = False
+        self._operator = testbed.app.connect(timeout=30)
+        self._operator.create(TOKENS)
+        delay_ms = self.chance.choice((0, 0, 700, 3000))
+        if delay_ms:
+            self._operator.create(f"/zookeeper/lock_delay{LOCK}", b"%d" % delay_ms, makepath=True)
+        self.witness = Witness(testbed, delay_ms / 1000)
+        self._deleting = set()
+        self._frame_fault_odds = self.chance.choice((0.0, 0.01, 0.04))
+        self._programs = [testbed.program(f"program {number}") for number in range(PROGRAMS)]
+        self._workers = []
+        for program in self._programs:
+            program.latency_s = self.chance.choice((0.001, 0.001, 0.02))
+            program.repeats_events = self.world.odds(0.3)
+            hosts = self.chance.choice(("a", "a,b,c"))
+            client = program.connect(hosts, self.chance.choice((2, 4)), randomize_hosts=True)
+            self._workers += [Worker(self, program, client, hosts) for _ in range(self.chance.choice((1, 2)))]
+
+    def run(self):
+        testbed = self.testbed
+        testbed.scheduler.preemption = self.chance.choice((0.0, 0.02, 0.1))
+        testbed.server.on_commit = self._committed
+        for program in self._programs:
+            program.on_request = program.on_reply = self._disturb_frame
+        threads = [Thread(testbed.scheduler, each.program, each.run, each.program.fail) for each in self._workers]
+        ends_s, interval_s = testbed.now_s + FAULTS_S, self.chance.choice((0.7, 2.0))
+        while testbed.now_s < ends_s:
+            testbed.sleep(self.chance.expovariate(1 / interval_s))
+            self._inject_fault()
+        self._end_faults()
+        self._await("every waiter gets the lock", lambda: all(each.is_done for each in threads), 150)
+        self._check_end()
+
+    def _await(self, what, condition, timeout_s=CLEANUP_S):
+        ends_s = self.testbed.now_s + timeout_s
+        while not condition():
+            require(self.testbed.now_s < ends_s, f"{what}; the queue is {self.testbed.children(LOCK)}")
+            self.testbed.sleep(0.5)
+
+    def _check_end(self):
+        server, programs = self.testbed.server, self._programs
+        self._await("no znode is left", lambda: not server.children(LOCK))
+        self._await("no session is left", lambda: len(server.tree.sessions) == PROGRAMS + 1)
+        self._await("no thread is left", lambda: all(len(each.threads) == KAZOO_THREADS for each in programs))
+        self._await("no socket is left", lambda: all(len(each.open_sockets) == 2 for each in programs))
+        self.guarded.check()
+        tokens = [int(path.split("-")[1]) for path in server.children(TOKENS)]
+        require(tokens == sorted(tokens), f"guarded transactions are in the order of their tokens: {tokens}")
+        twin = Tree()
+        for zxid, command in enumerate(server.log, 1):
+            twin.apply(zxid, command)
+        require(state(twin) == state(server.tree), "another member has the same state")
+        self.counts["accepted"] = len(self.guarded.accepted)
+        self.counts["guarded transactions"] = len(tokens)
+        self.counts["lost by plain locks"] = self.plain.lost
+
+    def _committed(self):
+        for path in self._deleting:
+            if path.encode() not in self.testbed.server.tree.nodes:
+                self.witness.deleted_s.setdefault(path, self.testbed.now_s)
+        self.witness.check_sessions()
+
+    # ---- faults
+
+    def _inject_fault(self):
+        chance, server = self.chance, self.testbed.server
+        holders = [each.program for each in self._workers if each.is_inside]
+        program = chance.choice(holders if holders and self.world.odds(0.6) else self._programs)
+        kind = chance.choice(("pause", "pause", "cut", "stall", "unreachable", "disconnect", "outage", "delete"))
+        hosts, lasts_s = chance.choice(("abc", "abc", "a", "bc")), chance.uniform(0.05, chance.choice((1, 7)))
+        self.world.note(f"{kind}: {program.name}, hosts {hosts}, {lasts_s:.3f} s")
+        if kind == "delete":
+            self._delete()
+        elif kind == "disconnect":
+            program.disconnect()
+        elif kind in ("pause", "outage"):
+            process = program if kind == "pause" else server
+            process.is_paused = True
+            self.world.at(lasts_s, "resume", process.resume)
+            if kind == "outage":
+                server.run(server.begin_term)
+        else:
+            if kind == "cut":
+                program.cut(hosts)
+            else:
+                program.stall(hosts, accepts=kind == "stall")
+            self.world.at(lasts_s, "mend", partial(program.mend, hosts))
+
+    def _delete(self):
+        """Delete one znode of a contender, or all of them."""
+        paths = [each for each in self.testbed.children(LOCK) if "/kept-" not in each]
+        if not paths or self.testbed.server.is_paused or not self._operator.connected:
+            return
+        chosen = self.chance.choice(paths[:3] if self.world.odds(0.5) else paths)
+        prefix = chosen.partition("__")[0] if self.world.odds(0.5) else chosen
+        for path in (each for each in paths if each.startswith(prefix)):
+            self.world.note(f"the operator deletes {path}")
+            self._deleting.add(path)
+            with suppress(NoNodeError, *UNANSWERED):
+                self._operator.delete(path)
+
+    def _disturb_frame(self, socket, op):
+        """Lose or delay a request or a reply. A late request may arrive after its repeat on a new connection."""
+        if op is None or self.is_calm or socket.chance.random() >= self._frame_fault_odds * (1 + (op == Op.MULTI)):
+            return
+        kind = socket.chance.choice(("lost", "late reply", "late request", "overtaken request"))
+        self.counts["frames lost or late"] += 1
+        if kind != "lost":
+            pipe = socket.down if kind == "late reply" else socket.up
+            pipe.is_held = True
+            self.world.at(socket.chance.uniform(0.01, socket.chance.choice((0.3, 3))), kind, pipe.release)
+        if kind in ("lost", "overtaken request"):
+            self.world.at(socket.chance.uniform(0, 0.0005), kind, partial(socket.reset, kind == "lost"))
+
+    def _end_faults(self):
+        self.world.note("the faults end")
+        self.is_calm = True
+        self.testbed.server.resume()
+        for program in self._programs:
+            program.resume()
+            program.mend()
+
+
+class Worker:
+    """A thread of an application, which takes the lock again and again, and once more after the faults."""
+
+    def __init__(self, contention, program, client, hosts):
+        self.program = program
+        self.is_inside = False
+        self._contention, self._client, self._hosts = contention, client, hosts
+        self._world, self._chance, self._sleep = contention.world, contention.chance, contention.testbed.sleep
+        self._witness, self._counts = contention.witness, contention.counts
+
+    def run(self):
+        while not self._contention.is_calm:
+            try:
+                self._take_turn(self._chance.choice(("wait", "wait", "wait", "timeout", "try", "cancel")))
+            except (AcquireTimeout, AcquireCancelled, SessionTimeoutUnknown, ConnectionError):
+                self._counts["given up"] += 1
+            self._sleep(self._chance.uniform(0, 1))
+        self._take_turn("wait")
+
+    def _take_turn(self, how):
+        chance, odds, told = self._chance, self._world.odds, []
+        kind = chance.choice((FencedLock, FencedWriteLock, FencedReadLock, FencedElection))
+        grace_s, survives, has_third = chance.choice((0.3, 6, 45)), odds(0.4), kind is not FencedElection and odds(0.3)
+        options = {"grace_s": grace_s, "survive_outage": survives, "on_standing": lambda _lease, new: told.append(new)}
+        if kind is not FencedElection:
+            options |= {"curator_read_write": has_third, "handover_s": chance.choice((0, 0, 0.2))}
+        recipe = kind(self._hosts if odds(0.1) else self._client, LOCK, self.program.name, **options)
+
+        def work(lease):
+            hold = Hold(lease, kind is FencedReadLock, grace_s, survives, 2 + has_third)
+            try:
+                self._hold(hold)
+            finally:
+                self.is_inside, hold.is_released = False, True
+
+        if how == "cancel":
+            self.program.at(chance.uniform(0, chance.choice((0.02, 2))), recipe.cancel, "cancel")
+        timeout_s = chance.uniform(0, chance.choice((0.02, 2))) if how == "timeout" else None
+        if kind is FencedElection:
+            recipe.run(work)
+        elif lease := recipe.try_acquire() if how == "try" else recipe.acquire(timeout_s):
+            with lease:
+                work(lease)
+        is_news = all(old not in (new, Standing.LOST) for old, new in pairwise([Standing.SAFE, *told]))
+        require(is_news, f"on_standing gets each change once: {told}")
+        self._counts.update(f"told {each.value}" for each in told)
+
+    def _hold(self, hold):
+        self._world.note(f"{self.program.name} has token {hold.lease.token}, {hold.lease.node}")
+        self._witness.add(hold)
+        self._counts["held"] += 1
+        self.is_inside = True
+        self._witness.look(hold)
+        try:
+            if hold.is_shared:
+                self._work(hold)
+            else:
+                self._increment(hold)
+        except (StaleToken, LeaseLost):
+            self._counts["rejected"] += 1
+        if self._world.odds(0.1):
+            hold.promised_s = -math.inf
+            hold.lease.abandon()
+            self._sleep(self._chance.uniform(0, 4))
+        self._world.note(f"{self.program.name} releases token {hold.lease.token}")
+
+    def _work(self, hold):
+        """Work for a while, pausing in jeopardy. Return whether the lease is safe at the end."""
+        for _ in range(1 if self._contention.is_calm else self._chance.choice((1, 2, 3, 20))):
+            self._sleep(self._chance.uniform(0.01, 0.4))
+            if self._witness.look(hold) is Standing.JEOPARDY:
+                hold.lease.wait_until_safe()
+        return self._witness.look(hold) is Standing.SAFE
+
+    def _increment(self, hold):
+        plain, guarded, token = self._contention.plain, self._contention.guarded, hold.lease.token
+        plain_value, guarded_value = plain.read(), guarded.read(token)
+        transaction = hold.lease.guarded()
+        transaction.create(f"{TOKENS}/token-{token}-", sequence=True)
+        is_careless = self._world.odds(0.5)
+        if not self._work(hold) and not is_careless:
+            return
+        if self._world.odds(0.05):  # the write is long on its way
+            self._sleep(self._chance.uniform(0.1, 5))
+        plain.write(plain_value)
+        with suppress(LeaseLost, *UNANSWERED):
+            transaction.commit()
+        guarded.write(token, guarded_value)
+
+
+def run(seed, show=False):
+    """Return the finished run. Raises Violation with the seed."""
+    try:
+        with simulated(seed, show, tick_ms=1000) as testbed:
+            contention = Contention(testbed)
+            contention.run()
+    except (Exception, Hang) as error:
+        raise Violation(f"{error}\nseed {seed}, to see it: python -m tests.recipes.simulated {seed}") from error
+    return contention
+
+
+def run_seeds(seeds):
+    """Return the sum of their counts."""
+    return sum((run(seed).counts for seed in seeds), Counter())
