@@ -95,3 +95,30 @@ def test_one_that_survives_an_outage_has_the_whole_grace_but_no_more_certainty()
     lease.heard(sent_s=140.0, now_s=141.0)
     assert lease.standing(141.0) is Standing.SAFE
     assert lease.standing(190.0) is Standing.LOST
+
+
+def test_a_new_timeout_counts_only_from_an_answer_under_it() -> None:
+    for hear in (Tenure.heard, Tenure.session_heard):
+        lease = tenure()
+        lease.contact_lost(101.0)
+        lease.granted(30.0)
+        assert (lease.session_timeout_s, lease.ends_s) == (10.0, 110.0)
+        hear(lease, 102.0, 103.0)
+        assert (lease.session_timeout_s, lease.ends_s) == (30.0, 132.0)
+        hear(lease, 101.5, 104.0)
+        assert lease.ends_s == 132.0
+
+
+def test_an_answer_that_comes_after_the_end_revives_nothing() -> None:
+    for hear in (Tenure.heard, Tenure.session_heard):
+        lease = tenure()
+        hear(lease, 109.0, 110.0)
+        assert (lease.standing(110.0), lease.certain_until_s) == (Standing.LOST, 110.0)
+
+
+def test_the_grace_begins_with_the_silence_if_the_connection_breaks_later() -> None:
+    lease = tenure(grace_s=3.0)
+    lease.contact_lost(107.0)
+    assert (lease.ends_s, lease.changes_in_s(105.0)) == (108.0, 3.0)
+    lease.heard(sent_s=107.0, now_s=107.5)
+    assert lease.standing(107.5) is Standing.SAFE

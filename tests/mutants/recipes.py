@@ -21,10 +21,9 @@ MUTANTS = [
     ),
 ]
 TESTS = [
-    "tests/recipes/test_lock_delay.py",
-    "tests/recipes/test_company.py",
-    "tests/recipes/test_lock.py",
-    "tests/recipes/test_many_leases.py",
-    "tests/recipes/test_guarded.py",
+    "tests/recipes/simulated/test_acquire.py",
+    "tests/recipes/simulated/test_guarded.py",
+    "tests/recipes/simulated/test_release.py",
+    "tests/recipes/simulated/test_standing.py",
     "tests/recipes/test_cached_config.py",
 ]

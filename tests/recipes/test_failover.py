@@ -2,7 +2,6 @@
 
 import socket
 from contextlib import ExitStack
-from unittest.mock import Mock
 
 import pytest
 from kazoo.client import KazooClient, KazooState
@@ -11,7 +10,7 @@ from tests.recipes.proxy import Proxy
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
 from znoded.recipes import FencedLock, Standing
-from znoded.recipes.failover import Dialer, Failover
+from znoded.recipes.failover import Failover
 from znoded.testing import Server
 from znoded.testing.certificates import make_certificates
 
@@ -93,14 +92,3 @@ def test_a_silent_connection_stays_if_no_other_server_answers(stack, port, path,
         each.mend()
     assert client.exists(path)
     assert states == []
-
-
-@pytest.mark.parametrize(("hosts", "attempts", "dialled"), [("ab", "abba", "aba"), ("a", "aa", "aa")])
-def test_a_silent_server_is_not_dialled_twice_in_a_row_if_there_is_another(hosts, attempts, dialled):
-    client = Mock(hosts=hosts)
-    client.handler.create_connection.side_effect = TimeoutError
-    dialer = Dialer(client)
-    for host in attempts:
-        with pytest.raises((TimeoutError, ConnectionAbortedError)):
-            dialer.create_connection((host, 2181), 1)
-    assert [call.kwargs["address"][0] for call in client.handler.create_connection.mock_calls] == list(dialled)

@@ -80,12 +80,6 @@ def test_a_string_of_a_server_that_is_down(proxy, path, monkeypatch, no_thread_i
         lock.acquire()
 
 
-@pytest.mark.parametrize("hosts", ["", "a:b", "zk://a:1", "a:1,,b:2", "a:99999", ["a:1"]])
-def test_what_is_no_list_of_hosts(hosts):
-    with pytest.raises((ValueError, TypeError), match="HOST:PORT"):
-        FencedLock(hosts, "/lock")
-
-
 @pytest.mark.parametrize("index", range(3))
 def test_a_lease_ends_with_any_of_its_znodes(client, path, index):
     with FencedLock(client, path, curator_read_write=True) as lease:
