@@ -22,7 +22,7 @@ shared_session = cache(boto3.Session)
 
 
 class Bucket(ThreadingHTTPServer):
-    """Needs Content-MD5, as with Object Lock, and parts of one size, as R2. It lists one item a page."""
+    """Needs Content-MD5 alone, as with Object Lock, and parts of one size, as R2. It lists one item a page."""
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
@@ -92,6 +92,8 @@ class Handler(BaseHTTPRequestHandler):
         url, body = urlsplit(self.path), self.rfile.read(int(self.headers.get("Content-Length", 0)))
         key, query = url.path.removeprefix("/backups/"), dict(parse_qsl(url.query, keep_blank_values=True))
         status, fields = self.server.answer(self.command, key, query, body, self.headers.get("Content-MD5"))
+        if any(name.lower().startswith("x-amz-checksum") for name in self.headers):
+            status, fields = 400, "<Code>UnknownChecksum</Code>"
         self.server.regions.add(self.headers["Authorization"].split("/")[2])
         tag = "Result" if status == 200 else "Error"
         content = fields if isinstance(fields, bytes) else f"<{tag}>{fields}</{tag}>".encode()

@@ -83,7 +83,7 @@ def test_a_copy_needs_twice_its_size_and_for_a_client_that_of_earlier_copies(
     monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=free.get(path, 0)))
     if is_inside:
         monkeypatch.setattr(os, "access", lambda path, mode: (path, mode) != (str(member.path.parent), os.W_OK))
-    body = {"error": Naming(folder, needed_bytes), "code": "no_room", "path": None}
+    body = {"error": Naming(folder, needed_bytes, "znoded backup"), "code": "no_room", "path": None}
     assert refusal_of(routes.copy(caller)) == (507, body)
     free[folder] += 1
     assert os.path.isdir(result_of(routes.copy(caller))["path"])
@@ -94,7 +94,7 @@ def test_only_a_client_is_limited_in_the_number_of_copies(member, routes, monkey
     for _ in range(3):
         result_of(routes.copy(CLIENT))
         member.tree.zxid += 1
-    assert refusal_of(routes.copy(CLIENT))[1]["error"] == Naming(member.path.parent, 3)
+    assert refusal_of(routes.copy(CLIENT))[1]["error"] == Naming(member.path.parent, 3, "znoded backup")
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=0))
     assert os.path.isdir(result_of(routes.copy(OPERATOR))["path"])
     member.tree.zxid += 1
@@ -127,6 +127,7 @@ def test_a_success_ends_the_alert_of_a_failure_and_its_time_never_goes_back(memb
     refusal_of(routes.copy(OPERATOR))
     member.backups.found(START_S - 5)
     assert member.metrics() == {FAILURES: 1, DONE_AT: START_S, FAILED_AT: START_S + 7}
+    assert [each.unit for each in member.backups.metrics()] == ["backups", *["seconds since 1970"] * 2]
     member.clock.advance(4)
     received(result_of(routes.download(OPERATOR)))
     assert member.metrics() == {FAILURES: 1, DONE_AT: START_S + 11}

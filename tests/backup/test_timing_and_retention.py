@@ -53,8 +53,8 @@ class Scheduled:
         return [each.time_s - START_S for each in backups_among(os.listdir(self.folder)) if each.zxid == ZXID]
 
     def owed(self):
-        values = {metric.name: metric.value for metric in self.schedule.metrics()}
-        return values["scheduled_backup_due_seconds"], values["scheduled_backup_failures"]
+        values = {(metric.name, metric.unit): metric.value for metric in self.schedule.metrics()}
+        return values["scheduled_backup_due_seconds", "seconds"], values["scheduled_backup_failures", "attempts"]
 
 
 @pytest.fixture
@@ -76,6 +76,11 @@ def test_a_backup_is_taken_when_none_of_this_cluster_is_within_the_interval(sche
         scheduled.put(age_s, zxid)
     assert scheduled.start().run(45).taken_at() == times_s
     assert (scheduled.owed(), scheduled.member.logged("error")) == ((0, 0), [])
+
+
+def test_a_backup_is_not_taken_half_a_second_early(scheduled):
+    scheduled.put(19)
+    assert scheduled.start().run(2).taken_at() == [1]
 
 
 def test_the_metric_has_the_newest_backup_that_another_member_took(scheduled, member):
@@ -100,7 +105,7 @@ def test_only_the_leader_asks_the_store_and_only_when_a_backup_is_due_or_its_ter
 def test_retention_deletes_the_lowest_zxids_and_the_leftovers_of_this_cluster_alone(scheduled, keep, deleted):
     own = [scheduled.put(age_s, zxid) for zxid, age_s in ((9, 50), (0xA, 80), (0x10, 70), (0x10, 60))]
     others = [scheduled.put(99, cluster=OTHER, suffix=each) for each in ("", ".partial")]
-    others.append(scheduled.put(99, suffix=".saved"))
+    others += [scheduled.put(99, suffix=each) for each in (".saved", ".saved.partial")]
     scheduled.put(30, suffix=".partial")
     scheduled.start(keep=keep).run(1)
     assert set(os.listdir(scheduled.folder)) == {*own[deleted:], *others, Stored(OWN, ZXID, START_S, False).name}

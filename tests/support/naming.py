@@ -10,7 +10,7 @@ class Naming:
         self.values, self.without = values, without
 
     def __eq__(self, text):
-        pattern = ".*".join(rf"(?<![\w-]){re.escape(str(value))}(?!\w)" for value in self.values)
+        pattern = ".*".join(rf"(?<![\w-])(?<!\d\.){re.escape(str(value))}(?!\w)" for value in self.values)
         has_all = isinstance(text, str | Exception) and bool(str(text) and re.search(pattern, str(text), re.DOTALL))
         return has_all and not any(Naming(value) == text for value in self.without)
 

@@ -171,6 +171,8 @@ def test_while_a_problem_stands_the_pause_between_snapshots_doubles_up_to_five_m
         assert (sides.fetches(), sides.outcome) == (False, failure(2, "'/a'"))
         sides.clock.advance(0.25)
     assert sides.fetches()
+    sides.comparison.end_back_off()
+    assert (sides.fetches(), sides.fetches()) == (True, False)
     sides.migration.generation += 1
     assert sides.fetches()
     sides.clock.advance(1)
@@ -193,6 +195,7 @@ def test_an_obstacle_is_named_and_blocks_only_if_the_digests_differ():
         (lambda sides: setattr(sides.migration, "is_up", False), "link"),
         (lambda sides: sides.ports.clear(), "quorum port"),
         (lambda sides: sides.ports.update({"zk2:2888": OSError("no route")}), "zk2:2888", "no route"),
+        (lambda sides: sides.ports.update({"zk2:2888": lambda data: sides.lead(data)[:40]}), "zk2:2888", "closed"),
         (lambda sides: setattr(sides, "epoch", EPOCH + 1), "leads"),
         (lambda sides: setattr(sides.state, "zxid", sides.state.zxid - 1), "applied"),
     ]:
@@ -219,7 +222,7 @@ def test_a_server_that_is_ahead_is_judged_when_the_cluster_has_caught_up(sides, 
     sides.ports["zk2:2181"] = client_port.OldServer(sides.state)
     compared = sides.comparison.with_every_server() if is_walk else sides.comparison.with_leader()
     sides.clock.advance(9)
-    sides.write(*changes)
+    sides.write(*changes, files.set_data(b"/c", b"later", 1), files.delete(b"/d"))
     sides.clock.advance(0.25)
     assert result_of(compared).problems == []
 
@@ -253,7 +256,7 @@ def test_each_old_server_is_read_at_the_first_address_that_lets_it_in_and_tried_
     sides.clock.pump([1] * 3)
     problems = Naming(11, "'/a'", "version-2"), Naming(11, 3, "'/a'", without=["version-2"]), Naming(12, -7)
     notes = [
-        Naming(11, 2, without=[0]),
+        Naming(11, 2, "login", without=[0]),
         Naming(11, "'/b'"),
         Naming(13, "f:2181", "g:2181", "no route"),
         Naming(14, "address"),

@@ -27,7 +27,7 @@ from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from znoded.feature_level import build_id
-from znoded.migrate.checks.probe import PROBE_S, Found, Prober
+from znoded.migrate.checks.probe import PROBE_S, UNREACHABLE, Found, Prober
 from znoded.migrate.live import wiring
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for
@@ -92,6 +92,7 @@ def probed(method, *answers):
 def test_only_a_refusal_or_this_cluster_is_closed(answers, found, text):
     finding = probed(Prober.look_at, *answers)
     assert (finding.found, text in finding.text, bool(finding.text)) == (found, True, bool(text))
+    assert finding.text.startswith(UNREACHABLE) == (found is Found.UNREACHABLE)
 
 
 class Socket(FakeTransport):

@@ -77,6 +77,7 @@ def test_each_change_breaks_its_own_rule():
         (create(b"/q/a", bytes(21)), {}, "quota"),
         (create(b"/q/a", bytes(21)), {"tree": {"enforce_quota": False}}),
         (create(b"/a", op=Op.CREATE_TTL), {}),
+        (create(b"/a\x1f"), {}, "name"),
         (create(b"/\x1f/a"), {"limits": {"sessions": 1}}),
         (CreateSession(4000), {"limits": {"sessions": 1}}, "sessions"),
         (SetAcl(b"/q", TWO, 1), {"limits": {"acl_entries": 1}}, "acl_entries"),

@@ -147,7 +147,7 @@ def test_a_member_counts_each_write_once_and_keeps_the_last_that_broke_each_rule
         (5_000, Op.SET_DATA, SetData(b"/b", bytes(2000), 1)),
         (5_001, Op.SET_DATA, SetData(b"/c", bytes(2000), 1)),
         (5_500, Op.RECONFIG, SetData(b"/zookeeper/config", bytes(3000), 1)),
-        (5_600, Op.MULTI, Delete(b"/d"), SetData(b"/e", bytes(1000), 1)),
+        (5_600, Op.MULTI, Delete(b"/d"), SetData(b"/e", bytes(966), 1)),
         (5_999, Op.CREATE_SESSION, CreateSession(4000)),
         (6_000, Op.DELETE, Delete(b"/f")),
     ]

@@ -93,6 +93,19 @@ def test_an_acl_is_taken_only_from_the_same_znode_under_the_same_aversion():
     assert walk.behaviour() == Behaviour(requires_login=False)
 
 
+def test_an_acl_with_its_hashes_shown_is_the_same_acl():
+    assert walked(OldServer(STATE, skips_acls=True, redacts=False)).behaviour().skips_acls
+
+
+def test_a_child_that_its_parent_does_not_list_is_missing_and_the_clusters_tree_is_not_changed():
+    server, ours = OldServer(STATE), to_tree(deepcopy(STATE))
+    del server.state.children[b"/"][b"/c"], server.state.acls[b"/shared"]
+    walk = TreeWalk(11, ours, STATE.zxid)
+    walk.opened()
+    assert TREE.nodes.keys() - finished(walk, server).their_tree().nodes.keys() == {b"/c"}
+    assert (ours.nodes, ours.acls) == (TREE.nodes, TREE.acls)
+
+
 def test_a_server_skips_acls_if_it_shows_what_nobody_may_read_without_a_login():
     assert walked(OldServer(STATE)).behaviour() == Behaviour(requires_login=False, skips_acls=False)
     for acl, skips in {

@@ -134,7 +134,7 @@ def test_a_tree_that_differs_from_the_logged_digest_is_refused_unless_the_operat
 def test_a_directory_without_data_is_refused(tmp_path):
     with pytest.raises(MigrationError, match="no snapshot and no transaction log"):
         load(tmp_path)
-    with pytest.raises(MigrationError, match="is not a directory"):
+    with pytest.raises(MigrationError, match="nowhere is not a directory"):
         load(tmp_path / "nowhere")
 
 
@@ -192,6 +192,6 @@ def test_an_import_is_refused_if_zookeeper_writes_during_it(tmp_path):
         (tmp_path / "log.2").write_bytes(files.log([files.txn(2, *files.create(b"/b"))]))
 
     (tmp_path / "log.1").write_bytes(files.log([files.txn(1, *files.create(b"/a"))]))
-    with pytest.raises(MigrationError, match="ZooKeeper is still writing"):
+    with pytest.raises(MigrationError, match=f"still writing to {tmp_path}"):
         Import(Source(str(tmp_path)), progress=write_a_new_log)
     assert b"/b" in Import(Source(str(tmp_path))).tree.nodes

@@ -100,4 +100,4 @@ def test_a_finished_move_is_a_note_and_an_unfinished_one_a_refusal():
     assert (why_not_exportable(tree), list(requirements(tree))) == ("", [Naming(2)])
     for name, phase in {b"d": Phase.FROZEN, b"e": Phase.INCOMING}.items():
         tree.moves.put(name, Placement(phase))
-    assert why_not_exportable(tree) == Naming("'d'", "'e'", without=["'a'"])
+    assert why_not_exportable(tree) == Naming("'d'", "'e'", "znoded tenant move", without=["'a'"])

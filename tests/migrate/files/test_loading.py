@@ -137,6 +137,7 @@ def test_separate_logs_are_in_doubt_unless_a_shared_write_or_a_digest_ties_them_
         (snapshot(3), log(4, 5), True),
         (snapshot(3), log(4, 5, True), False),
         (snapshot(3), {"log.1": JUNK} | log(3, 5), False),
+        (snapshot(3), log(2, 4) | log(5, 6), False),
         (snapshot(3), {"log.1": JUNK} | log(4, 5), True),
         (snapshot(3), log_of(3, (99, b"")) | log(4, 5), True),
         (snapshot(3, digest(3)), log_of(4), True),

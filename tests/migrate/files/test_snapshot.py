@@ -84,7 +84,7 @@ def test_only_a_sealed_trailer_counts():
 def test_damage_is_reported_at_its_offset():
     acl, too_many = HEADER + i4(0) + i4(1) + i8(1), (1 << 20) + 1
     for before, after, *named in [
-        (b"", b"ZKLG" + sealed(BODY)[4:]),
+        (b"", b"ZKLG" + sealed(BODY)[4:], "snapshot"),
         (BODY, bytes(8) + END, "checksum"),
         (BODY, sealed(BODY)[-13:-1], "short"),
         (HEADER, i4(-2), -2),

@@ -9,7 +9,7 @@ from tests.migrate import zookeeper_files as files
 from tests.migrate.checks.states import SECRET_ACL, shift, state_after
 from tests.migrate.files.histories import ACLS, PATHS, container, dump, ephemeral, opened, timed, valid_history
 from tests.support.naming import Naming
-from tests.tree.following import failed, multi
+from tests.tree.following import CHECK, failed, multi
 from tests.tree.world import World
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer
@@ -35,7 +35,7 @@ def test_each_transaction_sets_its_own_fields():
         files.create(b"/a", b"old"),
         files.set_acl(b"/a", SECRET_ACL, 9),
         files.create(b"/a/b", None, 20, acl=()),
-        files.set_data(b"/a", b"new", 7),
+        multi(CHECK, files.set_data(b"/a", b"new", 7)),
         ephemeral(b"/a/c", ONE),
         files.create(b"/a/b", b"again", 21, acl=None),
         multi(files.delete(b"/a/b"), failed(-101)),
@@ -140,6 +140,8 @@ def test_a_tree_keeps_owners_and_kinds_and_gives_out_no_session_id_again():
     assert (tree.sessions[LIKE_A_TTL].ephemerals, tree.sessions[LIKE_A_TTL].attach) == ({b"/lock"}, 0)
     assert [parsed_stat(tree.nodes[path]).ephemeral_owner for path in (b"/lock", *tree.kinds)] == [LIKE_A_TTL, 0, 0, 0]
     assert ({path: stored_node(tree, path) for path in stored}, tree_digest(tree)) == (stored, digest)
+    exported, _ = read_snapshot(to_snapshot(tree, 20))
+    assert (exported.sessions, exported.digest()) == (state.sessions, digest)
     assert to_tree(state_after(timed(b"/zero", 0))).kinds == {b"/zero": 1}
 
 
