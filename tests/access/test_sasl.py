@@ -225,6 +225,7 @@ def test_nothing_may_follow_the_end(server: DigestMd5Server) -> None:
 def test_a_refusal_names_the_user_the_directive_or_the_place_and_no_password():
     for client, said, values in [
         (Client(b"jaasuser", b"wrong"), {}, "'jaasuser'"),
+        (jaas_user(), {"authzid": b"super"}, "authzid .*super.*jaasuser"),
         (jaas_user(), {"cnonce": None}, "cnonce"),
         (jaas_user(), {"nc": b"00000002"}, "nc .*00000002.*00000001"),
         (jaas_user(), {"QOP": b"auth"}, "qop"),

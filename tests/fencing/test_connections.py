@@ -138,3 +138,9 @@ def test_sqlite_behind_sqlalchemy_is_asked_for_its_transaction(sqlite):
 def test_a_statement_that_sqlalchemy_quotes_is_not_taken_for_the_error(stand_in):
     with pytest.raises(drivers.StatementError, match="missing"):
         FencingGuard(table="missing").check(drivers.sqlalchemy(stand_in.connect()), "savepoint", 5)
+
+
+@pytest.mark.parametrize("name", [float("inf"), float("nan")])
+def test_a_float_without_a_literal_is_no_name(sqlite, name):
+    with pytest.raises(TypeError, match="float"):
+        guard.highest(sqlite, name)

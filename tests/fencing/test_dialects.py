@@ -59,7 +59,7 @@ def test_a_check_locks_its_object_and_no_other(stand_in):
 def test_a_check_outside_a_transaction_stores_nothing(stand_in):
     plain = stand_in.connect(autocommit=True)
     for token, stored in (5, None), (7, 5):
-        with pytest.raises(OutsideTransaction):
+        with pytest.raises(OutsideTransaction, match="transaction"):
             guard.check(plain, "a", token)
         assert guard.highest(stand_in.connect(), "a") == stored
         execute(plain, "BEGIN")

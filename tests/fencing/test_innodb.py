@@ -96,9 +96,10 @@ def test_the_counter_grows_with_each_check_and_restarts_for_a_new_token_as_in_ja
     for token in 5, 5, 5, 8, 8:
         start = int(hashlib.sha256(f"{last} {value} {token}".encode()).hexdigest()[:15], 16)
         last, value = token, sign * start if sign and token != last else value + 1
-        guard.check(first, "another object", token)
         commit(first, name, token)
-        assert value in counters(first, name).values()
+        assert [*counters(first, name).values()] == [value]
+        guard.check(first, name, token)  # the next check takes the table's layout from this one's note
+        value += 1
 
 
 @pytest.mark.parametrize(("checks", "is_accepted"), [(-1, False), (0, True), ((1 << 20) - 1, True), (1 << 20, False)])
@@ -134,7 +135,7 @@ def test_without_a_counter_a_repeated_check_shows_at_the_limits_of_the_column(fi
     commit(first, name, token)
     execute(late, READ)
     commit(first, name, token)
-    with pytest.raises(StaleSnapshot):
+    with pytest.raises(StaleSnapshot, match=SNAPSHOT_ADVICE):
         FencingGuard(strict=True).check(late, name, token)
 
 
@@ -258,3 +259,18 @@ def test_a_column_that_cuts_off_a_name_or_a_token_is_reported(first, name, token
     execute(first, "SET sql_mode = ''")
     with pytest.raises(ValueError, match=f"fencing_tokens.*{token}.*{name}"):
         guard.check(first, name, token)
+
+
+def test_a_table_is_looked_up_in_its_own_schema(first):
+    first.schema, qualified = "another_schema", FencingGuard(table="bank.fencing_tokens")
+    qualified.check(first, "a", 5)
+    assert qualified.highest(first, "a") == 5
+
+
+def test_snapshot_isolation_stays_on_under_serializable(stand_in, monkeypatch):
+    """Reads lock at that level, so only the server can notice an old snapshot."""
+    connection, statements = stand_in.connect(isolation="SERIALIZABLE"), []
+    execute(connection, "SET innodb_snapshot_isolation = ON")
+    monkeypatch.setattr(connection, "run", lambda each, run=connection.run: statements.append(each) or run(each))
+    guard.check(connection, "a", 5)
+    assert [each for each in statements if "OFF" in each] == []

@@ -59,7 +59,7 @@ def test_a_row_that_holds_no_number_is_named_and_not_taken_for_a_newer_holder(st
         guard = FencingGuard(sqlite3.paramstyle)
         guard.create_table(database)
         database.execute("INSERT INTO fencing_tokens VALUES ('a', ?)", (stored,))
-        with pytest.raises(ValueError, match="set it to the token of the present holder"):
+        with pytest.raises(ValueError, match=f"'a'.*{stored}"):
             guard.check(database, "a", 101)
 
 

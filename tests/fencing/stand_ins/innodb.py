@@ -15,7 +15,6 @@ SCHEMA = "bank"
 #: The bits and the precision of each numeric type.
 NUMBERS = {"smallint": (16, 5), "int": (32, 10), "bigint": (64, 19), "decimal": (64, None), "double": (53, 22)}
 FUNCTIONS = {
-    "DATABASE": lambda: SCHEMA,
     "CRC32": lambda text: zlib.crc32(text.encode("latin-1")),
     "SHA2": lambda text, bits: hashlib.new(f"sha{bits}", text.encode("latin-1")).hexdigest(),
     "UNHEX": lambda text: bytes.fromhex(text).decode("latin-1"),
@@ -103,7 +102,7 @@ class MariaDB(Server):
         self.tables = {}
         #: The session whose statement runs, and the error of a value that it could not store.
         self.session = self.error = None
-        for name, function in {**FUNCTIONS, "STORED": self._stored}.items():
+        for name, function in {**FUNCTIONS, "STORED": self._stored, "DATABASE": lambda: self.session.schema}.items():
             self.sqlite.create_function(name, -1, function)
         self.sqlite.execute("ATTACH ':memory:' AS information_schema")
         for name, columns in CATALOG.items():
@@ -169,6 +168,7 @@ class UserVariables(dict):
 
 class Session(Connection):
     skips_unchanged_rows = True
+    schema = SCHEMA
 
     def __init__(self, server, autocommit=False, isolation="REPEATABLE READ"):
         super().__init__(server, autocommit)

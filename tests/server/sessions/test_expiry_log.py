@@ -97,3 +97,10 @@ def test_a_session_of_the_http_api_is_reported_at_once_and_with_its_address(proc
     api.heard(other, live)
     assert process.reports() == [{6, 26}, [(26, 105, "192.0.2.8")]]
     assert [set(process.sessions.due(START_MS + at_ms, 9)) for at_ms in (7_000, 7_250)] == [set(), {live, other}]
+
+
+def test_a_report_has_any_number_of_addresses_even_if_one_is_cut_within_a_character(process):
+    connect(process, 1, "é" * 200)
+    for session_id in 2, 3:
+        connect(process, session_id, "h")
+    assert regular_report(process) == [[(1, 101, "é" * 127 + "\ufffd"), (2, 102, "h"), (3, 103, "h")]]

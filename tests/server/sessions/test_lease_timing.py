@@ -206,3 +206,31 @@ def test_renewals_add_no_timers_and_a_stop_cancels_all(process):
     for _ in range(2):
         process.leases.stop()
         assert process.clock.calls == []
+
+
+def test_the_shortest_lease_sets_the_timer_in_whichever_order_clients_came(process):
+    for session_id, timeout_ms in enumerate([9_000, 4_000, 8_000]):
+        process.connect(session_id, timeout_ms)
+    process.wait(500)
+    process.confirm()
+    process.leases.renew(is_regular=True)
+    assert (min(call.getTime() for call in process.clock.calls), process.heartbeat_reads) == (2.5, [])
+
+
+def test_a_timer_that_a_pause_made_late_judges_a_silence_by_the_present_time(process):
+    connection = process.connect(1)
+    process.sessions.touch(connection.live, START_MS + 110)
+    process.paused_ms = 60
+    process.wait(5_000)
+    assert connection.aborts_ms == [3_860]
+
+
+def test_the_wait_for_a_confirmation_begins_again_after_each_one(process):
+    for _ in range(2):
+        process.leases.renew()
+    for _ in range(2):
+        process.reads.pop(0)(True)
+        process.wait(30)
+        process.leases.renew()
+        process.wait(70)
+        assert process.leases.unconfirmed_ms == 70

@@ -91,7 +91,7 @@ def test_a_removed_session_does_not_end() -> None:
     sessions.add(1, 500, 0, 0)
     assert sessions.remove(1) is not None
     assert ended(sessions, 9000) == []
-    assert sessions.remove(1) is None
+    assert (sessions.remove(1), sessions.expired_count) == (None, 0)
 
 
 def test_many_that_fall_silent_together_end_in_bounded_batches() -> None:
@@ -226,6 +226,7 @@ def test_a_reporters_clock_is_compared_only_with_itself(later_ms, end_ms):
     sessions.add(1, 6_000, 49_000, 0)
     sessions.reported(report_of([1], 77, 700), 50_000)
     sessions.reported(report_of([], 77, 700 + later_ms), 53_000)
+    sessions.restart_clock(50_100)
     assert (ended(sessions, end_ms - 1), ended(sessions, end_ms)) == ([], [1])
 
 
@@ -244,3 +245,13 @@ def test_a_silent_session_outlasts_four_outages_under_each_leader():
         sessions.restart_clock(elected_ms)
         saves = [sessions.restart_clock(elected_ms + 5_000 * number, 4_000) for number in range(1, 7)]
         assert (saves, live.silent_since_ms) == ([True] * 4 + [False] * 2, elected_ms + 20_000)
+
+
+def test_a_session_is_not_looked_at_before_its_timeout():
+    sessions = tracker()
+    live = sessions.add(1, 9_000, 0, 77)
+    assert (live.attach, live.attach_asked, live.closing) == (77, 77, False)
+    sessions.pass_over()
+    assert ended(sessions, 1_000) == []
+    live.heard_ms = None
+    assert ended(sessions, 9_999) == []

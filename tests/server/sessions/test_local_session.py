@@ -228,9 +228,11 @@ def test_it_connects_when_clients_may_and_asks_for_the_longest_timeout():
 
 
 def test_a_lost_session_fails_only_the_writes_that_were_sent_and_are_still_awaited():
-    server = LocalHouse(**{"limits.outstanding_per_connection": 2})
+    server = LocalHouse(**{"limits.outstanding_per_connection": 3})
     server.open()
-    server.session.write(put(b"/a"), ANYONE).addErrback(lambda _cancelled: None).cancel()
+    overdue = server.write(put(b"/a"))
+    server.pass_time(PATIENCE_MS)
+    assert overdue == [OutcomeUnknown]
     outcomes = [server.write(put(b"/b%d" % number)) for number in range(6)]
     (connection,) = server.member.admission
     connection.abort()
@@ -238,3 +240,13 @@ def test_a_lost_session_fails_only_the_writes_that_were_sent_and_are_still_await
         server.pass_time(500)
         server.replica.commit()
     assert (outcomes[0], outcomes[-1][0].zxid) == ([OutcomeUnknown], server.member.state.zxid)
+
+
+def test_a_write_that_the_member_held_back_is_sent_when_it_reads_again(house):
+    (connection,) = house.member.admission
+    connection.transport.pauseProducing()
+    house.write(put(b"/a"))
+    assert house.replica.collected == []
+    connection.transport.resumeProducing()
+    house.pass_time(0)
+    assert len(house.replica.collected) == 1

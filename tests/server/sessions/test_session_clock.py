@@ -1,5 +1,7 @@
 """When the leader probes the log, and which expiries it then proposes."""
 
+import weakref
+
 import pytest
 from twisted.logger import capturedLogs
 
@@ -129,3 +131,29 @@ def test_a_member_that_leads_again_probes_again_and_a_stopped_one_decides_nothin
     leader.session_clock.stop()
     leader.wait(9_000)
     assert (leader.probes_ms, list(leader.expiries)) == ([4_250, 7_500], [7_750])
+
+
+def test_a_long_stop_of_the_log_is_no_stall_of_the_process(leader):
+    leader.session(11, 40_000)
+    leader.has_unapplied = True
+    leader.wait(5_000)
+    leader.has_unapplied = False
+    leader.wait(45_000)
+    assert list(leader.expiries) == [40_500]
+
+
+def test_the_clock_follows_reports_that_are_always_under_way_and_an_outage_counts_to_the_present(leader):
+    leader.session(11)
+    for round_trip_ms in 2_100, *[250] * 30:
+        leader.leases.renew()
+        leader.wait(round_trip_ms)
+        leader.reads.pop()(True)
+    assert (leader.probes_ms, list(leader.expiries)) == ([6_500], [6_750])
+
+
+def test_a_follower_keeps_nothing_of_an_ended_session(leader):
+    leader.availability.ends_sessions = False
+    leader.wait(250)
+    leader.session(11).connection = Connection(leader)
+    connection = weakref.ref(leader.sessions.remove(11).connection)
+    assert connection() is None
