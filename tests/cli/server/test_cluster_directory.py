@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -23,11 +24,6 @@ HERE = Path()
 PKI = Pki(HERE)
 SERVERS = "member-1", "member-2", "proxy-1"
 HISTORIES = [f"{name}/history" for name in SERVERS]
-
-
-@pytest.fixture(autouse=True)
-def without_git(monkeypatch):
-    monkeypatch.setenv("PATH", "")
 
 
 def changed_since(before):
@@ -151,6 +147,14 @@ def test_warnings_name_the_keys_that_are_missing_expired_or_not_listed(capsys, m
         assert capsys.readouterr().err.endswith(err)
 
 
+@pytest.mark.skipif(not shutil.which("git"), reason="needs git")
+def test_a_key_in_git_or_with_an_unusual_name_gets_a_warning(capsys):
+    subprocess.run("git init && git add --force admin.p12 ca.p12", shell=True, check=True, capture_output=True)
+    shutil.copy("ca.key", "spare")
+    update(HERE, 30, None, is_dry_run=True)
+    assert re.findall(r"\w+\.(?:p12|key)|spare", capsys.readouterr().err) == ["admin.p12", "spare"]
+
+
 def test_a_voter_without_a_client_address_beside_one_that_has_it_gets_a_warning(capsys):
     for keys, named in ("", ["7"]), (', client = "b:2281"', []), (', role = "learner"', []):
         text = f'operators = []\nmembers.5 = {{host = "a", client = "a:2281"}}\nmembers.7 = {{host = "b"{keys}}}'
@@ -220,6 +224,12 @@ def test_an_adopted_directory_keeps_its_old_files_and_counts_as_deployed(capsys)
     bundled = {f"{name}/{file}" for name in SERVERS for file in ("deployed", "znoded.toml.adopted")}
     assert changed_since(before) == {"cluster.toml", "generated.json", "deployed", "member-2/znoded.toml", *bundled}
     assert Path("member-2/znoded.toml.adopted").read_bytes() == before[Path("member-2/znoded.toml")]
+
+
+def test_adoption_keeps_the_cluster_id_of_a_deployed_directory():
+    Path("cluster.toml").unlink()
+    Path("deployed").write_text('{"cluster_id": "7"}')
+    assert plan_update(HERE).files.text("deployed") == '{"cluster_id": "7"}'
 
 
 def test_a_preview_is_a_private_copy_with_the_update_and_without_needless_secrets(capsys):

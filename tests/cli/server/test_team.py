@@ -47,13 +47,6 @@ def test_git_takes_all_but_secrets_and_data(capsys):
     assert (update(), git("status --short"), capsys.readouterr().err) == (0, [], "")
 
 
-def test_a_key_in_git_or_with_an_unusual_name_gets_a_warning(capsys):
-    git("add --force admin.p12 ca.p12")
-    shutil.copy("ca.key", "spare")
-    assert update() == 0
-    assert ": admin.p12 spare. " in capsys.readouterr().err
-
-
 @pytest.mark.parametrize("removed", ["*.key", "*.crt", "*"])
 def test_a_clone_without_keys_makes_none(capsys, removed):
     git("clean -fX")
