@@ -5,14 +5,18 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
+from twisted.internet.defer import Deferred
+from twisted.logger import formatEvent
 
 from tests.api.calls import headers, put, result, send, stall_log, start, turns_until_answered, write
-from tests.api.harness import ApiHouse, Connection
+from tests.api.harness import ApiHouse, Connection, Peer
 from tests.api.streams import MIB
-from znoded.api import operations
+from tests.server.harness import Transport
+from znoded.api import lock_operations, locks, multiplexer, operations, replay, request, subtree_delete
 from znoded.api.allowance import Allowance, LargeCall
 from znoded.api.errors import ApiError
 from znoded.api.reservations import Reservations
+from znoded.tenants import api_rules
 
 
 def get(key):
@@ -142,8 +146,8 @@ def test_calls_get_a_sixteenth_of_the_memory():
 
 
 def test_a_call_counts_as_4_kib_and_twice_its_request(house):
-    send(house, "txn", body=b"{}" + b" " * 998)
-    assert house.site.bodies_bytes == 4096 + 2 * (1000 + len("/v1/txn" + "x" + "application/json" + "1000"))
+    send(house, "txn", body=b"{}" + b" " * 498)
+    assert house.site.bodies_bytes == 4096 + 2 * (500 + len("/v1/txn" + "x" + "application/json" + "500"))
 
 
 @pytest.mark.parametrize(("path", "field"), [("lock/acquire", "lock"), ("election/campaign", "election")])
@@ -152,6 +156,7 @@ def test_a_waiter_takes_a_reservation_and_its_connection_is_not_moved(house, pat
     house.site.reservations = Reservations(8000)
     _holder, waiter, refused = (start(house, path, fields) for _ in range(3))
     assert (result(waiter), result(refused), house.site.bodies_bytes) == (None, "busy", 0)
+    assert house.refused("watch?key=/a") == house.refused("election/observe?election=/a") == "busy"
     send(house, "txn", {})
     assert house.site.open_channels - set(house.site.movable()) == {waiter.channel}
     waiter.drop()
@@ -181,3 +186,28 @@ def test_a_drain_lets_a_write_finish_and_closes_each_connection(house):
     house.settle()
     assert (headers(writer)["connection"], result(writer), writer.transport.disconnecting) == ("close", "ok", True)
     assert stream.lines()[-1]["error"]["code"] == "stopping"
+
+
+def test_the_limits_that_other_tests_shrink_are_those_of_the_manual():
+    assert (subtree_delete.BATCH_KEYS, subtree_delete.BATCH_BYTES) == (128, MIB)
+    assert (multiplexer.ACTIVE_BYTES, multiplexer.PENDING_BYTES, api_rules.WAITING_BYTES) == (2 * MIB, 4 * MIB, MIB)
+    assert (operations.PAGE_BYTES, replay.LINE_BYTES, request.COMMAS_MOST) == (4 * MIB, 64 * MIB, 100_000)
+    assert (locks.WITHDRAWALS, locks.DELETIONS_LOOKED_AT, lock_operations.WAITERS_TOLD) == (256, 1000, 1000)
+
+
+def test_a_balancer_waits_for_its_header_within_the_connection_limit_and_the_handshake_timeout(logged):
+    limits = {"limits.api_connections": 40, "limits.handshake_timeout_ms": 3000}
+    house = ApiHouse(**limits, **{"api.proxy_protocol_from": ["10.0.0.7"]})
+    Deferred.fromCoroutine(house.site.listen("tcp:2380:interface=127.0.0.1"))
+    factory = house.clock.tcpServers[-1][1]
+    for _ in range(5):
+        house.dial()
+    transports = [Transport(peerAddress=Peer("10.0.0.7")) for _ in range(37)]
+    for transport in transports:
+        (reader := factory.buildProtocol(None)).makeConnection(transport)
+    reader.dataReceived(b"GET / HTTP/1.1\r\n")
+    assert any("api.proxy_protocol_from" in formatEvent(event) for event in logged)
+    house.pass_time(2.5)
+    assert [each.aborted for each in transports] == [True] * 2 + [False] * 34 + [True]
+    house.pass_time(0.5)
+    assert all(each.aborted for each in transports)

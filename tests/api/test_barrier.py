@@ -6,6 +6,9 @@ import pytest
 
 from tests.api.calls import put, result, send, stall_log, start, write
 from tests.api.follower import FollowersApi
+from znoded.http.reads import READ_LANE
+from znoded.http.turns import WAKE_LANE
+from znoded.net.reactor.scheduler import scheduler_of
 
 
 @pytest.fixture
@@ -88,3 +91,11 @@ def test_a_member_without_a_lease_or_a_leader_hears_no_session(follower):
     follower.site.backend.sessions.has_lease = lambda timeout_ms: timeout_ms > 4_000
     follower.replica.answers = None
     assert barriers(follower, start(follower, "txn", session)) > 0
+
+
+def test_a_keep_alive_waits_behind_neither_reads_nor_lock_waiters(follower):
+    session = follower.session()
+    for lane in (READ_LANE, WAKE_LANE):
+        scheduler_of(follower.clock).defer(lambda: None, lane)
+    calls = ("session/keepalive", {"session": session}), ("session/keepalives", {"sessions": [session]}), ["get?key=/"]
+    assert [result(send(follower, *call)) for call in calls] == ["ok", "ok", None]

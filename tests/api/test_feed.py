@@ -7,10 +7,16 @@ import pytest
 from tests.api.calls import broken, delete, failures, outcome, put, send, start, unreadable, write, write_together
 from tests.api.harness import ApiHouse, b64
 from tests.api.streams import ONLY_CREATOR, block_after_each_write, ending, events, leaders, watch
+from tests.jute import factory as wire
+from tests.server.harness import create
 from znoded.api import errors, feed, groups, hits, replay
+from znoded.jute.ops import Op
 from znoded.path_index import PathIndex
 from znoded.tree.history import history
 from znoded.tree.history.history import History
+
+#: Matches any version.
+ANY = wire.i4(-1)
 
 
 @pytest.fixture(autouse=True)
@@ -141,6 +147,7 @@ def test_who_has_read_everything_or_is_further_ahead_is_not_cut_with_the_slowest
     ahead.transport.block()
     house.site.unread.add((1 << 20) - 100_000)
     house.settle()
+    assert house.site.unread.total_bytes == (1 << 20) - 100_000, "their lines are freed at once"
     assert [client.transport.aborted for client in clients] == [False, True, True, False]
     assert house.site.unread.cut_count == house.member.limiter.hits["api_unread_bytes"] == 2
 
@@ -191,12 +198,16 @@ def test_a_stream_whose_past_is_dropped_while_it_stalls_skips_nothing(house):
 
 def test_streams_are_written_in_turns_when_time_is_short(house, monkeypatch):
     clients = [watch(house, "key=/a") for _ in range(3)]
+    delays = house.member.state.stats.watch_delays
     for turn_s, most in ((1e9, 3), (-1, 1)):
         monkeypatch.setattr(feed, "TURN_S", turn_s)
         write_together(house, [put("/a")])
-        served = [house.turn() or sum(len(events(client)) for client in clients) for _ in range(6)]
+        served, timed = [], sum(delays.counts)
+        for _ in range(6):
+            house.turn()
+            served.append(sum(len(events(client)) for client in clients))
+            assert sum(delays.counts) - timed == 3 * (sum(served) == 3), "the delay lasts until the last is served"
         assert (sum(served), max(served)) == (3, most)
-    assert sum(house.member.state.stats.watch_delays.counts) == 6
 
 
 def test_queued_and_past_lines_are_sent_in_bounded_pieces_that_streams_share(house, monkeypatch):
@@ -213,6 +224,7 @@ def test_queued_and_past_lines_are_sent_in_bounded_pieces_that_streams_share(hou
 
 
 def test_a_portion_of_the_past_is_kept_while_it_is_used(house):
+    write(house, put("/zookeeper/tenants/t", "{}", parents=True))
     revision = write(house, put("/a", "x" * 3000, acl=ONLY_CREATOR), user="ann:pw")
     lines = []
     for _ in range(3):
@@ -313,3 +325,67 @@ def test_observers_share_a_large_value_and_a_stalled_one_gets_only_the_last(hous
         house.put("/e/0000000001", value)
         house.put("/e/0000000001", value.upper())
     assert leaders(stalled) == [None, b64(b"b" * 2000), b64(b"c"), b64(b"C")]
+
+
+def test_a_stream_that_reads_the_history_keeps_no_line_of_its_group_in_memory(house):
+    live, stalled = watch(house, "key=/a"), send(house, "watch?key=/a")
+    stalled.transport.block()
+    house.put("/a")
+    house.pass_time(11, 1)
+    assert (len(events(live)), house.site.unread.total_bytes) == (1, 0)
+
+
+# ---- writes that the feed has not reached yet
+
+
+def test_each_burst_is_sent_to_its_end_without_a_further_write(house, monkeypatch):
+    monkeypatch.setattr(feed, "TURN_S", -1)
+    client = watch(house, "key=/a")
+    for _ in range(2):
+        revisions = write_together(house, *[[put("/a")]] * 5)
+        house.settle()
+        assert [event[0] for event in events(client)] == revisions
+
+
+def test_a_new_stream_begins_after_all_that_is_applied(house):
+    for path, kind in [("watch?prefix=/e", "progress")] * 2 + [("election/observe?election=/e", "leader")]:
+        (revision,) = write_together(house, [put("/e/0000000001", parents=True)])
+        assert [(line["type"], line["revision"]) for line in start(house, path).lines()] == [(kind, revision)]
+
+
+@pytest.mark.parametrize("steps", ["", "delete", "protect", "protect delete", "protect delete create"])
+def test_a_value_that_is_protected_before_it_is_sent_stays_hidden(house, steps):
+    frames = {
+        "protect": wire.request(1, Op.SET_ACL, wire.string(b"/a"), wire.vector(wire.acl(1, b"digest", b"a:b")), ANY),
+        "delete": wire.request(1, Op.DELETE, wire.string(b"/a"), ANY),
+        "create": create(1, b"/a"),
+    }
+    client, writer = watch(house, "key=/a"), house.client()
+    writer.send(create(1, b"/a", b"secret"), *map(frames.get, steps.split()))
+    house.settle()
+    assert (b64(b"secret") in client.text(), ending(client)) == ("protect" not in steps, None)
+
+
+def test_a_change_of_an_acl_is_no_event(house):
+    after = house.put("/a")
+    live, writer = watch(house, "key=/a"), house.client()
+    for perms in (17, 31):
+        acl = wire.vector(wire.acl(perms, b"world", b"anyone"))
+        writer.send(wire.request(1, Op.SET_ACL, wire.string(b"/a"), acl, ANY))
+        house.settle()
+    revision = house.put("/a")
+    assert events(live) == events(watch(house, f"key=/a&after={after}")) == [(revision, "changed", "/a")]
+
+
+def test_a_kept_portion_is_not_sent_after_its_right_is_withdrawn(house):
+    policy = put("/zookeeper/tenants/t", "{}", parents=True)
+    after = write(house, policy)
+    write(house, put("/t", "by role"), put("/a", "by ACL"))
+    for ops, readable in (
+        ([], [True, True]),
+        ([policy | {"text": '{"roles": {"reader": []}}'}], [False, True]),
+        ([delete("/a"), put("/a", acl=ONLY_CREATOR)], [False, False]),
+    ):
+        write(house, *ops)
+        text = watch(house, f"prefix=/&after={after}&with_text=true").text()
+        assert [value in text for value in ("by role", "by ACL")] == readable

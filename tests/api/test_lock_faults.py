@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from tests.api.calls import delete, failures, outcome, put, result, send, stall_log, start, unreadable, write
-from znoded.api import errors
+from znoded.api import errors, locks
 from znoded.tree.history.log import HistoryLog
 from znoded.tree.moves.state import Phase, Placement
 
@@ -133,8 +133,9 @@ def test_only_a_deletion_of_its_own_name_after_its_arrival_supersedes_an_acquire
         house.done("lock/release", wish)
 
 
-def test_an_unreadable_history_stops_neither_an_acquire_nor_info(house, wish, monkeypatch):
-    monkeypatch.setattr(HistoryLog, "blocks_about", unreadable)
+@pytest.mark.parametrize("search", [unreadable, lambda *_arguments: None], ids=["unreadable", "too long"])
+def test_a_history_that_cannot_be_searched_stops_neither_an_acquire_nor_info(house, wish, monkeypatch, search):
+    monkeypatch.setattr(HistoryLog, "blocks_about", search)
     token = house.done("lock/acquire", wish)["token"]
     house.put("/l/other")
     info = house.done("lock/info?lock=/l")
@@ -230,3 +231,41 @@ def test_only_a_bug_in_background_work_is_logged(house, logged):
     for error in (errors.busy(), ZeroDivisionError()):
         waiting.spawn(work(error))
     assert failures(logged) == [ZeroDivisionError]
+
+
+def test_a_session_with_many_keys_neither_takes_nor_releases_the_contender_of_another(house, wish):
+    held, other = house.done("lock/acquire", wish), {"session": house.session()}
+    write(house, *(put(f"/{number}", ephemeral=True) for number in range(5)), **other)
+    assert house.refused("lock/acquire", wish | other | {"timeout_ms": 0}) == "lock_timeout"
+    for field in ("token", "contender"):
+        assert not house.done("lock/release", other | {"lock": "/l", field: held[field]})["released"]
+    assert queued(house) == [held["key"]]
+
+
+def test_a_retry_copes_with_a_contender_that_goes_while_it_takes_another_over(house, wish):
+    first, second = (f"/l/{'a' * 32}-x-lock-{number:010}" for number in range(2))
+    write(house, *(put(key, ephemeral=True, parents=True) for key in (first, second)), session=wish["session"])
+    send(house, "txn", {"then": [delete(second)]})
+    assert house.done("lock/acquire", wish)["key"] == first
+
+
+def test_a_waiter_whose_session_is_ending_does_not_wait_again(house, wish):
+    session_id = max(house.member.tree.sessions)
+    hold(house)
+    ahead, client = (start(house, "lock/acquire", wish | {"contender": name * 32}) for name in "ab")
+    house.member.tree.moves.ending.add(session_id)
+    ahead.drop()
+    house.settle()
+    assert (result(client), len(queued(house)), house.site.locks.waiting_count) == ("session_expired", 1, 0)
+
+
+def test_only_a_withdrawal_that_waits_for_its_turn_gets_more_than_two_seconds(house, wish, monkeypatch):
+    monkeypatch.setattr(locks, "WITHDRAWALS", 1)
+    hold(house)
+    clients = [start(house, "lock/acquire", wish | {"contender": name * 32, "timeout_ms": 1000}) for name in "abc"]
+    stall_log(house, 2)
+    house.replica.commit()
+    stall_log(house, 2.75)
+    assert list(map(result, clients)) == ["lock_timeout", None, None]
+    stall_log(house, 0.25)
+    assert list(map(result, clients[1:])) == ["outcome_unknown"] * 2

@@ -14,6 +14,7 @@ from tests.api.streams import leaders
 from znoded.api import lock_operations, locks, queues
 from znoded.http import reads
 from znoded.tree.history.history import History
+from znoded.tree.moves.state import Placement
 
 
 class Lock:
@@ -170,3 +171,30 @@ def test_info_lists_the_contenders_that_fit_and_always_the_holder(house, monkeyp
         monkeypatch.setattr(lock_operations, "TOLD_BYTES", limit_bytes)
         info = house.done("lock/info?lock=/l")
         assert (info["holder"]["key"], len(info["waiters"]), info["waiting"]) == (key(0), count, 5)
+
+
+def test_a_kept_queue_that_is_a_little_behind_answers_at_once(house, parsed):
+    fill(house, 8)
+    for behind in (1, 2, 3):
+        parsed()
+        for number in range(behind):
+            house.put(key(10 * behind + number))
+        assert (house.site.locks.queues.now(b"/l") is not None) == (behind < 3)
+
+
+def test_a_kept_queue_does_not_trust_the_history_across_a_move(house, parsed):
+    fill(house, 6)
+    parsed()
+    house.member.tree.moves.put(b"l", Placement(history_zxid=house.put(key(6))))
+    assert parsed() == 7
+    house.put(key(7))
+    assert parsed() == 1
+
+
+def test_a_contender_that_has_left_is_not_found_by_token_or_name(house, parsed):
+    token = fill(house, 4)
+    assert len(house.site.locks.queues.now(b"/l").find(token)) == 4
+    write(house, delete(key(1)), put("/l/name-0000000009"))
+    queue = house.site.locks.queues.now(b"/l")
+    assert queue.find(token) == [key(number).encode() for number in (0, 2, 3)]
+    assert (queue.find(b"name"), queue.find(b"0000000001")) == ([b"/l/name-0000000009"], [])

@@ -9,6 +9,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.exposition import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.api.calls import put, write_together
 from tests.api.harness import ApiHouse, Connection
 from tests.api.streams import MIB, block_after_each_write, watch
 from znoded.api import feed
@@ -137,3 +138,29 @@ def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:
 def test_an_api_that_is_not_served_has_no_metrics() -> None:
     feature, _ = http_api(Mock())
     assert [metric for source in feature.metrics for metric in source()] == []
+
+
+def test_a_stream_lags_from_its_last_turn_while_a_line_waits_for_it(house: ApiHouse) -> None:
+    client = watch(house, "key=/a")
+    client.transport.block()
+    write_together(house, [put("/a")], [put("/b")], [put("/b")])
+    house.settle()
+    client.transport.unblock()
+    assert metrics(house.site)["stream_lag",] == 3
+    house.settle()
+    write_together(house, [put("/a")], [put("/a")])
+    house.site.feed.advance()
+    assert metrics(house.site)["stream_lag",] == 2
+
+
+def test_each_metric_has_its_unit(house: ApiHouse) -> None:
+    house.put("/a")
+    assert {metric.name.removeprefix("api_"): metric.unit for metric in house.site.metrics()} == {
+        "requests": "requests",
+        "slow_readers_cut": "clients",
+        "connections": "connections",
+        "unread_bytes": "bytes",
+        "streams": "streams",
+        "stream_lag": "revisions",
+        "waiting_acquires": "requests",
+    }

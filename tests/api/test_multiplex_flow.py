@@ -6,11 +6,12 @@ import json
 
 import pytest
 
-from tests.api.calls import broken, failures, put, stall_log
+from tests.api.calls import broken, failures, headers, put, stall_log, start
 from tests.api.harness import Connection
 from tests.api.streams import MIB
 from znoded.api import multiplexer
-from znoded.multiplex import CANCEL, CREDIT, HEARTBEAT, LINES, REQUEST, WINDOW_BYTES, encode
+from znoded.multiplex import CANCEL, CREDIT, HEARTBEAT, LINES, PROTOCOL, REQUEST, WINDOW_BYTES, encode
+from znoded.net.reactor.scheduler import scheduler_of
 
 KIB = 1024
 
@@ -56,6 +57,7 @@ def test_only_a_stream_with_a_full_window_is_cut_for_memory(house, connection):
     for name in "abcd":
         house.put(f"/{name}", bytes(10 if name == "c" else 50_000))
     connection.write(confirmed, CREDIT, (50_000).to_bytes(4))
+    connection.write(stalled, CREDIT, (1).to_bytes(4))
     connection.write(cancelled, CANCEL)
     connection.frames()
     house.site.unread.add(1 << 40)
@@ -104,6 +106,7 @@ def test_a_full_member_takes_small_calls_one_at_a_time(house, connection):
     house.site.bodies_limit_bytes = -1
     house.site.body_limit_bytes = 20 * KIB
     for call, size_bytes in enumerate((20, 16 * KIB, 16 * KIB + 1, 20 * KIB, 20 * KIB + 1)):
+        assert is_read(connection) == (call < 2)
         connection.write(call, REQUEST, txn(size_bytes))
     stall_log(house, 0.25)
     assert (len(house.replica.collected), is_read(connection)) == (1, False)
@@ -189,3 +192,43 @@ def test_an_internal_error_ends_the_connection(house, connection, logged, monkey
     monkeypatch.setattr(house.site.api, "serve", broken)
     connection.send("get?key=/")
     assert (connection.frames(), connection.is_closed, failures(logged)) == ([], True, [ZeroDivisionError])
+
+
+def test_the_upgrade_names_its_protocol(house):
+    client = start(house, "multiplex", headers={"Upgrade": PROTOCOL})
+    assert headers(client) == {"connection": "Upgrade", "upgrade": PROTOCOL}
+    assert house.refused("multiplex", headers={"Upgrade": "websocket"}) == "bad_request"
+
+
+def test_a_request_line_may_have_16_kib(connection):
+    for extra in (0, 1):
+        connection.write(extra, REQUEST, b"GET /v1/get?" + b"key=/".rjust(16 * KIB - 12 + extra, b"&"))
+    connection.write(2, REQUEST, b"GET /v1/get?key=/".ljust(16 * KIB + 1, b"&"))
+    assert connection.results() == {0: "ok", 1: "bad_request", 2: "bad_request"}
+
+
+def test_a_call_that_ends_makes_room_for_one_more(house, connection, monkeypatch):
+    monkeypatch.setattr(multiplexer, "ACTIVE_BYTES", 12 * KIB)
+    for _ in range(9):
+        connection.send("txn", {})
+    stall_log(house, 0)
+    house.replica.commit(1)
+    assert len(house.replica.collected) == 3
+
+
+def test_a_pending_call_does_not_start_once_the_connection_is_blocked(connection):
+    call = connection.send("get?key=/")
+    connection.http.transport.block()
+    assert connection.results() == {}
+    connection.http.transport.unblock()
+    assert connection.results() == {call: "ok"}
+
+
+def test_only_the_cancel_of_a_parked_call_waits_for_a_turn(house, connection):
+    calls = connection.send("watch?key=/a"), connection.send("txn", {})
+    stall_log(house, 0)
+    scheduler_of(house.clock).defer(lambda: None, multiplexer.CANCEL_LANE)
+    for call in calls:
+        connection.write(call, CANCEL)
+    assert (len(house.site.feed), house.site.requests["txn", "client_gone"]) == (1, 1)
+    assert connection.results() == dict(zip(calls, ("ok", "outcome_unknown"), strict=True))

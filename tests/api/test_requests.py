@@ -8,11 +8,13 @@ import re
 from itertools import product
 
 import pytest
+from OpenSSL.crypto import FILETYPE_PEM, load_certificate
 from twisted.logger import formatEvent
 
 from tests.api.calls import broken, failures, headers, outcome, put, result, send, start, write
 from tests.api.harness import ApiHouse, Connection, b64
 from tests.api.streams import ending, watch
+from tests.support.pki import Pki
 from znoded.api import request
 from znoded.api.errors import ApiError
 from znoded.api.schema import check
@@ -203,3 +205,16 @@ def test_refusals_are_logged_at_the_level_debug(house, logged, monkeypatch):
 def test_an_internal_error_is_logged(house, logged, monkeypatch):
     monkeypatch.setattr(house.site.backend, "fresh", broken)
     assert (house.refused("get?key=/"), failures(logged)) == ("internal", [ZeroDivisionError])
+
+
+def test_a_certificate_and_an_address_are_identities_on_both_kinds_of_connection(pem_files, tmp_path):
+    house = ApiHouse(**{f"api.tls.{name}": path for name, path in pem_files.items()})
+    certificate = load_certificate(FILETYPE_PEM, Pki(tmp_path).issue("ann").pem.read_bytes())
+    for scheme, name in (("x509", "CN=ann"), ("ip", "10.0.0.7")):
+        house.put(f"/{scheme}", acl=[{"scheme": scheme, "id": name, "perms": ["read"]}])
+        plain, multiplexed = house.dial("10.0.0.7"), Connection(house, "10.0.0.7")
+        plain.transport.getPeerCertificate = multiplexed.http.transport.getPeerCertificate = lambda: certificate
+        for client in (plain, multiplexed):
+            client.send(f"get?key=/{scheme}")
+        assert (result(plain), multiplexed.results()) == ("ok", {1: "ok"})
+        assert house.refused(f"get?key=/{scheme}") == "no_auth"

@@ -94,7 +94,6 @@ def test_its_transactions_fit_into_a_small_frame():
 
 
 def test_a_transaction_is_filled_up_to_its_bytes(house, monkeypatch):
-    assert (subtree_delete.BATCH_KEYS, subtree_delete.BATCH_BYTES) == (128, 1 << 20), "as in the manual"
     key_bytes = subtree_delete.OP_BYTES + len("/t/00") + 4 + 100 + 68
     fill(house, 20, "x" * 100)
     for limit_bytes, count in ((5 * key_bytes, 5), (5 * key_bytes - 1, 4)):

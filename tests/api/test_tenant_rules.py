@@ -6,8 +6,9 @@ import json
 import re
 
 import pytest
+from twisted.internet.defer import Deferred
 
-from tests.api.calls import headers, outcome, put, result, start, write
+from tests.api.calls import SUPER, headers, outcome, put, result, send, start, write
 from tests.api.harness import Connection
 from tests.api.streams import ending
 from znoded.multiplex import REQUEST
@@ -162,3 +163,22 @@ def test_a_move_ends_the_streams_whose_history_it_breaks(house, phase):
     resumed = start(house, f"watch?prefix=/&after={moved}")
     tenant(house, "v")
     assert ending(resumed) is None
+
+
+def test_a_call_within_the_rate_takes_no_turn_and_a_cancelled_one_leaves_every_queue(house):
+    usages = [tenant(house, name, reads_per_second=1) for name in "ab"]
+    assert result(send(house, "range?prefix=/")) == "ok"
+    client = start(house, "range?prefix=/")
+    other = start(house, "get?key=/a")
+    Deferred.fromCoroutine(house.site.stop())
+    house.pass_time(2)
+    assert [outcome(each.answer()) for each in (client, other)] == [{"code": "stopping"}] * 2
+    assert [usage.reads.served for usage in usages] == [1, 1]
+
+
+def test_a_stranger_learns_nothing_of_the_policy_from_a_bad_request(house):
+    tenant(house, "t", secrets="refuse", roles={"reader": []})
+    texts = "", "-----BEGIN RSA PRIVATE KEY-----\n" + "MIIEowIBAAKCAQEA" * 8
+    assert house.refused("txn", {"then": [put("/t/new", texts[1])]}, user=SUPER) == "bad_request"
+    plain, secret = (house.ask("txn", {"then": [put("/t/new", text, ephemeral=True)]}) for text in texts)
+    assert plain == secret
