@@ -83,6 +83,8 @@ def test_bytes_pass_in_both_directions_until_the_peer_closes(io, listener):
                 await stream.write(data)
                 assert await received(io, peer) == data
                 assert await stream.read() == data.upper()
+            peer.sendall(b"awaited")
+            assert await stream.read() == b"awaited"
         assert [await stream.read(), await stream.read(), stream.is_closed()] == [b"", b"", True]
         stream.close()
 

@@ -4,6 +4,7 @@ import pytest
 
 from tests.client.loops import CANCELLED
 from tests.client.world import SILENCE, in_turn, late, refusal, worlds
+from znoded import multiplex
 from znoded.client import Standing
 from znoded.client.connections import LOCK_PLACES, PLAIN_WAITS
 
@@ -144,6 +145,14 @@ def test_a_pause_of_the_process_is_not_taken_for_a_silent_member(world):
     world.run()
     world.process.pause(8)
     assert world.result(task, 9) == world.tree.zxid
+
+
+def test_heartbeats_and_frames_for_calls_that_have_ended_are_ignored(world):
+    world.result(world.client.get("/"))
+    task = world.start(world.client.put("/a", b""))
+    for number, kind in [(1, 200), (1, multiplex.LINES), (2, multiplex.HEARTBEAT)]:
+        world.wires[0].reply(multiplex.encode(number, kind, b"{}"))
+    assert world.result(task) == world.tree.zxid
 
 
 def test_lines_that_arrived_before_a_break_are_still_read(world):

@@ -94,6 +94,33 @@ def test_all_who_wait_in_jeopardy_go_on_when_it_ends(world):
         assert world.results([held.wait_until_safe() for _ in range(3)], 1) == [True] * 3
 
 
+def test_locks_that_end_in_jeopardy_cause_no_further_keep_alives(world):
+    session = world.session(6000)
+    released, deleted, kept = (world.hold(session, shared=True) for _ in range(3))
+    world.answer("session/keepalive", in_turn(refusal("internal", 500)))
+    world.run(3.5)
+    world.result(released.release())
+    world.delete(deleted.key)
+    world.run(1)
+    assert (times_s(world), deleted.standing, kept.standing) == ([2, 4], LOST, SAFE)
+
+
+def test_a_keep_alive_with_keys_reaches_the_last_member_in_time(world):
+    held = world.hold(world.session(6000))
+    world.answer("*", SILENCE, "ab")
+    world.run(4.7)
+    assert (world.route("session/keepalive")[:3], held.standing) == ("abc", SAFE)
+
+
+def test_an_answer_that_comes_after_the_timeout_does_not_revive_the_session(world):
+    session = world.session(6000)
+    world.answer("session/keepalive", late(0.5))
+    world.run(2.1)
+    world.process.pause(4)
+    world.run(4.1)
+    assert (session.standing, world.is_open(session)) == (LOST, False)
+
+
 def test_check_passes_in_jeopardy_until_another_may_have_the_lock(world):
     held = world.hold(world.session(4000, survive_outage=True))
     world.outage(3.9)
