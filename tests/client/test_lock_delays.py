@@ -86,6 +86,19 @@ def test_a_release_does_not_end_the_delay_of_a_session_that_had_expired_before(w
     assert world.queue(held.lock)
 
 
+def test_a_lock_that_the_application_never_got_is_freed_at_once_and_keeps_no_session(world):
+    (held,) = hold(world, b"30000")
+    world.server.put("/zookeeper/lock_delay/lock", b"30000")
+    world.answer("session/keepalive", refusal("internal", 500))
+    world.run(TIMEOUT_S - 1)
+    assert world.refused(world.client.lock(held.session, "/lock"), 1) == "session_expired"
+    world.run()
+    assert (world.queue("/lock"), world.queue(held.lock)) == ([], [held.key])
+    world.result(held.release())
+    world.run()
+    assert not world.is_open(held.session)
+
+
 def test_the_delay_is_read_again_until_a_member_answers(world):
     world.client = world.new_client(patience_s=0)
     (held,) = hold(world, None)

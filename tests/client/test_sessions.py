@@ -121,6 +121,18 @@ def test_an_answer_that_comes_after_the_timeout_does_not_revive_the_session(worl
     assert (session.standing, world.is_open(session)) == (LOST, False)
 
 
+def test_keep_alives_that_a_pause_has_skipped_are_not_sent_afterwards(world):
+    session = world.session(6000, survive_outage=True)
+    world.process.pause(5)
+    world.run(7.5)
+    assert (times_s(world), session.standing) == ([5, 7], SAFE)
+
+
+def test_without_survive_outage_no_default_grace_period_shortens_a_long_timeout(world):
+    world.answer("session/create", (200, {"session": "secret", "id": "0x1", "timeout_ms": 36_000_000}))
+    assert world.session().lost_at_s - UPTIME_S == pytest.approx(36_000)
+
+
 def test_check_passes_in_jeopardy_until_another_may_have_the_lock(world):
     held = world.hold(world.session(4000, survive_outage=True))
     world.outage(3.9)
