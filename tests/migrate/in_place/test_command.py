@@ -141,6 +141,7 @@ def test_a_member_of_the_release_that_began_the_migration_is_not_taken_for_zooke
 def test_only_root_starts_the_member_as_another_user(tmp_path, caller, owner, user):
     with patch("os.geteuid", return_value=caller), patch("subprocess.Popen") as popen:
         Process.of_member(tmp_path / "log", "", (owner, owner), None)
+    assert [call.kwargs["start_new_session"] for call in popen.call_args_list] == [True, True]  # also its log writer
     assert [popen.call_args.kwargs.get(key) for key in ("user", "group", "extra_groups")] == [
         user,
         user,

@@ -61,7 +61,9 @@ def member():
 
 
 def test_a_look_shows_the_phase_and_the_board(member):
-    assert [member.post(f"board?board={each}") for each in ("zz", "00", BOARD)] == [400, 400, 200]
+    for wrong in ("zz", "00"):
+        assert (member.post(f"board?board={wrong}"), "'field': 'board'" in str(member.body)) == (400, True)
+    assert member.post(f"board?board={BOARD}") == 200
     assert member.look() == {"phase": "following", "zxid": member.tree.zxid, "is_linked": True, "board": BOARD}
     member.migration.is_holding = True
     assert member.look()["phase"] == "switching"

@@ -74,6 +74,8 @@ def test_a_plan_needs_paths_that_it_can_write_and_that_hold_nothing(host, monkey
     for locked in (host.zoo_cfg, home, home / "empty"):
         monkeypatch.setattr(os, "access", lambda path, mode, locked=locked: (Path(path), mode) != (locked, os.W_OK))
         assert f"{locked} " in refusal(host, data_dir=f"{home}/empty/new", config=f"{home}/disk/m.toml")
+    host.configure(LINES)
+    assert not lacking(refusal(host), host.zoo_cfg, "server.3")
     host.zoo_cfg.write_text(LINES)
     assert not lacking(refusal(host), host.zoo_cfg, "dataDir")
 
@@ -114,8 +116,8 @@ def test_members_have_the_roles_and_the_client_addresses_of_their_servers(host):
 
 def test_the_plan_notes_what_changes_for_clients_and_takes_the_metrics_port_too(host, monkeypatch):
     topics = "127.0.0.1:7802", "127.0.0.1:7803", "voters"
-    host.configure(f"clientPort=2181\nadmin.enableServer=false\n{LINES}")
-    assert lacking(str(host.new_plan().notes), *topics) == list(topics)
+    host.configure(f"clientPort=2181\nadmin.enableServer=false\nnoSuchKey=1\n{LINES}")
+    assert lacking(str(host.new_plan().notes), "noSuchKey", *topics) == list(topics)
     monkeypatch.chdir(host.home)
     Pki(host.home).issue("own")
     prometheus = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"

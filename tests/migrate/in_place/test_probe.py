@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
+import struct
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
@@ -29,6 +30,7 @@ def test_zookeeper_is_shown_its_own_certificate_only_where_it_has_no_plain_port(
 
     def serve():
         with context.wrap_socket(far, server_side=True) as stream:
+            assert struct.unpack("ll", near.getsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, 16)) == (600, 0)
             assert stream.recv(4) == b"srvr"
             stream.sendall(b"Mode: obs")
             stream.sendall(b"erver\n\xff")

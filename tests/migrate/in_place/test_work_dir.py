@@ -84,6 +84,11 @@ def test_a_damaged_or_foreign_file_is_not_taken_for_a_missing_one(host):
                 read()
 
 
+def test_an_undo_leaves_the_members_files_in_the_renamed_work_directory(host):
+    target = host.agreed().work_dir.put_away(host.plan)
+    assert ((target / "znoded.toml").is_file(), (target / "data").is_dir()) == (True, True)
+
+
 @pytest.mark.parametrize("has_met", [True, False])
 def test_an_undo_puts_away_the_members_files_outside_the_work_directory(host, has_met):
     plan = host.plan = host.new_plan(config=f"{host.home}/etc/m.toml", log_dir=f"{host.home}/disk")

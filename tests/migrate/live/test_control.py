@@ -215,6 +215,7 @@ def test_a_caller_without_a_login_learns_only_which_checks_have_failed(cell):
     lose_a_write(cell)
     shown, hidden = cell.step(cell.control.status()), cell.step(cell.control.status(None))
     assert (list(hidden.failed_checks), "'/a'" in str(shown), "'/a'" in str(hidden)) == (["digest"], True, False)
+    assert "logged in" in hidden.blockers[0]
     cell.inform((Op.CREATE_SESSION, i4(10_000)), cxid=0)
     shown, hidden = cell.step(cell.control.status()), cell.step(cell.control.status(None))
     assert (len(shown.stragglers), hidden.stragglers, list(shown.failed_checks)) == (1, [], ["sessions"])
@@ -227,6 +228,7 @@ def test_only_a_leader_that_follows_compares_digests_and_less_often_for_a_large_
     cell.clock.advance(DIGEST_CHECK_S)
     assert cell.snapshots_fetched == 0
     cell.follower.stop()
+    logged = levels_of("migration:")
     for change in [
         (cell.replica, "leads", False),
         (cell.migration, "is_up", False),
@@ -237,9 +239,9 @@ def test_only_a_leader_that_follows_compares_digests_and_less_often_for_a_large_
         with monkeypatch.context() as patch:
             patch.setattr(*change)
             cell.clock.advance(DIGEST_CHECK_S)
-        assert (cell.snapshots_fetched, cell.replica.collected, levels_of("'/a'")) == (0, [], [])
+        assert (cell.snapshots_fetched, cell.replica.collected, levels_of("migration:")) == (0, [], logged)
     cell.clock.advance(DIGEST_CHECK_S)
-    assert levels_of("'/a'") == ["warn"]
+    assert (levels_of("'/a'"), "critical" in levels_of()) == (["warn"], False)
 
 
 def test_a_stop_leaves_no_timer(cell):
@@ -321,3 +323,10 @@ def test_a_caller_whom_the_client_ports_would_refuse_gets_a_status_without_paths
     admin = Admin(Migration(cell.control), config=parse({"auth": {"require": ["digest"]}}), settle=cell.run)
     status, answer = admin.json("/migration")
     assert (status, list(answer["failed_checks"]), "'/a'" in str(answer)) == (200, ["digest"], False)
+
+
+def test_a_member_whose_settings_are_unknown_blocks_the_cutover_with_the_reason(cell, monkeypatch):
+    monkeypatch.setattr(cell.follower.rehearsal, "report", dict)
+    for each, reason in [(cell.control, "version"), (control_of(cell), "[migrate]")]:
+        [text] = cell.step(each.status()).failed_checks["settings"]
+        assert (f"member {cell.member.config.member} " in text, reason in text) == (True, True)

@@ -208,3 +208,10 @@ def test_a_new_link_allows_one_tick_of_silence():
     cell.pings = False
     cell.run(450)
     assert " 300 ms" in cell.follower.problem
+
+
+def test_a_server_that_only_accepts_the_connection_keeps_no_other_from_being_dialled():
+    cell = Migrating(replace(ENSEMBLE, login=("ann", "secret")))
+    cell.open.add("old1:2888")
+    cell.run(300)
+    assert (cell.follower.address, cell.wire.aborted) == ("", False)

@@ -286,7 +286,7 @@ def test_a_snapshot_that_lacks_a_committed_write_is_a_divergence(cell, lost, lat
 
 @pytest.mark.parametrize("is_let_in", [True, False])
 def test_quorum_sasl_comes_first_and_the_leader_has_to_prove_itself(monkeypatch, is_let_in):
-    monkeypatch.setattr(sasl, "DIGEST_URI", link.SASL_URI)
+    monkeypatch.setattr(sasl, "DIGEST_URI", b"zookeeper-quorum/zk-quorum-sasl-md5")
     cell = Migrating(replace(ENSEMBLE, login=('le"arner', "sécret")))
     server = sasl.DigestMd5Server({'le"arner': "sécret"}, b"nonce")
     cell.link.dataReceived(encode_sasl(server.step(cell.packets()[0].token)))

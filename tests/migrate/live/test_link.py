@@ -163,7 +163,7 @@ def test_a_packet_out_of_place_ends_the_link_and_is_named():
 def test_a_former_leader_or_a_refused_login_ends_the_link_at_once():
     ends = Ends().begin(Kind.TRUNC, epoch=4)
     assert ([each for each in ends.link.problem if each.isdigit()], ends.proposed) == (["4", "6"], [])
-    for answer, named in [(encode_sasl(b"", -1), "password"), (encode_packet(Kind.LEADERINFO, 0), "protocol")]:
+    for answer, named in [(encode_sasl(b"", -1), "refuses"), (encode_packet(Kind.LEADERINFO, 0), "protocol")]:
         ends = Ends(replace(ENSEMBLE, login=("ann", "secret")))
         assert ends.link.take_output() == bytes.fromhex("5f2435013501edcc") + i4(0) + string(b"")
         ends.link.received(answer)
@@ -323,6 +323,7 @@ def test_a_proposal_counts_against_the_limit_once(monkeypatch):
 def test_a_link_for_a_comparison_only_fetches_the_snapshot_and_its_txns():
     dumps = []
     ends = Ends(take_dump=dumps.append).begin(Kind.SNAP, zxid=LAST + 5)
+    assert ends.link.received_zxid == LAST + 5
     txn = ends.inform()
     ends.say(Kind.NEWLEADER)
     ends.say(Kind.UPTODATE)
@@ -336,7 +337,7 @@ def test_a_link_for_a_comparison_only_fetches_the_snapshot_and_its_txns():
 
 def test_a_snapshot_is_compared_with_a_copy_of_the_tree_which_may_be_ahead_only_after_an_unfinished_load():
     state = ZooKeeperState.new()
-    for zxid, change in enumerate([files.create(b"/a"), *[files.set_data(b"/a", b"", 1)] * 2], LAST):
+    for zxid, change in enumerate([*map(files.create, (b"/b", b"/a")), *[files.set_data(b"/a", b"", 1)] * 2], LAST - 1):
         nodes = to_tree(copy.deepcopy(state)).nodes
         state.replay(decode_txn(files.txn(zxid, *change)))
     for facts, expected in [({}, (True, 0)), ({"is_loading": True}, (False, 0)), ({"phase": Phase.OWN}, (False, 1))]:
@@ -345,3 +346,13 @@ def test_a_snapshot_is_compared_with_a_copy_of_the_tree_which_may_be_ahead_only_
         ends.sync(Kind.SNAP).tree.nodes.clear()
         result = ends.job()
         assert (bool(result.loss), result.stray_writes) == expected
+
+
+def test_a_batch_ends_with_the_command_that_fills_it_and_a_command_has_a_limit(monkeypatch):
+    monkeypatch.setattr(link, "PROPOSED_BYTES", 500)
+    monkeypatch.setattr(link, "COMMAND_BYTES_MOST", 1_000)
+    ends = Ends().sync(Kind.SNAP)
+    ends.compared(Resync(LAST, [bytes(500), bytes(1_000)]))
+    assert (len(ends.proposed), ends.link.has_ended) == (2, False)
+    ends.link.applied()
+    assert (len(ends.proposed), f" {link.CELL_COMMAND_BYTES_MOST} bytes" in ends.link.problem) == (2, True)

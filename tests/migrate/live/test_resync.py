@@ -7,17 +7,19 @@ import pytest
 from tests.jute.factory import i4, i8
 from tests.migrate import zookeeper_files as files
 from tests.migrate.scripted import snapshot_of
+from tests.tree.following import multi
 from tests.tree.world import only
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.jute.txns import decode_txn
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_tree
-from znoded.migrate.files.state import ZooKeeperState
+from znoded.migrate.files.state import STAT_AT, STORED_STAT, ZooKeeperState
 from znoded.migrate.live.resync import Dump, Resync, copy_of, count_strays, resync, tree_of
 from znoded.tree.migration.pieces import load_piece
 
 ACL = only(b"ip", b"10.0.0.1")
+CONFIG = multi(files.create(b"/zookeeper/config"), files.set_data(b"/zookeeper/config", b"theirs", 1))
 TABLES = "nodes", "acls", "kinds", "created", "children_bytes", "sessions", "kept", "quotas"
 
 
@@ -74,7 +76,7 @@ def test_an_acl_that_the_snapshot_lacks_is_taken_only_from_the_same_version_of_t
 
 def test_stray_writes_are_those_of_clients_after_the_cutover_each_counted_once():
     changes = [*map(files.create, (b"/a", b"/b")), files.set_data(b"/a", b"", 1), files.create(b"/c")]
-    changes.append(files.set_data(b"/zookeeper/config", b"new", 1))
+    changes.append(CONFIG)
     txns = [files.txn(zxid, *files.delete(b"/b"), cxid=cxid) for zxid, cxid in [(14, 5), (16, 6), (17, 0), (18, -7)]]
     assert count_strays(dump_of(*changes), 12) == Resync(15, stray_writes=2)
     for ours, zxid, count in [(12, 18, 3), (14, 18, 1), (30, 30, 0)]:
@@ -85,7 +87,28 @@ def test_a_copy_does_not_change_with_the_tree():
     tree = to_tree(state_of())
     for name in TABLES:
         getattr(tree, name)[b"/a"] = name
-    copied = copy_of(tree)
-    for name in TABLES:
-        getattr(tree, name).clear()
+    tables, copied = [getattr(tree, name) for name in TABLES], copy_of(tree)
+    for table in tables:
+        table.clear()
     assert tuple(getattr(copied, name)[b"/a"] for name in TABLES) == TABLES
+
+
+def test_the_cluster_keeps_its_own_config():
+    ours = to_tree(state_of())
+    ours.nodes[b"/zookeeper/config"] = to_tree(state_of(files.create(b"/a", b"ours"))).nodes[b"/a"]
+    assert b"/zookeeper/config" not in b"".join(resync(dump_of(CONFIG), ours, 0, False).pieces)
+
+
+def test_neither_a_count_of_creates_nor_a_pzxid_goes_back():
+    def with_counts(creates, pzxid, *more):
+        state = state_of(*map(files.create, (b"/a", b"/b", b"/c", b"/d")), *more)
+        stat = STORED_STAT.unpack(state.nodes[b"/a"][STAT_AT:])
+        state.nodes[b"/a"] = state.nodes[b"/a"][:STAT_AT] + STORED_STAT.pack(*stat[:5], creates, *stat[6:8], pzxid)
+        return state
+
+    write = files.set_data(b"/a", b"new", 1)
+    for own, their in [((5, 13), (3, 12)), ((3, 12), (5, 13)), ((5, 12), (3, 13)), ((0, 13), (0, 12))]:
+        ours, expected = to_tree(with_counts(*own)), to_tree(with_counts(*map(max, own, their), write))
+        [piece] = resync(Dump([snapshot_of(with_counts(*their, write))], 15, []), ours, 14, False).pieces
+        load_piece(ours, Reader(piece))
+        assert (ours.nodes, ours.created) == (expected.nodes, expected.created)

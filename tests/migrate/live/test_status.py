@@ -42,6 +42,7 @@ def test_the_status_has_the_figures_of_the_tree_and_the_leader():
     expected |= {"sessions_elsewhere_count": 2, "sessions_elsewhere": ["0xffffffffffffffff", "0x2a"], "stray_writes": 5}
     expected |= {"last_foreign_write_ms": 1234, "passwords_guessable": True, "warnings": [GUESSABLE]}
     assert {name: asdict(found)[name] for name in expected} == expected
+    assert (status().step, status().blockers) == ("cutover", [])
     many = status(strays=range(130))
     assert (many.sessions_elsewhere_count, len(many.sessions_elsewhere)) == (130, 100)
     assert [status(is_up=False, link=each).link for each in (0, 21)] == ["down", "syncing"]
