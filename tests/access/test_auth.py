@@ -120,7 +120,15 @@ def test_a_connection_may_log_in_again_and_gets_a_new_nonce():
         challenges.add(challenge := auth.sasl_step(connection, b"", CONFIG))
         client.check_proof(auth.sasl_step(connection, client.respond(challenge), CONFIG))
     assert (connection.identities, len(challenges)) == ((APP, OPS, SUPER), 2)
-    assert auth.sasl_step(Connection(), b"", AuthConfig()) is None
+
+
+def test_a_sasl_login_without_users_gets_no_token_and_is_logged_once():
+    for cached in vars(auth).values():  # an earlier test of this process may have caused the line
+        if getattr(cached, "__module__", None) == auth.__name__ and hasattr(cached, "cache_clear"):
+            cached.cache_clear()
+    with capturedLogs() as events:
+        assert [auth.sasl_step(Connection(), b"", AuthConfig()) for _ in range(2)] == [None, None]
+    assert ["auth.sasl_users" in formatEvent(each) for each in events] == [True]
 
 
 def test_only_the_sasl_users_follow_their_file_and_a_bad_file_changes_nothing(tmp_path, monkeypatch):

@@ -45,6 +45,9 @@ CASES = {
     CELL + "tls = {ca = 'ca.crt', <client>}}": [],
     CELL + "tls = {ca = 'ca.crt', <server>}}": ["proxy.cells.b.tls: .*client auth"],
     CELL + "listen = ':1', tls = {ca = 'ca.crt', <client>}}": ["proxy.cells.b.tls: .*server auth"],
+    "client.listen = ['ssl:1:privateKey=client.pem']\nclient.tls = {listen = [], port_unification = true, <zk1>}": [
+        r"client.listen\[0\]: .*client.pem"
+    ],
     # Host names.
     "client = {listen = ['192.0.2.9:2'], tls = {listen = ['192.0.2.1:1'], <zk1>}}": [],
     "client.tls = {listen = ['127.0.0.1:1'], <zk1>}": ["client.tls: .*zk1.pem.* zk1, 192.0.2.1.* 127.0.0.1$"],

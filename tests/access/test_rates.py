@@ -1,5 +1,7 @@
 """The token bucket of a tenant's rate, and how it shares tokens among those who wait."""
 
+import random
+
 import pytest
 
 from znoded.access.rates import Bucket
@@ -122,3 +124,17 @@ def test_lifting_the_rate_grants_every_claim_that_still_waits(bucket):
     bucket.withdraw(claims[0])
     bucket.lift()
     assert (granted(claims), bucket.served) == ([False, True, True, True], 242)
+
+
+def test_claims_get_exactly_the_tokens_that_were_added_and_one_overdraft_for_each_protocol(bucket):
+    chance, claims = random.Random(1), []
+    for step in range(200):
+        while sum(each.count for each in claims) < 60:
+            claims.append(bucket.claim(chance.choice([ANN, ANNS_OTHER, BOB, HTTP]), chance.choice([1, 2, 5, 30])))
+        unpaid, tokens = sum(each.count for each in claims), chance.randrange(30)
+        add(bucket, tokens)
+        assert sum(each.count for each in claims) == unpaid - tokens, step
+        assert all(each.count or each.is_granted for each in claims), step
+        claims = [each for each in claims if each.count]
+        overdrafts = [each.flow[0] for each in claims if each.is_granted]
+        assert len(overdrafts) == len(set(overdrafts)), step

@@ -110,6 +110,8 @@ def test_a_damaged_file_stops_a_start_only_beside_a_ca_of_znoded(pki, tmp_path):
     start_revocations(configured(pki, pki.ca), Clock())
     with pytest.raises(TlsFilesError, match="copy it again"):
         read_list_files(configured(pki, tmp_path / "ca.crt"))
+    (tmp_path / "ca.crl").unlink()
+    assert read_list_files(configured(pki, tmp_path / "ca.crt")) == {str(tmp_path / "ca.crl"): []}
 
 
 def test_a_server_warns_of_its_own_revoked_key(tmp_path):

@@ -131,7 +131,8 @@ def test_a_caller_who_would_need_a_certificate_at_the_client_ports_needs_it_here
     found = [outcome(viewers.of, None, each) for each in (None, files.eve, files.ann, files.ops)]
     assert found == ["refused", "refused", Viewer((ANN,)), Viewer((SUPER,))]
     assert outcome(viewers.as_client, None, files.ops) == ((b"x509", b"CN=ops"), SUPER)
-    assert outcome(viewers.writer, basic(b"super:test")) == "refused"
+    with pytest.raises(AuthFailed, match="--admin-cert"):
+        viewers.writer(Request(basic(b"super:test")))
     assert outcome(viewers.of, to="127.0.0.1") == Viewer(())
     for change in (
         {"listen": [*client["listen"], ":2182"]},
