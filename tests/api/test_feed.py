@@ -152,6 +152,18 @@ def test_who_has_read_everything_or_is_further_ahead_is_not_cut_with_the_slowest
     assert house.site.unread.cut_count == house.member.limiter.hits["api_unread_bytes"] == 2
 
 
+def test_a_stream_that_has_ended_is_cut_alone():
+    house = ApiHouse(**{"limits.api_unread_bytes": 1 << 20})
+    ended, other = (watch(house, "key=/a") for _ in range(2))
+    block_after_each_write(ended)
+    house.put("/a", bytes(100_000))
+    ended.channel.close_when_answered()
+    other.transport.block()
+    house.site.unread.add(1 << 20)
+    house.settle()
+    assert (ended.transport.aborted, other.transport.aborted) == (True, False)
+
+
 # ---- where a watch may begin
 
 

@@ -202,6 +202,13 @@ def test_refusals_are_logged_at_the_level_debug(house, logged, monkeypatch):
     assert refusals == [(["/v1/get"], 404, "no_such_key"), ([], 400, "bad_request")]
 
 
+def test_nothing_is_sent_to_a_client_that_has_left_and_its_memory_is_freed(house):
+    client = send(house, "txn", {})
+    client.drop()
+    house.settle()
+    assert (client.is_answered, house.site.bodies_bytes, house.site.answering) == (False, 0, {})
+
+
 def test_an_internal_error_is_logged(house, logged, monkeypatch):
     monkeypatch.setattr(house.site.backend, "fresh", broken)
     assert (house.refused("get?key=/"), failures(logged)) == ("internal", [ZeroDivisionError])

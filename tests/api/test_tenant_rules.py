@@ -182,3 +182,14 @@ def test_a_stranger_learns_nothing_of_the_policy_from_a_bad_request(house):
     assert house.refused("txn", {"then": [put("/t/new", texts[1])]}, user=SUPER) == "bad_request"
     plain, secret = (house.ask("txn", {"then": [put("/t/new", text, ephemeral=True)]}) for text in texts)
     assert plain == secret
+
+
+def test_a_granted_call_goes_on_after_the_refill_and_before_the_later_calls_of_its_connection(house):
+    bucket, connection = tenant(house, "t", reads_per_second=1).reads, Connection(house)
+    house.done("get?key=/t")
+    first = connection.send("get?key=/t")
+    house.settle()
+    second = connection.send("get?key=/")
+    bucket.refill(1)
+    assert not connection.http.is_answered
+    assert list(connection.results()) == [first, second]
