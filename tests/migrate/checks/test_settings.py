@@ -218,6 +218,7 @@ def test_a_setting_without_a_counterpart_is_named_only_if_it_is_in_use(directory
     )
     assert problems == [(Check.UNSUPPORTED, Naming(key.removeprefix("-D"))) for key in failing]
     assert notes == [Naming(key) for key in noted]
+    assert (problems[-1].text, notes[-1]) == (Naming("3.5.3"), Naming("session"))
     assert compared(directory, "".join(f"{key}=0\n" for key in failing | noted), config) == ([], [])
 
 

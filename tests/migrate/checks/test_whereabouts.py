@@ -69,14 +69,16 @@ def test_a_hundred_stragglers_are_described_with_the_owners_of_ephemerals_first(
     owner = world.session(owner_id, timeout_ms=9_000)
     for name in b"gfedcba":
         owner.create(b"/%c" % name, flags=EPHEMERAL)
+    world.tree.sessions[2].own(b"/\xff")
     strays = Strays([*reversed(world.tree.sessions), 999], {owner_id: "earlier:1", negative: "last:2"})
     strays.sessions.remove(1)
     servers = [OldServer(256 + 12, "[fd00::1]:2888"), OldServer(200, "zk:2888")]
     found = stragglers_of(world.tree, strays, {owner_id: ("client:3", "old:2181")}, servers, Viewer(()))
     assert found == [
+        Straggler("0x2", "", "", "", 6_000, 1, ["/\ufffd"]),
         Straggler(
             hex(owner_id), "client:3", "old:2181", "server.268 ([fd00::1])", 9_000, 7, ["/a", "/b", "/c", "/d", "/e"]
         ),
         Straggler("0xc800000000000003", "last:2", "", "server.200 (zk)", 6_000, 0, []),
-        *(Straggler(hex(each), "", "", "", 6_000, 0, []) for each in range(2, 100)),
+        *(Straggler(hex(each), "", "", "", 6_000, 0, []) for each in range(3, 100)),
     ]

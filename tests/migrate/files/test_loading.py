@@ -91,7 +91,7 @@ def test_a_refusal_names_the_file_and_the_zxids(new):
         (snapshot(3, digest_section(3, 0)) | log(1, 3), "0x3", "--ignore-digest"),
         (log_of(1, (99, b"")), "log.1", 16, 99),
         (log_of(1, files.create(b"/a\0")), "log.1", 16, r"'/a\x00'"),
-        (log(1, 2) | log_of(EPOCH_2 + 1, files.set_data(b"/1", b"", 5)), "0x200000001", 16, "'/1'"),
+        (log(1, 2, True) | log_of(EPOCH_2 + 1, files.set_data(b"/1", b"", 5)), "0x200000001", 16, "'/1'"),
         (log(1, 2) | {"currentEpoch": b"2x"}, "currentEpoch"),
     ]:
         directory = new(contents)
