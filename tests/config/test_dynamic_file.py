@@ -112,4 +112,5 @@ def test_the_file_in_use_is_rewritten_once_zoo_cfg_is_read_only(zoo_cfg):
     zoo_cfg.chmod(0o440)
     for version, lines in (8, OLD), (9, NEW):
         file.write(lines, version, drop_client_port=False)
+    assert [path.name for path in zoo_cfg.parent.glob("*.dynamic.*")] == ["zoo.cfg.dynamic.7"]
     assert (file.path, members(zoo_cfg)) == (f"{zoo_cfg}.dynamic.7", [1, 2, 3])

@@ -146,6 +146,7 @@ SERVERS = [
         notes="server.3",
     ),
     CLUSTER("server.7=zk7:2887:3887:participant;;;"),
+    CLUSTER("server.7=zk7:2887:3887:observer|b:1:2", {"cluster.members.7.role": "learner"}, notes="server.7"),
     CLUSTER("server.7=zk7:2887:3887: Observer", {"cluster.members.7.role": "learner"}),
     CLUSTER("server.7=zk7:2887:3887 | b:1:2:observer", {"cluster.members.7.role": "learner"}, notes="server.7"),
     *(
