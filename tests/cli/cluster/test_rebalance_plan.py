@@ -159,6 +159,6 @@ def test_without_an_unreached_member_only_the_sessions_that_came_back_stay_exclu
     for _ in range(SCORE_MOST):
         plan.moved({"moves": 1, "returns": 1}, {"moves": None, "returns": 1})
     step = plan.next_step(
-        {1: Load(20, dict.fromkeys(("returns", "moves"), "nothing")), 2: Load(10, {}), 3: Load(0, {})}
+        {1: Load(17, dict.fromkeys(("returns", "moves"), "nothing")), 2: Load(10, {}), 3: Load(3, {})}
     )
     assert (step, plan.unreached) == ({"moves": 1}, {3})

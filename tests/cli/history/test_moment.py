@@ -107,6 +107,7 @@ def test_the_ends_of_a_day_a_year_and_the_range():
     }.items():
         assert parse_moment(text, NOW) == ("time_ms", datetime.fromisoformat(f"{meant}Z").timestamp() * 1000), text
     assert [parse_moment(text, NOW) for text in ("0am", "13:05pm", "today 5")] == [None] * 3
+    assert parse_moment("today 13:10 UTC", NOW.replace(hour=23)) == ("time_ms", NOW.timestamp() * 1000)
     assert parse_moment("999999999999d", NOW) == ("age_ms", 2**63 - 1)
 
 

@@ -161,7 +161,7 @@ def test_a_history_that_is_compacted_meanwhile_changes_nothing(scene, route):
 
 
 def test_counters_since_the_revision_are_asked_for_in_parts(scene, monkeypatch):
-    monkeypatch.setattr(revert, "PATHS_BYTES", 26)
+    monkeypatch.setattr(revert, "PATHS_BYTES", 39)
     scene.advance("/a", 6)
     scene.delete("/a")
     then = scene.put(dict.fromkeys(counters := {"/a": 1, "/b": 2, "/c": 4, "/d": 3, "/e": 1}, ""))
@@ -171,7 +171,7 @@ def test_counters_since_the_revision_are_asked_for_in_parts(scene, monkeypatch):
     options = "--max-sequence-steps", 3, "--allow-sequence-reuse"
     assert scene.run("revert", "/", "--to", then, "-y", *options).err == ["/c 4"]
     assert {path: scene.counter(path) for path in counters} == counters | {"/c": 0}
-    assert [body.count(b"/chroot") for body in scene.server.sent("/znode/counters")] == [2, 2, 1]
+    assert [body.count(b"/chroot") for body in scene.server.sent("/znode/counters")] == [3, 2]
 
 
 def test_a_backup_gets_the_counters_of_the_whole_history_and_names_what_is_unknown(scene, backed_up):
@@ -243,3 +243,41 @@ def test_it_stops_at_a_change_since_its_read_but_not_for_a_swept_container(scene
     scene.server.before(Op.MULTI, lambda: scene.delete("/box"))
     done = scene.znoded("revert", "/", "--to", then, "-y", terminal=True)
     assert (done.status, scene.state(), "znoded revert" in done.out) == (0, {"/a": "old"}, False)
+
+
+def test_deleted_only_gives_an_undo_the_last_value(scene):
+    scene.put({"/a": "first"})
+    scene.run("rm", "-r", "/a")
+    scene.put({"/a": "last"})
+    scene.delete("/a")
+    assert (scene.undo("--deleted-only").status, scene.state()) == (0, {"/a": "last"})
+
+
+def test_a_subtree_that_did_not_exist_is_deleted_if_its_parent_allows_that(scene):
+    then = scene.put({"/p": ("", "all:r ann")})
+    scene.put({"/p/new": ""})
+    command = "revert", "/p/new", "--to", then, "-y"
+    assert scene.refusal(*command, "-n") == ["/p"]
+    assert (scene.run(*command, *ANN).err, list(scene.state())) == ([], ["/p"])
+    assert facts(scene.znoded.ok(*command)) == [f"/p/new {then}"]
+
+
+@pytest.mark.parametrize("kind", ["whole", "deleted-only", "undo"])
+def test_a_hidden_znode_is_skipped_only_when_asked(scene, kind):
+    scene.put({"/a/h/x": "", "/a/y": ""})
+    scene.run("find", "/a", "--delete")
+    undo = scene.printed[0]
+    scene.put({"/a/h": ("", "bob"), "/a/h/x": ("", "bob")})
+    command = {"whole": undo[:4], "deleted-only": [*undo[:4], "--deleted-only"], "undo": undo}[kind]
+    assert scene.refusal(*command, "-y", "-n")
+    assert (scene.run(*command, "-y", "--skip-denied").status, "/a/y" in scene.state()) == (0, True)
+
+
+def test_a_move_back_frees_its_quota_first_and_any_other_revert_has_batches(scene, monkeypatch):
+    monkeypatch.setattr(conditional_writes, "FIRST_BATCH_WRITES", 1)
+    scene.put({"/old": ""})
+    scene.run("mv", "/old", "/new")
+    for _ in range(2):
+        scene.undo()
+    named = [b" ".join(re.findall(b"old|new", body)) for body in scene.server.sent(Op.MULTI)]
+    assert named == [b"old new", b"new old", b"old", b"new"]

@@ -55,6 +55,7 @@ def test_a_command_repeats_the_options_but_no_password(with_flags, tmp_path, mon
         ({"profile": "./p.toml", "tls_ca": "ca"}, "u", "--profile ./p.toml --tls-ca ca"),
     ]:
         assert command_line(with_flags(**flags), ["ls"], url) == f"znoded ls {expected}"
+    assert command_line(Connection(profile="p"), []) == "znoded --profile p"
     assert command_line(Connection(), []) == "znoded --hosts 127.0.0.1:2181"
 
 
@@ -184,9 +185,10 @@ def test_the_first_znodes_of_a_deletion_stand_for_the_paths_and_acls_of_the_rest
     with (connection := Connection(scene.hosts, ANN[1])).open() as client:
         size, admin = partial(change_size.deletion_bytes, LiveTree(connection, client), "/a"), connection.admin
         assert size(admin, 0) == first + rest + 10 + ANNS_ACL_BYTES
+        assert not scene.server.sent("/znode/sizes")
         monkeypatch.setattr(change_size, "BLOCK_CHANGES", 3)
         assert size(admin, 0) == 2 * first + 10
-        assert size(None, 0) == first + record("/a/longer") + 9 + OPEN_ACL_BYTES // 3
+        assert size(None, first + 20) == first + record("/a/longer") + 9 + OPEN_ACL_BYTES // 3
         scene.server.refuse("/znode/sizes", 429, times=1)
         scene.put({"/a/z": ("hidden", "bob")})
         assert size(admin, MIB) == size(admin, MIB) == first + rest + 10 + OPEN_ACL_BYTES

@@ -165,3 +165,26 @@ def test_a_stop_says_what_was_written(scene):
     scene.server.before(Op.MULTI, KazooTimeoutError)
     message = scene.znoded("apply", "/", "-", stdin=file).err
     assert (facts(message), message.count("--timeout")) == (["", "/c"], 2)
+
+
+def test_the_history_serves_for_an_undo_unless_a_deleted_acl_is_hidden(scene):
+    scene.server.has_admin = True
+    scene.put({"/a/deep/1": "", "/a/deep/2": ("", "bob all:r"), "/a/hidden": ("", "bob")})
+    scene.run("apply", "/a", "-", stdin=dump({"/deep/1": "new", "/deep/3": ""}))
+    assert (scene.printed[0][:2], scene.printed[0][-1]) == (["revert", "/a/deep"], scene.server.admin_url)
+    assert scene.run("apply", "/a", "-", "--delete=/a/deep", *ANN, stdin=dump({})).err == ["/a/hidden", "/a/deep/2"]
+    scene.undo(*ANN)
+    assert scene.state()["/a/deep/2"] == ("", "all:r ann")
+
+
+def test_the_largest_write_must_fit_into_a_request(scene):
+    scene.server.before(Op.EXISTS, BadArgumentsError, containing="\0" * 1300, times=ALWAYS)
+    long = "/" + "n" * 700
+    file = dump({"/null": {"value": None}, "/value": "v" * 900, long: "v" * 700, "/" + "p" * 900: ""})
+    ((path, size),) = map(str.split, scene.refusal("apply", "/", "-", stdin=file))
+    assert (path, 1400 < int(size) < 1500) == (long, True)
+
+
+def test_a_plan_is_in_the_order_of_a_walk(scene):
+    report = scene.run("apply", "/", "-", "-n", stdin=dump({"/a-b": "", "/a/b": ""})).out
+    assert [each["path"] for each in report["create"]] == ["/a", "/a/b", "/a-b"]

@@ -181,6 +181,11 @@ def test_the_variables_of_a_hook_count_only_for_their_work_tree(repository, tmp_
     assert values(read(deployed, tracked=True)) == {"/own": b"6"}
 
 
+def test_an_ignored_link_to_a_tracked_file_is_named(repository):
+    (write_files(repository, {".gitignore": b"link"}) / "link").symlink_to("top")
+    assert (read(repository).ignored, read(repository, tracked=True).warnings) == (["/link"], [])
+
+
 def test_no_program_of_the_repository_is_run(repository):
     git(repository, "config", "core.fsmonitor", "touch ran")
     read(repository)

@@ -89,3 +89,28 @@ def test_the_first_new_parent_is_named_with_its_users_but_no_hash(scene):
     scene.put({"/a": "1", "/p": ("", "ann bob:c")})
     message = scene.znoded("cp", "/a", "/p/x/y/a", *BOB).err
     assert (facts(message), "digest:bob," in message, scene.state()["/p/x/y"]) == (["/p/x"], True, ("", "bob"))
+
+
+def test_a_new_copy_that_stops_prints_no_undo(scene):
+    scene.put({"/a": ("", "all:r"), "/a/b": ""})
+    scene.server.before(Op.SET_ACL, KeyboardInterrupt)
+    assert (scene.run("cp", "-r", "/a", "/x/to", *ANN), scene.printed) == ((130, None, ["3 0 0 0", "1 /x/to", ""]), [])
+    scene.server.before(Op.MULTI, lambda: scene.put({"/taken": ""}))
+    assert scene.run("cp", "/a/b", "/taken") == (1, None, ["/taken"])
+
+
+def test_password_hashes_come_from_the_port_that_shows_them(scene):
+    scene.put({"/own": ("", "ann:r"), "/added": ("", "bob all:r")})
+    scene.znoded.ok("cp", "/own", "/a", *ANN)
+    scene.run("mv", "/added", "/b", "--add-auth", BOB[1])
+    assert [scene.state()[path] for path in ("/a", "/b")] == [("", "ann:r"), ("", "bob all:r")]
+    assert scene.printed[0][0] == "apply", "a revert could not read that ACL"
+
+
+def test_a_copy_is_of_one_revision_or_else_of_the_present(scene):
+    scene.put({"/a": "old"})
+    scene.server.before("/znode", lambda: scene.put({"/a": "new"}))
+    scene.znoded.ok("cp", "/a", "/b")
+    scene.server.refuse("/znode", 500, times=1)
+    scene.run("mv", "/a", "/c")
+    assert (scene.state(), scene.printed[0][0]) == ({"/b": "old", "/c": "new"}, "apply")

@@ -2,7 +2,9 @@
 
 import pytest
 
+from tests.cli.scene import dump
 from tests.cli.znodes.deep_paths import DeepPaths
+from znoded.cli.subtree import limits
 from znoded.cli.subtree.limits import MAX_DEPTH, require_target
 from znoded.cli.subtree.plan import Refusal
 
@@ -31,3 +33,13 @@ class TestOnZnoded(DeepPaths):
         znoded.ok("revert", path, "--to", stat.czxid, "--yes", *flags)
         assert client.exists(path)
         assert "20000 levels" in znoded.fails("revert", "/d" * 20_000, "--to", stat.czxid, "--yes", *flags)
+
+
+def test_the_chroot_the_target_and_the_source_count_together(scene, monkeypatch):
+    scene.server.is_zookeeper = True
+    scene.put({"/a/b": ""})
+    monkeypatch.setattr(limits, "SHALLOW_DEPTH", 1)
+    for command in "cp -rn /a /x/y/z", "mv -n /a /x/y/z", "load -n /x/y/z", "apply -n /x/y/z -", "create -p /x/y/z/b":
+        for depth, status in (4, 1), (5, 0):
+            monkeypatch.setattr(limits, "MAX_DEPTH", depth)
+            assert scene.znoded(*command.split(), stdin=dump({"/b": ""})).status == status, command

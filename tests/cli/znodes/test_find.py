@@ -1,5 +1,7 @@
 """`znoded find`: its tests, and a search or a deletion that meets refusals, lost connections and other clients."""
 
+from unittest.mock import MagicMock
+
 import pytest
 from kazoo.exceptions import ConnectionDropped, NoAuthError, QuotaExceededError, UnimplementedError
 
@@ -27,6 +29,7 @@ def test_each_test_alone_lets_it_delete_in_the_root(scene):
         (["--value", ""], ["/a-zookeeper", "/zookeeper-2"]),
         (["--empty"], []),
     ]:
+        assert set(scene.run("find", *test).out["paths"]) >= set(deleted)
         assert scene.run("find", "--delete", *test).out["deleted"] == deleted
     assert scene.client.get_children("/") == []
 
@@ -88,3 +91,11 @@ def test_large_values_and_long_paths_are_read_in_small_requests(scene, monkeypat
     monkeypatch.setattr(scan, "PATHS_BYTES", 100)
     assert scene.run("find", "/q", "--empty", "--name", "007").out["read"] == 21
     assert (max(map(len, scene.server.sent(Op.MULTI_READ))) <= 100, len(scene.server.sent(Op.GET_DATA))) == (True, 1)
+
+
+def test_a_search_by_name_reads_no_values_and_a_large_value_lets_a_signal_kill(scene, monkeypatch):
+    scene.put({"/a": "v" * 512, "/b": "v" * 513})
+    scene.server.before(Op.MULTI_READ, UnimplementedError)
+    assert (scene.run("find", "--name", "a").out["paths"], scene.server.sent(Op.GET_DATA)) == (["/a"], [])
+    monkeypatch.setattr(find, "killed_by_signals", killable := MagicMock())
+    assert (scene.run("find", "--value", "v").out["paths"], killable.call_count) == (["/a", "/b"], 1)

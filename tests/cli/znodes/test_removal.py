@@ -104,3 +104,11 @@ def test_only_a_persistent_znode_that_another_client_deletes_changes_the_undo(sc
     scene.server.before(op, lambda: scene.delete(taken))
     assert scene.run("rm", "-r", "/a").status == 0
     assert to_restore(scene)[1:] == [sorted(was.keys() - {taken})] * (op == Op.MULTI)
+
+
+def test_the_undo_names_its_revision_and_a_dry_run_warns_if_there_would_be_none(scene):
+    scene.put({"/a/large": "v" * 30_000, "/small": ""})
+    scene.server.rewrite("/znode/revision", lambda answer: answer | {"history_limit_bytes": 160 * 1024})
+    assert [len(scene.run("rm", flags, "/a/large").err) for flags in ("-n", "-rn")] == [0, 1]
+    heading, command = scene.znoded("rm", "-r", "/small").err.splitlines()
+    assert f" {command.split()[4]};" in heading

@@ -121,3 +121,8 @@ def test_a_pattern_is_relative_to_the_root_and_only_a_star_covers_all_children()
         False,
     ]
     assert exclusions.unmatched == ["one/?", "idle"]
+
+
+def test_the_link_of_a_removed_key_is_no_file_of_a_mount(tmp_path):
+    write_files(tmp_path, {"..v/added": b"", "..v/.git": b""})
+    assert list(read(link(tmp_path, {"..data": "..v", "removed": "..data/removed"})).entries) == ["/r", "/r/added"]

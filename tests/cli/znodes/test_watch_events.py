@@ -2,6 +2,7 @@
 
 import json
 import signal
+import sys
 from functools import partial
 from queue import Queue
 from unittest.mock import Mock
@@ -168,13 +169,18 @@ def test_a_replay_has_each_change_once_also_of_a_transaction_that_was_cut_off(sc
     assert script.warnings == RECONNECT * 3
 
 
-@pytest.mark.parametrize("missed", ["", "-/a /a="])
+@pytest.mark.parametrize("missed", ["", "-/a /a=", "replace"])
 def test_a_deletion_just_before_the_replay_is_printed_once(scene, script, missed):
     def watch_children():
         scene.server.network.sessions[-1].client.get_children("/a", lambda _event: None)
         scene.server.before(Op.SET_WATCHES2, partial(script.do, "-/a /end="))
 
-    script.watch_children = watch_children
+    def replace():
+        with scene.client.transaction() as transaction:
+            transaction.delete("/a")
+            transaction.create("/a")
+
+    script.watch_children, script.replace = watch_children, replace
     script.do("/a=")
     events = script.events("/ -r", f"down {missed} up watch_children")
     assert events == f"exists /=, {'deleted /a, created /a=, ' * bool(missed)}deleted /a, created /end="
@@ -225,13 +231,36 @@ def test_overtaken_values_are_not_sought_at_the_default_admin_port(scene, script
     assert ("=first" in script.events("/chroot -r", "/=first /=second"), other.requests) == (True, [])
 
 
+def test_each_line_is_flushed_before_the_next_wait(script):
+    flushed = []
+    script.run("/a --json", lambda: flushed.append(json.loads(sys.stdout.buffer.getvalue())))
+    assert flushed == [{"time": "2026-03-01T13:00:00Z", "event": "absent", "path": "/a"}]
+
+
+def test_a_hidden_child_of_a_new_znode_is_named(scene, script):
+    script.run("/a -r", "/a=", partial(scene.put, {"/a/h": ("", "bob")}))
+    assert script.warnings == ["/a/h"]
+
+
+def test_a_quiet_watch_needs_only_the_history_since_its_last_reply(scene, script):
+    script.ping = lambda: scene.server.network.sessions[-1].client.exists("/")
+    events = script.events("/a -r", "/other= forget ping down /a=1 -/a up")
+    assert (events, script.warnings) == ("absent /a, created /a=1, deleted /a", RECONNECT)
+
+
+def test_it_goes_on_at_a_cluster_that_has_replaced_its_own(scene, script):
+    script.recover = partial(setattr, scene.server.house.replica, "cluster_id", "ff" * 16)
+    assert script.events("/a", "down recover /a=1 up") == "absent /a, created /a=1"
+
+
 class TestExec:
     @pytest.fixture
     def runs(self, script, monkeypatch):
         """Returns a function that gives the input of each run of a command that ends with some statuses, and then 0."""
 
         def runs(arguments, statuses, *steps):
-            def start(command, stdin, env, **_):
+            def start(command, stdin, stdout, env, shell, **_):
+                assert (shell, stdout) == (True, sys.__stderr__ if "--json" in arguments else None)
                 seen.append(f"{env['ZNODED_EVENT']} {stdin.read().decode()}".strip())
                 stat = script.scene.client.exists(env["ZNODED_PATH"])
                 assert (command, env["ZNODED_REVISION"]) == ("job", str(stat.mzxid) if stat else "")
