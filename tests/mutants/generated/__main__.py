@@ -31,7 +31,7 @@ def parse_arguments():
     add("--seed", default=str(int(time.time())), help="chooses the sample (the clock)")
     add("--resume", action="store_true", help="do not try a mutant again that an earlier run has killed")
     add("--tests", nargs="+", default=["tests"], metavar="PATH", help="only these folders or files of tests")
-    add("--seconds", type=float, default=10, help="choose tests that take this long for a mutant (%(default)s)")
+    add("--seconds", type=float, default=30, help="choose tests that take this long for a mutant (%(default)s)")
     add("--jobs", type=int, default=os.cpu_count(), help="mutants at a time (%(default)s)")
     add("--verbose", action="store_true", help="also list the killed mutants")
     arguments = parser.parse_args()

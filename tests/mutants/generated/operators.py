@@ -82,6 +82,15 @@ def _root_name(node):
     return node.id if isinstance(node, ast.Name) else None
 
 
+def _aliases(node):
+    """Yield the pairs of names that an assignment such as `tree = self._tree` makes equal."""
+    if isinstance(node, ast.Assign):
+        targets, values = (getattr(side, "elts", [side]) for side in (node.targets[0], node.value))
+        for pair in zip(targets, values, strict=False):
+            if {type(each) for each in pair} == {ast.Name, ast.Attribute}:
+                yield set(map(ast.unparse, pair))
+
+
 def _dropped_conditions(parent, node):
     if isinstance(parent, (ast.If, ast.IfExp)) and node is parent.test:
         yield from (ast.Constant(True), ast.Constant(False))
@@ -104,6 +113,7 @@ class _Scope:
         self._types = types
         self._bound_at = {node.arg: 0 for node in ast.walk(function.args) if isinstance(node, ast.arg)}
         self._variables = {}
+        self._aliases = [pair for _, _, node in self.nodes for pair in _aliases(node)]
         for statement, _, node in self.nodes:
             if isinstance(node, (ast.comprehension, ast.Lambda)):  # their names are unknown elsewhere
                 for each in ast.walk(node.args if isinstance(node, ast.Lambda) else node.target):
@@ -157,11 +167,13 @@ class _Scope:
     def _other_variables(self, parent, node):
         """Yield one of the function's other variables of the same type, if there is one."""
         if _root_name(node) and isinstance(node.ctx, ast.Load) and self._type(node) != "types.ModuleType":
-            same_type = self._variables.get(self._type(node), {})
             own = ast.unparse(node)
-            if others := [
-                each for text, each in same_type.items() if text != own and self._is_bound(each, node.lineno)
-            ]:
+            others = [
+                each
+                for text, each in self._variables.get(self._type(node), {}).items()
+                if text != own and {text, own} not in self._aliases and self._is_bound(each, node.lineno)
+            ]
+            if others:
                 yield random.Random(f"{own} {type(parent)}").choice(others)
 
     def _other_operators(self, node):

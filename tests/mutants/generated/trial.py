@@ -1,10 +1,13 @@
 """Chooses the tests for a mutant, the likeliest killers first, and runs them."""
 
 from collections import defaultdict
+from functools import cache
 from typing import NamedTuple
 
 #: About what the first server of a fork costs.
 SERVER_START_S = 1.0
+#: A test file that runs much of the code this close to a mutant is probably about that code.
+NEARBY_LINES = 15
 
 
 class Verdict(NamedTuple):
@@ -42,14 +45,15 @@ class Trial:
     def choose(self, mutation):
         """Return the tests within the budget, first from the own package, then without servers, then by coverage."""
 
-        def rank(test):
-            file = file_of(test)
+        @cache
+        def rank(file):
             is_foreign = file.split("/")[1] != mutation.file.split("/")[1]
-            lines = len(self._probes_by_files[file, mutation.file])
-            return is_foreign, self._setup_s[file] >= SERVER_START_S, -lines, file
+            probes = self._probes_by_files[file, mutation.file]
+            nearby = sum(abs(probe // 2 - mutation.line) <= NEARBY_LINES for probe in probes)
+            return is_foreign, self._setup_s[file] >= SERVER_START_S, -nearby, -len(probes), file
 
         chosen, left_s = [], self._budget_s
-        for test in sorted(self._reaching(mutation), key=rank):
+        for test in sorted(self._reaching(mutation), key=lambda test: rank(file_of(test))):
             is_set_up = chosen and file_of(chosen[-1]) == file_of(test)
             reach = self._reach[test]
             cost_s = reach.total_s + (0 if is_set_up else self._setup_s[file_of(test)] - reach.setup_s)
