@@ -298,3 +298,12 @@ def test_an_acquire_that_loses_its_connection_rests_until_there_is_one_or_the_cl
     assert thread.wakeups - wakeups < 5
     client.stop()
     pytest.raises(ConnectionClosedError, thread.result)
+
+
+def test_what_a_lock_delay_keeps_of_an_unanswered_create_is_not_taken_for_the_lock(sim, app, client, other):
+    other.create(f"/zookeeper/lock_delay{LOCK}", b"2000", makepath=True)
+    thread = app.spawn(FencedLock(client, LOCK).acquire)
+    app.run_to_reply(Op.MULTI)
+    sim.server.expire(client.client_id[0])
+    app.disconnect()
+    assert other.exists(thread.result().node).ephemeralOwner == client.client_id[0]

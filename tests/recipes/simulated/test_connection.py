@@ -37,6 +37,7 @@ def test_the_wait_for_a_first_connection_ends(sim, app):
         lock.acquire(0.4)
     with sim.takes(15), pytest.raises(ConnectionError, match=r"a:7,b:8/root\b.*\b15\b"):
         lock.contenders()
+    assert max(after.at_s - before.at_s for before, after in pairwise(app.dials)) < 1.41
     thread = sim.start(lock.acquire)
     lock.close()
     with sim.takes(0):
@@ -102,3 +103,12 @@ def test_what_is_no_list_of_hosts_is_refused():
         pytest.raises(ValueError, FencedLock, hosts, LOCK).match(f"{hosts!r}.*HOST:PORT")
     for hosts in (["a:1"], ("a", 1), b"a:1"):
         pytest.raises(TypeError, FencedLock, hosts, LOCK).match(f"HOST:PORT.*{type(hosts).__name__}")
+
+
+def test_a_wrapper_around_a_kazoo_client_serves_as_a_client(client):
+    class Traced:
+        def __getattr__(self, name):
+            return getattr(client, name)
+
+    with FencedLock(Traced(), LOCK, "me"):
+        assert FencedLock(client, LOCK).contenders() == ["me"]

@@ -176,3 +176,13 @@ def test_a_host_that_timed_out_is_not_dialled_twice_in_a_row(sim, app):
     app.dials.clear()
     sim.until(lambda: len(app.dials) == 12)
     assert all(one.host != following.host for one, following in pairwise(app.dials))
+
+
+def test_the_only_host_is_dialled_again_after_one_pause(sim, app):
+    client = app.connect(connection_retry={"max_tries": -1, "delay": 0.3, "backoff": 1, "max_jitter": 0})
+    FencedLock(client, LOCK).acquire()
+    app.cut()
+    app.stall(accepts=False)
+    app.dials.clear()
+    with sim.takes(0.3 + 2 + 0.3):
+        sim.until(lambda: len(app.dials) == 2)

@@ -85,11 +85,11 @@ def test_locks_stay_with_the_parent(sim, app, client, standings, fork_without_ho
         check()
 
 
-def test_the_childs_copy_of_a_client_is_closed_without_a_word(sim, app, client):
+def test_the_childs_copy_of_a_client_is_closed_without_a_word(sim, app, client, monkeypatch):
     states, pairs = [], [socket.socketpair() for _ in range(2)]
     client.add_listener(states.append)
     for simulated, (real, _) in zip(app.open_sockets, pairs, strict=True):
-        simulated.descriptor = real.fileno()
+        monkeypatch.setattr(simulated, "descriptor", real.fileno())
     app.stall("b")
     connecting = app.new_client("b")
     connecting.start_async()
@@ -140,6 +140,19 @@ def test_the_child_gets_event_loops_of_its_own(app, client, monkeypatch):
         of_parent._delete()  # what Python calls when a thread ends
         assert threading.main_thread() in threading.enumerate()
         pytest.raises(ForkError, locks[1].acquire)
+
+    in_child(check)
+
+
+def test_a_child_leaves_other_event_loops_alone(client, monkeypatch):
+    calls, poll = [], object()
+    hub = SimpleNamespace(poll=poll, listeners={})
+    monkeypatch.setitem(sys.modules, "eventlet.hubs", SimpleNamespace(get_hub=lambda: hub))
+    monkeypatch.setitem(sys.modules, "gevent", SimpleNamespace(reinit=lambda: calls.append("gevent")))
+    FencedLock(client, LOCK)
+
+    def check():
+        assert (hub.poll, calls) == (poll, [])
 
     in_child(check)
 
@@ -205,7 +218,6 @@ def test_the_replacement_of_an_inherited_client_has_its_settings(sim, app, other
     inherited._connection.sasl_options = sasl = {"mechanism": "DIGEST-MD5"}
     assert Connection(inherited, replace_inherited=True).client is inherited
     fork_without_hooks()
-    app.cut()
     child = sim.program()
     child.cut()
     client = child.spawn(Connection, inherited, replace_inherited=True).result().client

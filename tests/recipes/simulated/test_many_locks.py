@@ -2,7 +2,9 @@
 
 import contextvars
 import gc
+import queue
 import threading
+import weakref
 from collections import deque
 
 import pytest
@@ -11,12 +13,14 @@ from kazoo.exceptions import ConnectionLoss
 from tests.recipes.simulated.conftest import LOCK
 from tests.recipes.simulated.program import KAZOO_THREADS
 from tests.recipes.simulated.testbed import OrderedSet
+from tests.recipes.simulated.threads import Queue
 from znoded.jute.ops import Op
 from znoded.recipes import AcquireTimeout, FencedLock, FencedReadLock, Standing, names
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import WINDOW, Dispatcher, Reply
 from znoded.recipes.listings import LONG, Listings
 from znoded.recipes.wakeups import AT_A_TIME, Wakeups
+from znoded.recipes.workers import Workers
 
 
 def test_a_confirmation_passes_the_window_and_upkeep_passes_the_queue(sim, app, client):
@@ -147,6 +151,49 @@ def test_slow_callbacks_delay_no_other_and_quick_ones_share_threads(sim, app, cl
         assert len(app.threads) == threads == KAZOO_THREADS + 2
 
 
+def test_a_callback_that_comes_just_as_the_last_idle_thread_ends_is_run(sim, client):
+    class RacingQueue(Queue):
+        def get(self, timeout=None):
+            try:
+                return super().get(timeout)
+            except queue.Empty:
+                timeouts.append(timeout)
+                if len(timeouts) == 2:
+                    workers.run(lambda: done.append("late"))
+                raise
+
+    client.handler.queue_impl = lambda: RacingQueue(sim.scheduler)
+    workers, timeouts, done = Workers(client), [], []
+    workers.run(lambda: done.append("first"))
+    sim.sleep(1.1)
+    assert done == ["first", "late"]
+
+
+def test_a_waiter_that_gives_up_in_an_outage_does_not_renew_its_watch(sim, app, client, other):
+    FencedLock(other, LOCK).acquire()
+    waiter = sim.start(FencedLock(client, LOCK).acquire, 0.3)
+    app.cut()
+    pytest.raises(AcquireTimeout, waiter.result)
+    sim.sleep(2.5)
+    app.requests.clear()
+    app.mend()
+    sim.sleep(1.5)
+    assert app.requests == [Op.MULTI]
+
+
+def test_a_lease_has_one_read_under_way_and_none_after_its_end(sim, app, client, other):
+    lease = sim.start(FencedLock(client, LOCK).acquire).result()
+    for end, reads in ((sim.settle, 2), (lease.release, 0)):
+        app.stall()
+        for node in sim.children(LOCK):
+            other.set(node, b"fires the watch")
+        app.requests.clear()
+        sim.start(end)
+        app.mend()
+        sim.settle()
+        assert app.requests.count(Op.GET_DATA) == reads
+
+
 def count_kept(*roots):
     """Count the references from these objects through containers and the recipes' own objects."""
     containers = dict, list, set, tuple, deque, OrderedSet
@@ -170,3 +217,26 @@ def test_nothing_grows_with_the_number_of_acquires(sim, client, other):
         counts.append(count_kept(vars(client), lock, taken, lease, *contextvars.copy_context().values()))
     assert counts[1] == counts[2]
     assert lease.standing is Standing.SAFE
+
+
+def test_waiters_share_listings_after_a_reconnect_and_keep_none(sim, app, client, other, monkeypatch):
+    queues, init = weakref.WeakSet(), names.Queue.__init__
+    monkeypatch.setattr(names.Queue, "__init__", lambda each, *rest: queues.add(each) or init(each, *rest))
+    lock = FencedLock(client, LOCK)
+    lock.acquire()
+    for _ in range(8):
+        app.spawn(lock.acquire)
+    app.run_to_reply(Op.GET_CHILDREN)
+    app.disconnect()
+    app.requests.clear()
+    sim.sleep(0.3)
+    assert app.requests.count(Op.GET_CHILDREN) <= 4
+    for _ in range(4):
+        sim.start(lock.acquire)
+    assert len(queues) <= 1
+
+
+def test_the_threads_end_soon_after_the_last_release(sim, app):
+    with FencedLock(app.connect(timeout=30), LOCK):
+        sim.settle()
+    assert sim.until(lambda: len(app.threads) == KAZOO_THREADS) < 1.1

@@ -111,7 +111,8 @@ def test_no_lease_is_confirmed_while_the_server_does_not_tell(sim, app, client):
     assert lease.wait_until_safe(0.6)
 
 
-def test_a_silent_question_delays_neither_a_timeout_nor_the_next_connection(sim, app, other):
+@pytest.mark.parametrize("starved_s", [0, 0.1])
+def test_a_silent_question_delays_neither_a_timeout_nor_the_next_connection(sim, app, other, starved_s):
     client = app.connect("a,b")
     app.stall("a")
     app.sockets[0].up.release()
@@ -119,6 +120,8 @@ def test_a_silent_question_delays_neither_a_timeout_nor_the_next_connection(sim,
     with sim.takes(0.3), pytest.raises(AcquireTimeout):
         FencedLock(client, LOCK).acquire(0.3)
     thread = sim.start(FencedLock(client, LOCK).acquire)
-    app.sockets[0].reset()
+    with app.starving(app.threads[KAZOO_THREADS:]):
+        app.sockets[0].reset()
+        sim.sleep(starved_s)
     with sim.takes(0):
         assert thread.result().standing is Standing.SAFE

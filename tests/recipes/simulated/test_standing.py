@@ -121,8 +121,17 @@ def test_a_lease_that_begins_in_jeopardy_says_so_and_is_confirmed_at_once(sim, a
     if cause == "pause":
         sim.sleep(6.5)
     else:
-        app.run_to_reply(Op.GET_DATA)
-        app.cut()
+        make_event = client.handler.event_object
+
+        def cut_while_the_lease_is_made():
+            client.handler.event_object = make_event
+            app.cut()
+            sim.sleep(0.01)
+            return make_event()
+
+        client.handler.event_object = cut_while_the_lease_is_made
+        app.mend()
+        assert thread.result().standing is Standing.JEOPARDY
     app.mend()
     sim.sleep(0.2)
     assert (standings, thread.result().standing) == (["jeopardy", "safe"], Standing.SAFE)
