@@ -190,3 +190,4 @@ def test_the_past_is_read_in_pages(scene, monkeypatch):
     assert (scene.run("tree", "/a", "-v", "--at", then), len(server.sent("/znode/subtree"))) == (live, 2)
     server.rewrite("/znode/subtree", lambda page: page | {"znodes": page["znodes"][:3]})
     assert scene.run("tree", "/a", "-v", "--at", then) == live
+    assert len(server.sent("/znode/subtree")) == 2 + 3

@@ -181,6 +181,7 @@ def test_a_backup_gets_the_counters_of_the_whole_history_and_names_what_is_unkno
     with backup_of(backed_up, scene.server.cluster_id):
         _, report, warnings = scene.run(*command)
         assert (report["revision"], report["counter"], warnings) == (backed_up.tree.zxid, [{"path": "/q", "to": 3}], [])
+        assert re.search(rf"yesterday.* {backed_up.tree.zxid}\)", scene.znoded.ok(*command))
         forget(scene.server)
         assert [str(scene.revision), ""] == scene.run(*command, "--deleted-only").err
     scene.put({"/q/job": "newer"})

@@ -108,3 +108,9 @@ def test_a_terminal_gets_sizes_with_units(server):
     server.rewrite("/znode/sizes", lambda report: report | {"children": rows})
     lines = Znoded(server.address).ok("du", "/app/big", terminal=True).splitlines()
     assert [" ".join(each.split()) for each in lines[1:-1]] == [f"7 {each} 2 /a" for each in sizes.values()]
+
+
+def test_at_counts_the_past(scene):
+    then = scene.put({"/a/b": "123"})
+    scene.put({"/a/c": "45"})
+    assert scene.znoded.ok("du", "/a", "--at", then) == "1\t3\t0\t/a/b\n2\t3\t0\t/a\n"
