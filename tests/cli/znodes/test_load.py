@@ -104,3 +104,11 @@ def test_open_znodes_need_no_second_write_and_a_denied_one_is_named(scene):
         (0, counts(2, 0, 0, 0), ["/a/c"]),
         [],
     )
+
+
+def test_an_old_value_that_cannot_be_replaced_gets_no_new_readers(scene):
+    scene.put({"/a": ("secret", "ann")})
+    for new in "all", "all:r", "bob":
+        scene.server.before(Op.SET_DATA, QuotaExceededError)
+        file = dump({"/a": ("public", new), "/a/child": ("", "all")})
+        assert scene.refusal("load", "/", "--overwrite", *ANN, stdin=file) == ["1 /a", "/a"]

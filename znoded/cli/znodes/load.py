@@ -219,12 +219,23 @@ class _Loader:
 
     def _send(self, entry: Entry) -> list[Any]:
         client, acl = self._tree.client, list(entry.acl)
+        is_new = entry.path not in self._existing and entry.path != "/"
+        requests = [] if is_new else self._set_value(entry)
         if entry.path in self._guarded:
             acl.append(make_digest_acl(USER, self._password, all=True))
             self._extended[entry.path] = entry.acl
-        if entry.path not in self._existing and entry.path != "/":
+        if is_new:
             return [client.create_async(entry.path, entry.value, acl or None)]
-        return [client.set_async(entry.path, entry.value), *([client.set_acls_async(entry.path, acl)] if acl else [])]
+        return [*requests, *([client.set_acls_async(entry.path, acl)] if acl else [])]
+
+    def _set_value(self, entry: Entry) -> list[Any]:
+        """Send a value, and return the pending requests. Waits if new readers would see the old one after a refusal."""
+        send = partial(self._tree.client.set_async, entry.path, entry.value)
+        if has_no_other_readers(entry.acl, self._existing.get(entry.path, ())):
+            return [send()]
+        with about(entry.path):
+            repeated_result(self._tree.connection, self._tree.client, send)
+        return []
 
     def _advance_sequence(self, entry: Entry, max_steps: int) -> None:
         counter = created_count(read_one(self._tree, entry.path)[1])
