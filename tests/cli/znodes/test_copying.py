@@ -114,3 +114,9 @@ def test_a_copy_is_of_one_revision_or_else_of_the_present(scene):
     scene.server.refuse("/znode", 500, times=1)
     scene.run("mv", "/a", "/c")
     assert (scene.state(), scene.printed[0][0]) == ({"/b": "old", "/c": "new"}, "apply")
+
+
+def test_the_superusers_new_parent_is_closed_below_an_acl_that_no_password_matches(scene):
+    scene.put({"/a": "1", "/p": ("", "ann?")})
+    message = scene.znoded("cp", "/a", "/p/new/a", "--data-dir", scene.server.data_dir).err
+    assert (scene.state()["/p/new"], facts(message), "superuser" in message) == (("", "all:"), ["/p/new"], True)

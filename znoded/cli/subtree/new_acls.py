@@ -26,7 +26,7 @@ def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:
     """
     acl = list(filterfalse(lacks_hash, above.acl if above else ()))
     if not acl or rights.missing(acl, CREATE | DELETE | READ):
-        acl += [ACL(int(Perm.ALL), each.id) for each in rights.own_entries()]
+        acl += [ACL(int(Perm.ALL), each.id) if each.perms else each for each in rights.own_entries()]
     if not acl:  # ZooKeeper before 3.7 names no identities
         raise Refusal(f"the ACL above {path} cannot be read", "create it first, or give --auth with any digest login")
     return Znode(path, BLANK_STAT, b"", acl)

@@ -134,7 +134,8 @@ def _parents(present: Present, target: str) -> tuple[dict[str, Znode], Znode | N
     missing, above = present.parents(target)
     parents = {path: new_parent(path, above, present.rights) for path in missing}
     if missing and (above is None or above.acl != parents[missing[0]].acl):
-        entries = ",".join(sorted(f"{scheme}:{name}" for _, scheme, name in without_hashes(parents[missing[0]].acl)))
+        users = (f"{scheme}:{name}" for perms, scheme, name in without_hashes(parents[missing[0]].acl) if perms)
+        entries = ",".join(sorted(users)) or "the superuser"
         reason = "this identity cannot read the ACL above it whole, or could not use it"
         warn(f"warning: the new parent {missing[0]} admits only {entries}, since {reason}; `znoded acl` sets another")
     return parents, above
