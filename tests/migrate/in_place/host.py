@@ -87,6 +87,8 @@ class Host:
         #: What the commands on the other machines answer, and what ZooKeeper does at their client ports.
         self.others = {n: {"mode": "follower", "has_verified": True, "claims_restart": False} for n in OTHERS}
         self.public = {}
+        #: The phases and turns in which another machine was asked.
+        self.asked_in = set()
         self.members = {101: ("voter", False), 102: ("voter", True), 103: ("voter", True)}
         self._replace_edges(monkeypatch.setattr)
 
@@ -144,8 +146,12 @@ class Host:
     def run(self, **options):
         """Run the command, and return its events."""
         self.events, self.began_s = [], self.now_s
-        start.carry_out(self.plan, self.work_dir, replace(OPTIONS, **options), self.console, lambda _plan: self)
+        start.carry_out(self.plan, self.work_dir, replace(OPTIONS, **options), self.console, self._admin_of)
         return self.events
+
+    def _admin_of(self, plan):
+        assert plan.admin_address == "127.0.0.1:7802"
+        return self
 
     def fails(self, **options):
         """Run the command, and return the message of its failure."""
@@ -285,6 +291,7 @@ class Host:
 
     def _ask(self, host, port):
         assert self.phase != "frozen", "a machine that is off would prolong the freeze"
+        self.asked_in.add((self.phase, self.board.turn))
         server = int(host.rpartition(".")[2])
         is_there = server in self.others and port == self.offers[server].peer_port - 1
         return rendezvous.Answer(self.offers[server], **self.others[server]) if is_there else None

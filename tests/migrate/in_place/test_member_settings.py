@@ -199,3 +199,12 @@ def test_only_zoo_cfg_gets_an_absolute_data_dir_and_a_file_without_a_change_is_l
     [edit], [note] = plan.edits, [each for each in plan.notes if "process 7" in each]
     assert [line for line in edit.after.splitlines() if line.startswith("dataDir")] == [f"dataDir={host.home}"]
     assert (plan.directories, plan.log_dir, "skipACL" in note) == ([str(host.home), f"{host.home}/logs"], None, True)
+
+
+def test_settings_that_zookeeper_ignores_do_not_reach_the_member(host):
+    host.configure(f"clientPort=2181\nzookeeper.skipACL=yes\njute.maxbuffer=5000\n{LINES}")
+    host.jvm = Jvm("process 7", ("-Dzookeeper.jute.maxbuffer=6000",), gap="")
+    assert ({"auth", "limits"} & host.plan.table.keys(), host.plan.flags) == (set(), [])
+    assert not lacking(str(host.plan.notes), "skipACL", "maxbuffer")
+    host.agreed().work_dir.erase(Mark.AGREED)
+    assert host.new_plan() == host.plan

@@ -61,6 +61,7 @@ def test_a_failed_check_stops_the_run_and_the_member_once_the_others_have_their_
     host.others[8]["has_verified"] = False
     host.after(1, lambda: host.others[8].update(has_verified=True))
     assert lacking(host.fails(start_command=None), host.plan.config_path, "--waive", "--undo") == ["--undo"]
+    assert host.console.count("--waive") == 0  # the error is not shown twice
     failed = {"addresses": ["c"], "link": ["d"], "digest": ["e", "f"]}
     assert host.console.verdicts == [{"failed_checks": failed, "problems": list("cdef")}]
     assert (host.events, int(host.took_s), host.answer().has_verified) == (["spawn", "verify", "terminate"], 1, True)
@@ -290,3 +291,9 @@ def test_a_zookeeper_that_cannot_be_stopped_after_the_cutover_keeps_its_data_and
     host.phase, host.instead["stop"], host.others[8]["has_verified"] = "own", [lambda: 17], False
     assert lacking(host.fails(), "status 17", "--undo") == ["--undo"]
     assert (host.events, host.took_s, len(host.files.data_files), host.console.done) == (["stop"], 0, 1, None)
+
+
+def test_no_other_machine_is_asked_in_its_turn_or_between_the_cutover_and_the_stop_of_zookeeper(host):
+    host.board = replace(host.moved().board, turn=8)
+    host.after(0.5, phase="own", board=replace(host.board, turn=None))
+    assert (host.run(), host.asked_in) == (["start", "stop"], set())
