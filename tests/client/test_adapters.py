@@ -175,6 +175,8 @@ def test_a_forked_child_drops_the_parents_sockets_and_keeps_its_own(listener):
 def test_a_socket_gets_tcp_keep_alives_and_shows_unread_bytes(listener, has_poll, monkeypatch):
     if not has_poll:
         monkeypatch.setattr("znoded.client.sockets.select", SimpleNamespace(select=select.select))
+    elif hasattr(select, "poll"):  # `select` fails for descriptors from 1024 on
+        monkeypatch.setattr("znoded.client.sockets.select", SimpleNamespace(poll=select.poll, POLLIN=select.POLLIN))
     with socket.create_connection(listener.getsockname()) as connection, listener.accept()[0] as peer:
         descriptor = Descriptor(connection.fileno)
         idle = getattr(socket, "TCP_KEEPIDLE", None) or socket.TCP_KEEPALIVE

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.client.loops import CANCELLED
-from tests.client.world import SILENCE, in_turn, late, refusal, worlds
+from tests.client.world import LATENCY_S, SILENCE, in_turn, late, refusal, worlds
 from znoded import multiplex
-from znoded.client import Standing
+from znoded.client import Standing, Unavailable
 from znoded.client.connections import LOCK_PLACES, PLAIN_WAITS
 
 both = worlds("asyncio", "plain")
@@ -153,6 +153,25 @@ def test_heartbeats_and_frames_for_calls_that_have_ended_are_ignored(world):
     for number, kind in [(1, 200), (1, multiplex.LINES), (2, multiplex.HEARTBEAT)]:
         world.wires[0].reply(multiplex.encode(number, kind, b"{}"))
     assert world.result(task) == world.tree.zxid
+
+
+@worlds("twisted")
+def test_with_multiplexing_no_lock_wait_queues_in_the_client(world):
+    session = world.session()
+    world.answer("lock/acquire", refusal("lock_timeout"))
+    for _ in range(300):
+        world.start(world.client.lock(session, "/lock"))
+    world.run(LATENCY_S)
+    assert len(world.requests("lock/acquire")) == 300
+    world.run()
+
+
+@both
+def test_the_error_of_a_broken_connection_is_the_cause_of_unavailable(world):
+    world.answer("txn", lambda request: request.wire.end(ConnectionResetError))
+    with pytest.raises(Unavailable) as caught:
+        world.result(world.client.put("/a", b""))
+    assert isinstance(caught.value.__cause__, ConnectionResetError)
 
 
 def test_lines_that_arrived_before_a_break_are_still_read(world):

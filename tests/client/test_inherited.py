@@ -69,6 +69,16 @@ def test_a_child_does_not_go_on_with_the_parents_calls(world, fork):
     assert not world.log
 
 
+@worlds("plain")
+def test_a_child_does_not_send_a_call_that_was_queued_in_the_parent(world, fork):
+    session = world.session()
+    _, sent, queued = world.hold(session), world.wait_for(session), world.wait_for(session)
+    fork()
+    sent.cancel()
+    world.run()
+    assert (type(queued.outcome), world.log) == (ForkError, [])
+
+
 def test_a_child_does_not_go_on_with_the_parents_background_work(world, fork):
     session, *_ = world.results(world.client.session(6000) for _ in range(FEW_SESSIONS + 1))
     held = world.hold(session)
