@@ -131,8 +131,9 @@ def test_each_change_of_zookeepers_files_is_durable_and_leaves_them_to_its_user(
     assert (export.parent, owner_of(export), files.is_disabled) == (host.folder, owner, True)
     assert host.synced[-2:] == [export.stat().st_ino, host.folder.stat().st_ino]
     host.synced.clear()
+    myid = (home / "myid.before-znoded").stat().st_ino
     files.enable()
-    assert host.has_synced(home, host.folder, logs)
+    assert (host.has_synced(home, host.folder, logs), (home / "myid").stat().st_ino) == (True, myid)
     (home / "myid").unlink()
     assert not files.is_enabled
     files.enable()

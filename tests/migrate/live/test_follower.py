@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 from tests.jute.factory import i4
 from tests.migrate import zookeeper_files as files
 from tests.migrate.scripted import ENSEMBLE, LEADER, Migrating
-from tests.server.harness import Transport
+from tests.server.harness import Transport, set_data
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
 from znoded.jute.ops import Op
 from znoded.jute.txns import decode_txn
@@ -215,3 +215,10 @@ def test_a_server_that_only_accepts_the_connection_keeps_no_other_from_being_dia
     cell.open.add("old1:2888")
     cell.run(300)
     assert (cell.follower.address, cell.wire.aborted) == ("", False)
+
+
+def test_a_write_that_is_applied_just_after_the_link_has_ended_is_not_sent(cell):
+    client = cell.client()
+    client.send(set_data(1, b"/a"))
+    cell.link.connectionLost()
+    assert (cell.requests(), client.replies()) == ([], [])

@@ -114,3 +114,10 @@ def test_the_kinds_have_zookeepers_numbers():
     names = "REQUEST PROPOSAL ACK COMMIT PING REVALIDATE SYNC INFORM COMMITANDACTIVATE NEWLEADER FOLLOWERINFO UPTODATE "
     names += "DIFF TRUNC SNAP OBSERVERINFO LEADERINFO ACKEPOCH INFORMANDACTIVATE"
     assert [Kind(number).name for number in range(1, 20)] == names.split()
+
+
+def test_a_snapshot_is_counted_while_it_arrives_and_its_sessions_have_a_limit():
+    reader, head, dump = PacketReader(), encode_packet(Kind.SNAP, 0), snapshot([b"value"])
+    assert (reader.feed(head + dump[:-14]), reader.snapshot_bytes) == ([], len(dump) - 14)
+    with pytest.raises(ProtocolError):
+        PacketReader().feed(head + encode_int(packets.BUFFER_BYTES_MOST // 12 + 1))
