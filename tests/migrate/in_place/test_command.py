@@ -226,7 +226,8 @@ def test_both_questions_name_the_ensemble(run, tmp_path, monkeypatch):
     monkeypatch.setattr("sys.stdin", terminal)
     with (
         patch("znoded.migrate.in_place.run.next_step", return_value=Step(Action.CONFIRM, "verifying")),
-        patch("znoded.migrate.in_place.run.Run._verify", return_value=True),
+        patch("znoded.cli.migrate.client.MigrationClient.request", return_value={"failed_checks": {}}),
+        patch("znoded.cli.migrate.console.Terminal.show_verdict"),
     ):
         assert named in run(*COMMANDS, "--start-command", "false")[1]
     WorkDir(tmp_path / "znoded").record(Mark.AGREED)
