@@ -1,6 +1,9 @@
 """What `znoded rollout` does in the cluster's directory. tests/rollout runs it under Ansible."""
 
+import base64
+import io
 import json
+import tarfile
 from pathlib import Path
 
 import click
@@ -31,8 +34,25 @@ def test_an_edit_is_packed_without_a_change_to_the_directory(capsys):
     assert [each.get("host") for each in begun["servers"]] == [None, "c", None]
     assert [each["name"] for each in packed["targets"]["servers"] if each["is_deleted"]] == ["member-2"]
     assert (packed["targets"]["is_preview"], len(packed["bundles"]), contents(HERE)) == (True, 3, before)
+    assert [each["group"] for each in begun["servers"]] == ["members", "members", "removed"]
+    assert (begun["program"], begun["profile"], packed["targets"]["operators"]) == ("", "", ["admin"])
+    for server, host, number in zip(packed["targets"]["servers"], "acb", (1, 3, None), strict=True):
+        assert (server["hosts"][0], server["line"] and server["line"]["number"]) == (host, number)
+        assert f"{host}:2281" in server["addresses"]
     add("settings", "backup.keep = 3")
     assert run(f"rollout pack . {begun['version']}") == 1
+
+
+def test_a_bundle_is_packed_whole_and_private(capsys):
+    pack = f"pack . {output('begin . . admin.toml', capsys)['version']}"
+    packed = output(pack, capsys)
+    assert not packed["targets"]["is_preview"]
+    with tarfile.open(fileobj=io.BytesIO(base64.b64decode(packed["bundles"]["member-2"]))) as archive:
+        assert {Path(each.name): archive.extractfile(each).read() for each in archive} == contents(Path("member-2"))
+        assert {each.mode for each in archive} == {0o600}
+    Path("member-2/install.sh").write_text("an edited script")
+    assert run(f"rollout {pack}") == 1
+    assert "member-2/install.sh" in capsys.readouterr().err
 
 
 def test_the_inventory_of_another_cluster_is_refused(capsys):

@@ -1,0 +1,44 @@
+"""Scripted answers of three members and a proxy to the operator's machine."""
+
+import json
+from dataclasses import asdict, replace
+from types import SimpleNamespace
+
+from tests.cli.running import Znoded
+from znoded.addresses import Address
+from znoded.cli.connection.servers import Server
+from znoded.cli.rollout.targets import Target
+from znoded.installer.facts import Member
+
+ID, OTHER_ID = "aa11", "bb22"
+A, B, C = MEMBERS = tuple(
+    Target(f"member-{number}", (host,), (f"{host}:2281",), Member(number, f"{host}:2888", client=f"{host}:2281"), False)
+    for number, host in ((1, "a"), (4, "b"), (7, "c"))
+)
+PROXY = Target("proxy-2", ("p",), ("p:2281",), None, False)
+DELETED = replace(C, line=None, is_deleted=True)
+
+
+class Cluster:
+    """`servers` are the answers by address, and `rows` the members by number. The profile names `tunnel:9`."""
+
+    def __init__(self, directory):
+        self.directory, self.profiles = directory, set()
+        self.servers = {f"{host}:2281": Server(ID, member=n) for host, n in zip("abcp", (1, 4, 7, None), strict=True)}
+        healthy = {"phase": "voter", "blocks": "", "connected": True}
+        self.rows = {each.line.number: asdict(each.line) | healthy | {"leads": each is A} for each in MEMBERS}
+
+    def connection_of(self, flags):
+        self.profiles.add(flags["profile"])
+        answers = {(ID, "GET", "/cluster"): {"members": list(self.rows.values())}}
+        admin = SimpleNamespace(json=lambda *request: answers.get((flags["cluster_id"], *request), {}))
+        return SimpleNamespace(addresses=[Address("tunnel", 9)], tls_context="TLS", admin=admin)
+
+    def connect(self, address, _timeout_s, tls, name):
+        assert (tls, name) == ("TLS", address.host)
+        if str(address) not in self.servers:
+            raise OSError("unplugged")
+        return self.servers[str(address)]
+
+    def run(self, command, given):
+        return Znoded()("rollout", command, self.directory, stdin=json.dumps(asdict(given)).encode())
