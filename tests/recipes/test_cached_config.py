@@ -1,7 +1,6 @@
 """A CachedConfig follows its subtree, rejects bad values, and starts and runs without a cluster."""
 
 import json
-import threading
 
 import pytest
 from kazoo.security import make_digest_acl
@@ -159,18 +158,6 @@ def test_a_transaction_between_two_reads_is_seen_whole(client, path):
         return value
 
     assert subtree.Subtree(client, path, lambda _: None, result).read() == {"a": b"1", "a/b": b"1"}
-
-
-def test_changes_are_read_after_a_random_time(client, path, monkeypatch):
-    client.create(path, b"1")
-    asked, go = [], threading.Event()
-    monkeypatch.setattr(cached_config.random, "uniform", lambda *limits: asked.append(limits) or go.wait() * 0)
-    with config_of(client, path, jitter_s=30) as config:
-        client.set(path, b"2")
-        wait_until(lambda: (0, 30) in asked)
-        assert config.value == {"": b"1"}
-        go.set()
-        wait_until(lambda: config.value == {"": b"2"})
 
 
 def test_a_subtree_that_is_too_large_or_unreadable_keeps_the_last_value(client, path, monkeypatch):

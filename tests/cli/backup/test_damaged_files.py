@@ -17,6 +17,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.waiting import wait_until
 from tests.zab_raft.damage import flip_byte, flip_stored_value, flip_text, is_noted, lose_log_tail
+from znoded.cli.backup.other_members import Sign
 from znoded.member.offline_tree import read_stopped
 from znoded.zab_raft.errors import FileDamaged
 from znoded.zab_raft.replica.recovery import rejoin, repair
@@ -163,6 +164,23 @@ def test_files_that_were_set_aside_can_be_named(originals, tmp_path, place):
     assert znodes(data) == ALL[:1]
     znoded.ok("restore", data / place, "--data-dir", data, "--replace", "--accept-loss")
     assert znodes(data) == ALL
+
+
+def test_members_are_given_up_only_if_all_are_named_and_none_answers(originals, tmp_path, monkeypatch):
+    data = shutil.copytree(originals["member"], tmp_path / "data")
+    old = read_meta(str(data))
+    assert znoded.ok("recover", data).endswith(f"{data} --give-up 2,3\n")
+    for options in ["--give-up", "2"], ["--give-up", "1,2,3"], ["--accept-loss"]:
+        assert znoded("recover", data, *options).status == 1
+    with monkeypatch.context() as patch:
+        for mode in "leader", "follower":
+            patch.setattr("znoded.cli.backup.recover.signs_of", lambda others, mode=mode: [Sign(others[1], True, mode)])
+            refused = znoded("recover", data, "--give-up", "2,3")
+            assert (refused.status, "member 3" in refused.err, mode in refused.err) == (1, True, True)
+            assert ("znoded status" in refused.err) == (mode == "follower")
+    assert read_meta(str(data)) == old
+    shown = znoded.ok("recover", data, "--give-up", "3, 2")
+    assert (read_meta(str(data)).cell in shown, old.cell in shown, znodes(data)) == (True, False, ALL)
 
 
 def test_repeated_restores_overwrite_nothing(originals, tmp_path):
