@@ -125,3 +125,16 @@ def test_a_silent_question_delays_neither_a_timeout_nor_the_next_connection(sim,
         sim.sleep(starved_s)
     with sim.takes(0):
         assert thread.result().standing is Standing.SAFE
+
+
+def test_an_outage_is_not_taken_for_a_server_that_does_not_tell(sim, app, client):
+    thread = app.spawn(FencedLock(client, LOCK).acquire)
+    app.run_to_reply(Op.GET_CHILDREN)
+    with app.starving([thread]):
+        app.mend()
+        sim.settle()
+        app.cut()
+        sim.settle()
+    sim.sleep(3)
+    app.mend()
+    assert thread.result().standing is Standing.SAFE

@@ -245,6 +245,16 @@ def test_a_znode_that_another_session_has_replaced_ends_its_lease_in_turn(sim, a
     assert [each.standing.value for each in leases] == ["lost", "safe", "safe", "lost"]
 
 
+def test_a_confirmation_that_finds_its_znode_gone_is_repeated_at_once_for_the_other_leases(sim, app, other):
+    for kept in range(2):
+        client = app.connect()
+        leases = [FencedReadLock(client, LOCK).acquire() for _ in range(2)]
+        app.cut()
+        other.delete(leases[1 - kept].node)
+        app.mend()
+        assert leases[kept].wait_until_safe(0.25)
+
+
 def test_a_deletion_is_noticed_while_a_watcher_of_the_application_hangs(sim, app, client, other):
     lease = lock(client, LOCK)
     client.exists("/slow", watch=lambda _event: sim.sleep(100))
