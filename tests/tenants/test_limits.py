@@ -214,3 +214,25 @@ def test_metrics_are_bounded_documented_and_keep_names_as_text(monkeypatch):
     assert (values["znoded_tenants", None], values["znoded_tenant_throttled_total", "write"]) == (2, 1)
     page = (ROOT / "docs/reference/metrics.md").read_text()
     assert [sample.name for sample in samples if f"`{sample.name}`" not in page] == []
+
+
+@pytest.mark.parametrize(("before", "after"), [(40, 10), (10, 40)])
+def test_a_changed_rate_applies_to_the_requests_that_wait(before, after):
+    house = house_with(reads_per_second=before)
+    client = house.client()
+    client.send(*[get_data(1, b"/t/n")] * 200)
+    house.policy(reads_per_second=after)
+    run(1, house)
+    client.replies()
+    run(2, house)
+    assert len(client.replies()) == pytest.approx(2 * after, rel=0.1)
+
+
+def test_a_lower_rate_cuts_the_saved_burst():
+    house = house_with(reads_per_second=400)
+    client = house.client()
+    client.send(get_data(1, b"/t/n"))
+    house.policy(reads_per_second=10)
+    client.send(*[get_data(1, b"/t/n")] * 50)
+    house.settle()
+    assert len(client.replies()) == 1 + 5
