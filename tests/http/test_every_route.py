@@ -1,7 +1,4 @@
-"""Every route, with every HTTP method and every kind of caller, on every kind of process.
-
-Who may call what is written down here a second time, apart from the route table.
-"""
+"""Every route, with every HTTP method and every kind of caller, on every kind of process."""
 
 import base64
 import json
@@ -12,6 +9,15 @@ from itertools import cycle, product
 
 import pytest
 
+from tests.http.access_rules import (
+    CALLERS,
+    DOWNLOADS,
+    PROBES,
+    PROTECTIONS,
+    REFUSALS,
+    WILDCARDS,
+    may_call,
+)
 from tests.support.pki import Pki
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
@@ -27,34 +33,6 @@ CASES = {
     "open": ("standalone", "proxy"),
     "auth.require": ("member", "proxy"),
     "admin.require": ("standalone", "cells"),
-}
-PROBES = {"/healthz", "/readyz", "/cluster/id"}
-STATUS = {
-    "/metrics",
-    "/commands",
-    "/commands/*",
-    "/proxies",
-    "/cluster",
-    "/cluster/listeners",
-    "/members",
-    "/migration",
-    "/cells",
-    "/cells/*",
-}
-STATUS |= {"/alarms", "/", "/ui", "/ui/", "/ui/*"}
-DOWNLOADS = {"/backup", "/migration/snapshot"}
-WILDCARDS = {"/commands/*": "/commands/mntr", "/ui/*": "/ui/app.js", "/cells/*": "/cells/one"}
-REFUSALS = {"login_required", "auth_failed", "operator_required"}
-
-OPERATORS = {"superuser", "token", "superuser's certificate"}
-CERTIFICATES = {"certificate", "certificate of another CA", "superuser's certificate"}
-CALLERS = {"anonymous", "any password", "SASL user", *OPERATORS, *CERTIFICATES}
-#: Under each protection: who may use the listener, and whom the client ports serve.
-PROTECTIONS = {
-    "open": (CALLERS, CALLERS),
-    "auth.require": (CALLERS, {"SASL user"}),
-    "certificate": (CALLERS, {"certificate"}),
-    "admin.require": ({"SASL user", "token"}, CALLERS),
 }
 #: The name of a znode, a value that clients may read, and one that only operators may.
 NAME, VALUE, PRIVATE = b"name-of-a-znode", b"for-all-clients", b"for-its-owner"
@@ -167,23 +145,6 @@ def deployment(request, tmp_path_factory):
     with Deployment(tmp_path_factory.mktemp("routes"), request.param) as deployment:
         deployment.start()
         yield deployment
-
-
-def may_call(protection, kind, caller, method, path):
-    users, clients = PROTECTIONS[protection]
-    is_foreign_token = caller == "token" and kind in ("proxy", "cells")
-    if path in PROBES:
-        return True
-    if caller not in users or (is_foreign_token and protection == "admin.require"):
-        return False
-    if method == "GET" and path in STATUS:
-        return True
-    if is_foreign_token:
-        return False
-    if path == "/ui/api/txn":  # being an operator is not enough
-        return caller in clients
-    is_for_operators = path in DOWNLOADS if method == "GET" else path not in ("/backup", "/znode/counters")
-    return caller in OPERATORS or (caller in clients and not is_for_operators)
 
 
 def ask(connection, headers, method, url):
