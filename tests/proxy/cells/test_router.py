@@ -3,117 +3,20 @@
 from __future__ import annotations
 
 import random
-from types import SimpleNamespace
 
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.jute.factory import i4, request, string
-from tests.proxy.harness import Net, Site
-from tests.server.harness import Client, create, exists, get_data, ping, set_data
+from tests.jute.factory import i4, request
+from tests.proxy.cells.in_memory import DEFAULT, LOGIN, TO_B, TO_TENANT, Front, Server, steps_of_a_move
+from tests.server.harness import create, exists, get_data, ping, set_data
 from tests.tenants.harness import POLICIES, identity
-from tests.tree import moves
-from znoded.config.proxy_file import parse_proxy
-from znoded.daemon.cells import assemble_cells
-from znoded.daemon.proxy import assemble_proxy
-from znoded.daemon.server import Hosting
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.proxy.feed import wire
-from znoded.proxy.link import Route
-from znoded.server.listeners import Listeners
-from znoded.tree.commands import Command, encode_command
+from znoded.tree.commands import encode_command
 from znoded.tree.znode import data_of
-
-DEFAULT, TO_B, TO_TENANT = 1, 2, 3
-LOGIN = request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"super:pw"))
-SUPER = {"auth.super_digest": identity("super").removeprefix("digest:")}
-TABLE = {
-    "client": {"listen": [f"tcp:{port}" for port in (DEFAULT, TO_B, TO_TENANT)]},
-    "proxy": {
-        "default_cell": "a",
-        "cells": {"a": {"upstream": ["a:1"]}, "b": {"upstream": ["b:1"]}},
-        "routes": [{"port": TO_B, "cell": "b"}, {"port": TO_TENANT, "tenant": "t"}],
-    },
-}
-
-
-class Server:
-    """A cell, which the steps of tests/tree/test_moves.py take for a tree."""
-
-    now_ms = 0
-
-    def __init__(self, network, name, **keys):
-        self.site = network.server(f"{name}:1", cluster_id=name * 32, **(SUPER | keys))
-        self.tree = self.site.member.tree
-
-    def apply(self, command):
-        self.site.member.backend.propose([command])
-        self.site.net.settle()
-        return (0,)
-
-    def write(self, *frames):
-        assert {error for _, error in self.site.ask(self.site.client(), LOGIN, *frames)} == {0}
-
-    def onboard(self):
-        self.write(create(1, POLICIES), create(2, POLICIES + b"/t", b"{}"), create(3, b"/t", b"0"))
-
-
-class Front:
-    """One proxy process."""
-
-    def __init__(self, network):
-        self.net = network
-        config, own_keys, _ = parse_proxy(TABLE, {}, "a test")
-        route = Route(network._connect)
-        listeners = Listeners(network.clock)
-        self.router, proxies = assemble_cells(
-            config,
-            network.clock,
-            lambda: Hosting(listeners),
-            lambda each, hosting: assemble_proxy(each, network.clock, own_keys, route, hosting=hosting),
-        )
-        self.proxies = {name: proxy.front_end for name, proxy in proxies.items()}
-        self.default = proxies[self.router.default.name].server
-        self.router.start()
-        for proxy in proxies.values():
-            proxy.start()
-        network.wait(0.2)
-
-    def pipe(self, name):
-        return self.net.pipe_of(SimpleNamespace(member=self.proxies[name]))
-
-    def connect(self, port, **request):
-        client = Client(Site(self.net, self.default), "127.0.0.1")
-        client.transport.getHost = lambda: SimpleNamespace(port=port)
-        client.shake(**{"timeout_ms": 30_000, **request})
-        self.net.settle()
-        return client
-
-    def client(self, port):
-        client = self.connect(port)
-        assert client.established()
-        return client
-
-    def ask(self, client, *frames):
-        client.send(*frames)
-        self.net.settle()
-        self.net.settle()
-        return client.replies()
-
-
-@pytest.fixture
-def network(monkeypatch):
-    made = Net()
-    monkeypatch.setattr("time.monotonic", made.clock.seconds)
-    monkeypatch.setattr("time.monotonic_ns", lambda: int(made.clock.seconds() * 1e9))
-    return made
-
-
-@pytest.fixture
-def cells(network):
-    return Server(network, "a"), Server(network, "b")
 
 
 def test_a_create_waits_to_hear_of_a_tenant_that_another_cell_has_just_got(network, cells):
@@ -220,17 +123,6 @@ def test_two_names_for_one_cluster_are_logged_once(network):
         network.wait(3)
     assert [event["twins"] for event in events if "twins" in event] == [
         "cells a and b are the same cluster; check their upstream addresses"
-    ]
-
-
-def steps_of_a_move(source, target):
-    return [
-        lambda: moves.freeze(source, source.tree.zxid),
-        lambda: moves.receive(source, target),
-        lambda: moves.load(source, target),
-        lambda: moves.step(source, Command.MOVE_RELEASE),
-        lambda: moves.step(target, Command.MOVE_ACTIVATE, zxid=source.tree.zxid),
-        lambda: moves.purge(source),
     ]
 
 
