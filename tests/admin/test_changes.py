@@ -234,3 +234,31 @@ def test_a_revision_is_listed_whole_after_it_was_split_into_blocks(house, limit,
     assert answers() == whole
     store(house, house.checkpoint)
     assert answers() == whole
+
+
+def test_a_znodes_history_is_paged_and_counts_what_is_hidden(house):
+    house.ann.create(b"/a")
+    first = house.tree.zxid
+    for _ in range(11):
+        house.ann.set(b"/a")
+    page = house.admin.json(f"/znode/history?path=/a&limit=3&before={first + 9}")[1]
+    assert ([each["revision"] - first for each in page["changes"]], page["next_before"] - first) == ([8, 7, 6], 6)
+    assert [each["revision"] - first for each in history_of(house, "/a", 5)] == list(range(11, -1, -1))
+    house.ann.create(b"/b", acl=PRIVATE)
+    house.ann.delete(b"/b")
+    house.ann.create(b"/b")
+    page = house.admin.json("/znode/history?path=/b")[1]
+    assert (len(page["changes"]), page["hidden"], page["omitted"], page["revision"]) == (1, 2, 0, first + 14)
+
+
+def test_deletions_after_a_revision_are_those_of_persistent_znodes_with_their_acls(house):
+    early, *late = fill(house.ann, b"/q", 11, acl=PRIVATE)
+    house.ann.delete(early)
+    after = house.tree.zxid
+    for path in late:
+        house.ann.delete(path)
+        house.ann.delete(house.ann.create(b"/q/e", flags=EPHEMERAL))
+    found = listed(house, "/q", deleted_after=after, fold="false")
+    assert [each["path"].encode() for each in reversed(found)] == late
+    assert {each["previous"]["acl"][0]["id"] for each in found} == {ANN[1].decode()}
+    assert listed(house, "/q", user="", deleted_after=after) == []

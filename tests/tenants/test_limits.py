@@ -236,3 +236,31 @@ def test_a_lower_rate_cuts_the_saved_burst():
     client.send(*[get_data(1, b"/t/n")] * 50)
     house.settle()
     assert len(client.replies()) == 1 + 5
+
+
+def test_each_metric_of_a_tenant_has_its_own_count():
+    house = house_with(reads_per_second=14, writes_per_second=16, max_watches=3, max_znodes=2)
+    client = house.client()
+    client.send(set_data(1, b"/t", bytes(77)), *[create(1, b"/t/more")] * 5, set_data(1, b"/t/n", b""))
+    house.settle()
+    client.send(*(exists(1, b"/t/%d" % number, number < 3) for number in range(7)), set_data(1, b"/t/n", b""))
+    house.settle()
+    for frame in [get_data(1, b"/t")] * 4 + [set_data(1, b"/t/n", b"")] * 6:
+        house.client().send(frame)
+    run(1, house)
+    metrics = tenant_metrics.tenant_metrics(house.member.tree, house.parts.tenancy)
+    assert {" ".join([each.name, *each.labels.values()]): each.value for each in metrics if each.value} == {
+        "tenants": 1,
+        "tenant_znodes t": 2,
+        "tenant_bytes t": 77,
+        "tenant_watches t": 3,
+        "tenant_requests t read": 7 + 4,
+        "tenant_requests t write": 8 + 6,
+        "tenant_throttled t read": 4,
+        "tenant_throttled t write": 6,
+        "tenant_quota_refusals t": 5,
+        "tenant_limit t reads_per_second": 14,
+        "tenant_limit t writes_per_second": 16,
+        "tenant_limit t max_watches": 3,
+        "tenant_limit t max_znodes": 2,
+    }

@@ -161,3 +161,34 @@ def test_a_step_that_times_out_may_still_take_effect(source):
     assert client.answer()[1]["code"] == "outcome_unknown"
     source.settle()
     assert source.placement.phase is Phase.FROZEN
+
+
+def test_a_restored_source_thaws_on_the_word_of_no_other_cluster_nor_after_the_tenant_moved_on(source, target):
+    third = MemoryCell("http://third")
+    with pytest.raises(Unreachable):
+        move_with(source, target, "receive", raising(Unreachable()))
+    backup = source.backup()
+    move(source, target)
+    source.restart(backup)
+    with pytest.raises(MoveFailed, match=target.url):
+        abort(source, third)
+    move(target, third)
+    with pytest.raises(MoveFailed, match=target.url):
+        abort(source, target)
+    assert source.placement.phase is Phase.FROZEN
+
+
+def test_a_move_is_finished_although_the_tenant_has_moved_on(source, target):
+    third = MemoryCell("http://third")
+    with pytest.raises(Unreachable):
+        move_with(source, target, "purge", raising(Unreachable()))
+    move(target, third)
+    move(source, target)
+    assert (phases(source, target, third), source.znodes) == ([Phase.AWAY, Phase.AWAY, Phase.SETTLED], {})
+
+
+def test_a_cluster_that_once_had_a_tenant_of_that_name_takes_a_new_one(source, target):
+    target.onboard()
+    move(target, MemoryCell("http://third"))
+    move(source, target)
+    assert (phases(source, target), list(target.znodes)) == ([Phase.AWAY, Phase.SETTLED], [b"/t"])
