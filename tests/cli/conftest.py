@@ -6,6 +6,7 @@ from tests.admin.harness import SUPER
 from tests.cli.in_memory import Network
 from tests.cli.running import connected
 from tests.cli.scene import Scene
+from tests.cli.scripted import Scripted
 
 
 @pytest.fixture
@@ -24,3 +25,8 @@ def memory_server(memory_network):
 def scene(memory_server):
     with connected(memory_server.address, auth_data=[("digest", SUPER)]) as client:
         yield Scene(memory_server, client)
+
+
+@pytest.fixture
+def scripted(memory_network, monkeypatch):
+    return Scripted(memory_network, monkeypatch)

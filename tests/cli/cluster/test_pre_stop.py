@@ -1,8 +1,12 @@
-"""When a member's pod may stop. `make kubernetes` runs the command itself."""
+"""When a member's pod may stop. `make kubernetes` runs the command in real pods."""
+
+from http.client import HTTPConnection
+from unittest.mock import Mock
 
 import click
 import pytest
 
+from tests.cli.scripted import marks, refusal
 from znoded.cli.cluster import pre_stop
 from znoded.cli.cluster.pre_stop import next_step, replicas_of, wait_until_spare
 from znoded.net.http.remote_readiness import State
@@ -101,3 +105,46 @@ def test_the_wait_ends(monkeypatch, capsys):
 
 def test_without_an_account_the_replicas_are_unknown(tmp_path):
     assert replicas_of("zk", tmp_path) is None
+
+
+NAMESPACE, SCALE = "/api/v1/namespaces/ns", "/apis/apps/v1/namespaces/ns/statefulsets/zk/scale"
+
+
+@pytest.fixture
+def account(scripted, tmp_path, monkeypatch):
+    """A service account's directory. The scripted server is also the API server, without TLS."""
+    (tmp_path / "namespace").write_text("ns\n")
+    (tmp_path / "token").write_text("of-account\n")
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+    monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(scripted.server.admin_port))
+    monkeypatch.setattr("ssl.create_default_context", lambda cafile: Mock(verify_flags=0))
+    monkeypatch.setattr("http.client.HTTPSConnection", lambda host, port, **_: HTTPConnection(host, port))
+    return tmp_path
+
+
+def test_only_a_deletion_and_no_failure_means_zero_replicas(scripted, account):
+    five = {"spec": {"replicas": 5}}
+    for namespace, scale, replicas in [
+        ({"metadata": {}}, five, 5),
+        ({"code": 403}, five, 5),
+        ({"metadata": {"deletionTimestamp": "now"}}, five, 0),
+        ({}, {"spec": {}}, 0),
+        ({}, {"code": 404}, 0),
+        ({}, {"code": 403}, None),
+        ({}, b"no JSON", None),
+        ({}, TimeoutError(), None),
+    ]:
+        scripted.routes |= {NAMESPACE: namespace, SCALE: scale}
+        assert replicas_of("zk", account) == replicas, (namespace, scale)
+    assert all(b"Bearer of-account\r\n" in body for _, body in scripted.server.requests)
+
+
+def test_the_command_repeats_a_change_with_the_operator_token_until_the_timeout(scripted, account, monkeypatch):
+    monkeypatch.setattr(pre_stop, "time", scripted.clock)
+    server, answers = scripted.server, [view(4, 4), refusal(409)] * 4 + [ConnectionResetError("<gone>")]
+    scripted.routes |= {NAMESPACE: {}, SCALE: {"spec": {"replicas": 3}}, "/members": answers}
+    command = "pre-stop", "zk", "--data-dir", server.data_dir, "--account", account, "--admin-port", server.admin_port
+    assert marks(scripted.znoded.fails(*command, "--timeout", 1)) == ["refused"]
+    assert [body for method, *_, body in scripted.asked if method == "POST"] == [{"remove": [4]}] * 4
+    assert (server.data_dir / "operator-token").read_bytes().strip() in server.sent("/members")[-1]
+    assert marks(scripted.znoded.fails(*command)) == ["gone"]

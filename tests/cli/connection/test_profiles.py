@@ -66,3 +66,25 @@ def test_a_mistake_is_named_with_its_file(profile, text, cause):
 def test_an_unknown_profile_lists_the_others(profile, name):
     profile.touch()
     assert "the profiles are prod" in Znoded().fails("--profile", name, "members", "remove", 1)
+
+
+def test_the_installed_servers_file_is_the_profile_unless_another_server_may_be_meant(profile, scripted, monkeypatch):
+    directory = profile.parent
+    Znoded().ok("certs", directory, "--hosts", "shared+zk1+other")
+    (directory / "operator-token").touch()
+    files = "certificate = 'member-1.crt', private_key = 'member-1.key', client_ca = 'ca.crt'"
+    text = f"member = 1\ndata_dir = '.'\ncluster.members.1.peer = 'zk1:1'\nclient.tls = {{listen = [':7'], {files}}}\n"
+    profile.write_text(f"{text}client.listen = []")
+    for module in "options", "profile":
+        monkeypatch.setattr(f"znoded.cli.connection.{module}.INSTALLED", str(profile))
+    found = connection_of({})
+    paths = [str(directory / name) for name in ("ca.crt", "member-1.crt", "member-1.key", "")]
+    assert [found.hosts, found.tls_ca, found.tls_cert, found.tls_key, found.token_dir] == ["zk1:7", *paths]
+    assert (found.is_implied, connection_of({"hosts": "a:1"}).profile) == (True, None)
+    for scripted.words in {2181: {}}, {2181: TimeoutError()}, {8080: TimeoutError()}:
+        assert connection_of({}).profile is None, scripted.words
+    scripted.words = {}
+    profile.write_text(f"{text}client.listen = [':2181']")
+    assert connection_of({}).profile is None
+    profile.write_text("client.listen = []")
+    assert "[client.tls]" in Znoded().fails("ls", "--profile", profile)

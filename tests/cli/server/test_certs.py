@@ -92,3 +92,34 @@ def test_an_expired_certificate_is_renewed_with_its_key_and_its_store(tmp_path, 
     assert shake_hands(tmp_path, "member-1", "admin", "a") == "admin"
     store = pkcs12.load_pkcs12((tmp_path / "admin.p12").read_bytes(), (tmp_path / "admin.password").read_bytes())
     assert store.cert.certificate.public_bytes(Encoding.PEM) == (tmp_path / "admin.crt").read_bytes()
+
+
+def test_a_step_of_a_new_ca_is_refused_out_of_order(tmp_path):
+    main(["certs", str(tmp_path), "--hosts", "a"])
+    for early, due in ("sign", "trust"), ("finish", "sign"), ("trust", "finish"):
+        before = {each: each.read_bytes() for each in tmp_path.iterdir()}
+        assert main(["certs", str(tmp_path), "--new-ca", early]) == 1
+        assert {each: each.read_bytes() for each in tmp_path.iterdir()} == before
+        assert [main(["certs", str(tmp_path), "--new-ca", due]) for _ in range(2)] == [0, 0]
+        assert shake_hands(tmp_path, "member-1", "client", "a") == "client"
+        assert (tmp_path / "ca.crt").read_text().count("BEGIN") == (1 if due == "finish" else 2)
+
+
+@pytest.mark.parametrize(
+    ("name", "replacement", "options"),
+    [
+        ("ca.key", None, "--renew"),
+        ("ca.key", "admin.key", "--renew"),
+        ("ca.key", "ca.crt", "--renew"),
+        ("client.crt", None, "--clients=client"),
+        ("client.password", "ca.crt", "--clients=client --pkcs12"),
+    ],
+)
+def test_a_missing_or_wrong_file_is_named_and_nothing_is_replaced(tmp_path, capsys, name, replacement, options):
+    main(["certs", str(tmp_path), "--hosts", "a"])
+    (tmp_path / name).unlink(missing_ok=True)
+    if replacement:
+        (tmp_path / name).write_bytes((tmp_path / replacement).read_bytes())
+    before = {each: each.read_bytes() for each in tmp_path.iterdir()}
+    assert (main(["certs", str(tmp_path), *options.split()]), name in capsys.readouterr().err) == (1, True)
+    assert {each: each.read_bytes() for each in before} == before

@@ -5,6 +5,7 @@ import socket
 import subprocess
 import sys
 import threading
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +13,7 @@ from znoded.cli.server import machine_checks
 from znoded.cli.server.pki import Pki
 from znoded.command import main
 from znoded.service import Options
+from znoded.zab_raft.storage.directory import Meta
 
 MEMBER = "cluster.members.1 = {peer = 'zk1:2888', client = 'zk1:2281'}\n"
 
@@ -38,7 +40,7 @@ def starts():
             server.kill()
 
 
-@pytest.mark.parametrize(
+each_path = pytest.mark.parametrize(
     ("text", "status", "key"),
     [
         ("data_dir = 'a/b'\nlog.dir = 'c/d'\nbackup.destination = 'e/f'\nmetrics.listen = 'unix:s'", 0, ""),
@@ -47,6 +49,7 @@ def starts():
         ("log.dir = '/proc/log'", 1, "log.dir"),
         ("audit = {enabled = true, file = 'missing/audit.log'}", 1, "audit.file"),
         ("audit = {enabled = true, file = 'znoded-data/audit.log'}", 1, "audit.file"),
+        ("audit = {enabled = true, file = '.'}", 1, "audit.file"),
         ("metrics.listen = 'unix:missing/s'", 1, "metrics.listen"),
         ("api.listen = 'unix:znoded-data/s'", 0, ""),
         ("log.dir = 'l'\napi.listen = 'unix:l/s'", 0, ""),
@@ -54,6 +57,9 @@ def starts():
         ("backup.destination = 'z.toml'", 0, "warning: backup.destination"),
     ],
 )
+
+
+@each_path
 def test_paths(check, tmp_path, text, status, key):
     assert check(text, "--file-only") == (0, "")
     got, said = check(text)
@@ -61,7 +67,41 @@ def test_paths(check, tmp_path, text, status, key):
     got, said = check(text, "--strict")
     assert (got, key in said, bool(said)) == (status, True, bool(key)), said
     assert [path.name for path in tmp_path.iterdir()] == ["z.toml"]
+
+
+@each_path
+def test_the_start_fails_for_the_same_paths(check, text, status, key):
+    check(text, "--file-only")
     assert starts() == (status == 0)
+
+
+@pytest.mark.parametrize("name", ["d/meta", "d/lock", "d/log", "d/state", "audit.log"])
+def test_a_file_of_another_user_is_an_error(check, tmp_path, monkeypatch, name):
+    (tmp_path / "d").mkdir()
+    (tmp_path / name).touch()
+    monkeypatch.setattr(machine_checks.os, "access", lambda path, _mode: not str(path).endswith(name))
+    status, said = check("data_dir = 'd'\naudit = {enabled = true, file = 'audit.log'}", "--strict")
+    assert (status, name in said) == (1, True)
+
+
+def test_the_data_of_another_member_gets_a_warning(check, monkeypatch):
+    clustered = {"raft_id": 9, "incarnation": "02" * 16}
+    for meta, warns in [
+        (Meta("01" * 16, 4, True), False),
+        (Meta("01" * 16, 5, True), True),
+        (Meta("01" * 16, 5, False), False),
+        (Meta("01" * 16, 4, True, **clustered), True),
+    ]:
+        monkeypatch.setattr(machine_checks, "find_meta", lambda _, meta=meta: meta)
+        status, said = check("member = 4", "--strict")
+        assert (status, "data_dir" in said) == (0, warns), meta
+
+
+@pytest.mark.parametrize(("error", "status"), [(errno.EACCES, 1), (errno.EADDRNOTAVAIL, 0)])
+def test_a_forbidden_port_is_an_error_and_a_missing_address_is_not(check, monkeypatch, error, status):
+    monkeypatch.setattr(socket.socket, "bind", Mock(side_effect=OSError(error, "no")))
+    got, said = check("api.listen = '127.0.0.1:81'", "--strict")
+    assert (got, "api.listen" in said) == (status, True)
 
 
 @pytest.mark.parametrize(("error", "advice"), [(errno.ENOSPC, ""), (errno.EROFS, "ReadWritePaths=-/")])

@@ -1,0 +1,37 @@
+"""`znoded sessions` and `expire-session`."""
+
+from tests.cli.cluster.reports import cluster, zookeeper
+from tests.cli.scripted import marks, numbers, rows
+
+SESSION = {"id": "0xa", "member": 2, "address": "h:9", "timeout_ms": 4000, "ephemeral_count": 0, "ephemerals": []}
+
+
+def page(*sessions, more=False, **unanswered):
+    return {"sessions": [SESSION | each for each in sessions], "more": more, "unanswered": unanswered}
+
+
+def test_all_pages_are_listed(scripted):
+    owner = {"id": "0xb", "ephemeral_count": 9, "ephemerals": ["/a", "/b", "/c", "/d"]}
+    scripted.routes["/sessions"] = [page({}, owner, more=True), page({"id": "0xc", "at_proxy": True}), page(owner)]
+    assert rows(scripted.znoded.ok("sessions")) == [
+        ["0xa", "2", "h:9", "4000", "0", "-"],
+        ["0xb", "2", "h:9", "4000", "9", "/a /b /c (+6)"],
+        ["0xc", "proxy", "h:9", "4000", "0", "-"],
+    ]
+    assert scripted.znoded.ok("sessions", "0xb").splitlines()[1:] == owner["ephemerals"]
+    assert [query for _, _, query, _ in scripted.asked] == [{}, {"after": "0xb"}, {"id": "0xb"}]
+
+
+def test_an_older_member_is_asked_for_addresses_and_missing_ones_get_a_warning(scripted):
+    scripted.routes["/cluster"] = cluster(m2={"state": "older"})
+    scripted.routes["/sessions"] = page({"address": None}, {"id": "0xb", "address": None}, other="<silent>")
+    scripted.words[2182] = zookeeper("leader") | {"cons": " /x:7[1](queued=0,sid=0xf)\n /y:8[1](queued=0,sid=0xa)\n"}
+    assert [each["address"] for each in scripted.znoded.json("sessions")] == ["y:8", None]
+    assert marks(scripted.znoded("sessions").err) == ["silent"]
+
+
+def test_the_named_session_is_expired(scripted):
+    answer = scripted.routes["/sessions/expire"] = {"expired": "0xb", "ephemeral_count": 4}
+    assert numbers(scripted.znoded.ok("expire-session", "0xb")) == [0xB, 4]
+    assert scripted.znoded.json("expire-session", "0xb") == answer
+    assert scripted.asked == [("POST", "/sessions/expire", {"id": "0xb"}, None)] * 2
