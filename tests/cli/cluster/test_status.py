@@ -169,3 +169,21 @@ def test_older_members_are_asked_at_their_client_ports_or_the_admin_listener(scr
     assert (asked["revision"], asked["note"]) == (0x21, None)
     assert (reached["revision"], reached["znoded_version"]) == (88, "0.5.0")
     assert (hidden["revision"], hidden["problem"], bool(hidden["note"])) == (None, None, True)
+
+
+def test_a_profile_of_init_is_blamed_for_a_silent_host_that_is_no_member(scripted, tmp_path):
+    scripted.routes["/cluster"], profile = cluster(), tmp_path / "p.toml"
+    for comment, host, is_blamed in [
+        ("--profile THIS_FILE", "127.0.0.2:9", True),
+        ("--profile THIS_FILE", "127.0.0.1:9", False),
+        ("written by hand", "127.0.0.2:9", False),
+    ]:
+        profile.write_text(f"# {comment}\nhosts = '{scripted.server.address},{host}'")
+        done = Znoded()("status", "--profile", profile)
+        assert (done.status, host in done.err, host in done.out) == (1, is_blamed, not is_blamed), done
+
+
+def test_an_admin_listener_that_fails_is_an_error_only_if_it_was_named(scripted):
+    scripted.routes["/cluster"] = refusal(403)
+    assert marks(scripted.znoded.fails("status")) == ["refused"]
+    assert verdict(Znoded(scripted.server.address)("status")) == (0, "healthy")

@@ -69,3 +69,16 @@ def test_a_locked_key_names_the_variable_that_opens_it(directory, tmp_path, monk
         settings.context()
     monkeypatch.setenv("OF_KEY", "secret")
     assert settings.context().check_hostname
+
+
+def test_a_file_of_the_wrong_kind_is_named(memory_server, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Znoded().ok("certs", ".", "--hosts", "a")
+    for options, named in [
+        ("--tls-ca admin.key", ["admin.key"]),
+        ("--tls-cert client.key --tls-key admin.key", ["client.key"]),
+        ("--tls-cert client.crt --tls-key admin.crt", ["admin.crt"]),
+        ("--tls-cert client.crt --tls-key admin.key", ["client.crt", "admin.key"]),
+    ]:
+        error = Znoded(memory_server.address).fails("ls", "--tls-ca", "ca.crt", *options.split())
+        assert [each for each in options.split()[1::2] if each in error] == named, error

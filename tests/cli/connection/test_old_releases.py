@@ -9,7 +9,9 @@ from tests.cli.running import connected
 from znoded.addresses import Address
 from znoded.cli.connection.admin_listener import Listener
 from znoded.cli.connection.old_releases import check_by_probe, is_vouched_for, knows_session
+from znoded.cli.connection.options import connection_of
 from znoded.cli.connection.servers import OtherCluster, Server
+from znoded.cli.connection.zk_client import Connection
 
 HOST = Address("127.0.0.1", 1)
 
@@ -48,3 +50,12 @@ def test_a_plain_answer_to_the_probe_is_a_strangers_from_0_4_on(scripted):
         scripted.words[HOST.port] = {"srvr": answer}
         with pytest.raises(OtherCluster) if is_stranger else nullcontext():
             check_by_probe(HOST, Server(release=(0, minor, 0)), partial(scripted.dial, HOST), "01" * 16)
+
+
+def test_a_listener_without_an_id_must_know_the_commands_session(memory_network):
+    own, other = memory_network.start(), memory_network.start()
+    with Connection(own.address).open() as client:
+        for server, outcome in (own, nullcontext()), (other, pytest.raises(OtherCluster)):
+            server.refuse("/cluster/id", 404)
+            with outcome:
+                connection_of({"admin_urls": server.admin_url}).require_same_cluster(client)

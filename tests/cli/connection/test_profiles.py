@@ -88,3 +88,9 @@ def test_the_installed_servers_file_is_the_profile_unless_another_server_may_be_
     assert connection_of({}).profile is None
     profile.write_text("client.listen = []")
     assert "[client.tls]" in Znoded().fails("ls", "--profile", profile)
+
+
+def test_the_variable_for_tls_is_a_truth_value(profile, monkeypatch):
+    for text, uses_tls in ("1", True), ("0", False), ("false", False):
+        monkeypatch.setenv("ZNODED_TLS", text)
+        assert connection_of({"hosts": "a:1"}).uses_tls == uses_tls

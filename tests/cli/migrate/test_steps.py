@@ -109,3 +109,17 @@ def test_a_failed_export_says_how_to_thaw_the_cluster(scripted, tmp_path, failur
     assert (done.status, "--live --abort" in done.err) == (1, True)
     assert [each[2:] for each in scripted.asked[:2]] == [({}, {"waive": [CHECK]}), ({"zxid": "81"}, None)]
     assert not list(tmp_path.rglob("snapshot*"))
+
+
+@pytest.mark.parametrize("end", [b"0\r\n\r\n", b""])
+def test_a_live_export_is_written_only_if_the_whole_snapshot_arrives(scripted, tmp_path, end):
+    download = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n" + end
+    scripted.routes["/migration/freeze"] = FROZEN
+    scripted.server.answer = lambda request: download if b"/snapshot" in request else scripted.answer(request)
+    done = scripted.znoded("export", "--live", tmp_path / "out")
+    written = {each.name: each.read_bytes() for each in tmp_path.rglob("snapshot*")}
+    if end:
+        assert (done.status, written, numbers(done.out)[:3]) == (0, {"snapshot.51": b"abc"}, [12, 4, 0x51])
+        assert marks(done.out) == ["waived", "lost"]
+    else:
+        assert (done.status, written, "--live --abort" in done.err) == (1, {}, True)

@@ -169,3 +169,9 @@ def test_a_start_has_the_same_warnings_of_certificates(check):
     options = Options()
     options.parseOptions(["--config=z.toml"])
     assert [f"warning: {note}\n" for note in options.notes] == [said]
+
+
+def test_the_files_of_an_ssl_endpoint_are_loaded(check):
+    main(["certs", ".", "--hosts=zk1"])
+    for key, status in ("member-1", 0), ("client", 1):
+        assert check(f"api.listen = 'ssl:0:privateKey={key}.key:certKey=member-1.crt'", "--file-only")[0] == status

@@ -63,6 +63,7 @@ def test_a_tenant_moves_despite_transient_errors_and_its_name_is_blocked_until_f
     result = json.loads(move("--json").out)
     assert result.items() >= {"result": "moved", "from": source.admin_url, "to": target.admin_url}.items()
     assert (at(target, "get", "/shop/a").out, is_writable(source), is_writable(target)) == ("value", False, True)
+    assert target.admin_url in at(source, "get", "/shop/a").err
     for command in "show", "set", "remove":
         done = at(source, "tenant", command, "shop")
         assert (done.status, target.admin_url in done.err) == (1, True), command
@@ -92,6 +93,8 @@ def test_the_target_gets_its_own_login_and_never_the_sources_token(source, targe
 
 
 def test_an_abort_thaws_the_source_without_the_target_and_a_second_cleans_up(source, target, move, interrupted):
+    assert target.admin_url in at(source, "set", "/shop/a", "new").err
+    assert target.admin_url not in at(source, "get", "/shop/absent").err
     done = at(source, "tenant", "show", "shop")
     assert (done.status, target.admin_url in done.err) == (0, True)
     assert json.loads(at(source, "tenant", "list", "--json").out)["shop"]["move"]["phase"] == "frozen"
