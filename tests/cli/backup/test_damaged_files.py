@@ -8,6 +8,7 @@ import shlex
 import shutil
 import threading
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 
@@ -181,6 +182,19 @@ def test_members_are_given_up_only_if_all_are_named_and_none_answers(originals, 
     assert read_meta(str(data)) == old
     shown = znoded.ok("recover", data, "--give-up", "3, 2")
     assert (read_meta(str(data)).cell in shown, old.cell in shown, znodes(data)) == (True, False, ALL)
+
+
+@pytest.mark.parametrize("command", ["recover", "restore"])
+def test_either_command_finishes_an_interrupted_exchange(originals, tmp_path, monkeypatch, command):
+    data = shutil.copytree(originals["standalone"], tmp_path / "data")
+    restore = "restore", originals["standalone"].parent / "archive", "--data-dir", data, "--replace", "--member", 5
+    with monkeypatch.context() as patch:
+        patch.setattr(rejoin, "move_data", Mock(side_effect=OSError("the power is cut")))
+        znoded.fails(*restore)
+    before, recover = contents(data), advised(znoded.ok("recover", data))
+    assert contents(data) == before
+    assert f"{data}/replaced/" in znoded.ok(*(recover if command == "recover" else restore))
+    assert (znodes(data), znodes(data / "replaced/first"), int((data / "myid").read_text())) == (ALL[:1], ALL, 5)
 
 
 def test_repeated_restores_overwrite_nothing(originals, tmp_path):

@@ -35,6 +35,10 @@ class Job:
     def run_holder(self, hold, _if_killed):
         self.outcome = self.sim.start(hold, self.caller).result
 
+    def open(self, any_member, writes, waits):
+        assert (any_member, writes, waits) == (False, True, True)
+        return nullcontext(self.sim.app.client)
+
     def popen(self, arguments, env, pass_fds, process_group):
         assert (arguments[4:6], process_group) == (list(map(str, pass_fds)), 0)
         self.arguments, self.token = arguments[6:], int(env["ZNODED_TOKEN"])
@@ -66,7 +70,7 @@ def sim():
 @pytest.fixture
 def job(monkeypatch, sim):
     job = Job(sim)
-    connection = SimpleNamespace(hosts="a", open=lambda **_: nullcontext(sim.app.client))
+    connection = SimpleNamespace(hosts="a", open=job.open)
     monkeypatch.setattr(holder, "by_hosts", lambda _: connection)
     monkeypatch.setattr(holder, "subprocess", SimpleNamespace(Popen=job.popen))
     monkeypatch.setattr(holder, "select", SimpleNamespace(poll=job.poll, POLLIN=select.POLLIN))
@@ -92,11 +96,14 @@ def test_the_lock_is_held_until_the_background_processes_end(sim, job, end):
     assert job.orders()[-1][:2] == (signal.SIGINT, True)
     job.report(Report.IN_BACKGROUND, 5)
     job.caller.detach.assert_called_once_with(5)
+    assert job.caller.step_aside.called
+    assert any("__WRIT__" in each for each in sim.children(LOCK)), "Curator's readers wait for it"
     sim.sleep(13)
     assert (job.is_free(), job.is_killed) == (False, False)
     job.report(end, 6)
     status, message = job.outcome()
     assert (status, LOCK in message, job.is_free()) == (6, end is Report.STOPPED_DAEMON, True)
+    assert not job.caller.finish_after.called
 
 
 @pytest.mark.parametrize(("grace_s", "is_paused", "killed_s"), [(0, True, 9), (5, False, 9), (5, True, 14)])
@@ -109,7 +116,10 @@ def test_a_command_that_is_cut_off_stops_before_its_session_can_expire(sim, job,
     assert (number, term_s - began_s, kill_s - began_s) == pytest.approx((0, 7.2, 9), abs=0.3)
     assert killed_s <= watchdog.now_s() - began_s <= killed_s + 0.6
     assert (job.outcome().status, holder.CUT_OFF in job.outcome().message) == (76, True)
-    assert job.caller.finish_after.call_args.args[0] == job.outcome()
+    outcome, clean_up = job.caller.finish_after.call_args.args
+    sim.app.mend()
+    clean_up()
+    assert (outcome, sim.app.client.connected, job.is_free()) == (job.outcome(), False, True)
 
 
 def test_a_command_whose_znode_is_deleted_is_gone_before_the_next_holder_begins(sim, job):
@@ -154,3 +164,39 @@ def test_a_signal_ends_the_wait_unless_it_is_a_resize(sim, job):
         job.signal(number, False)
         sim.settle()
     assert (job.outcome(), job.arguments, sim.children(LOCK)) == ((129, ""), None, before)
+
+
+@pytest.mark.parametrize("wait_s", [0, 1])
+def test_a_short_wait_gets_a_free_lock_from_a_slow_cluster(sim, job, wait_s):
+    assert sim.app.client.connected
+    sim.app.latency_s = 0.4
+    job.start("--wait", wait_s, "--timeout", 20)
+    sim.until(lambda: job.arguments, 20)
+
+
+def test_a_paused_command_gets_a_new_deadline_after_a_long_outage(sim, job):
+    job.start("--grace", 90)
+    job.is_paused = sim.server.is_paused = True
+    sim.server.run(sim.server.begin_term)
+    sim.sleep(60)
+    assert job.orders()[-1][3] < watchdog.now_s() - 50
+    sim.server.resume()
+    sim.until(job.orders, 20)
+    assert not job.is_killed
+
+
+def test_a_caller_that_is_killed_while_connecting_ends_the_holder(sim, job):
+    sim.app.stall()
+    job.start()
+    assert pytest.raises(SystemExit, job.kill_caller).value.code == (143, "")
+
+
+def test_a_command_does_not_start_after_a_signal_or_the_loss_of_its_lock(job):
+    signalled, lost = (holder.LeasedCommand(["work"], job.caller, 0) for _ in range(2))
+    signalled.send_signal(signal.SIGINT, False)
+    signalled.stop()
+    lost.kill("deleted")
+    with FencedLock(job.other, LOCK) as lease:
+        assert signalled.run(lease) == 130
+        pytest.raises(holder.CommandStopped, lost.run, lease).match("deleted")
+    assert job.arguments is None

@@ -3,6 +3,7 @@
 import base64
 import io
 import json
+import shutil
 import tarfile
 from pathlib import Path
 
@@ -15,10 +16,16 @@ from znoded.cli.rollout import local_steps
 HERE = Path()
 
 
+@pytest.fixture(scope="module")
+def original(tmp_path_factory):
+    path = tmp_path_factory.mktemp("original") / "c"
+    run(f"init {path} --hosts a,b")
+    return path
+
+
 @pytest.fixture(autouse=True)
-def directory(tmp_path, monkeypatch):
-    run(f"init {tmp_path}/c --hosts a,b")
-    monkeypatch.chdir(tmp_path / "c")
+def directory(original, tmp_path, monkeypatch):
+    monkeypatch.chdir(shutil.copytree(original, tmp_path / "c", symlinks=True))
 
 
 def output(command, capsys):
@@ -80,3 +87,12 @@ def test_no_backup_is_overwritten(monkeypatch):
         local_steps.save_backup(HERE, {"tree": tree})
     assert sorted(path.read_text() for path in HERE.glob("*.backup")) == ["a", "b", "c"]
     assert Path("before-upgrade.backup").read_text() == "c"
+
+
+def test_a_deleted_server_gets_the_installer_of_this_release(capsys):
+    edit("cluster.toml", '2 = {host = "b"}', "")
+    assert update() == 0
+    Path("member-2/install.sh").write_text("an old script")
+    packed = output(f"pack . {output('begin . . admin.toml', capsys)['version']}", capsys)
+    with tarfile.open(fileobj=io.BytesIO(base64.b64decode(packed["bundles"]["member-2"]))) as archive:
+        assert b"znoded.installer" in archive.extractfile("member-2/install.sh").read()

@@ -2,7 +2,7 @@
 
 import os
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -196,21 +196,50 @@ def test_only_a_file_of_this_user_or_root_is_trusted(file, monkeypatch, owner):
         assert config_file.load(file, "/app") == {"n": b"3"}
 
 
-@pytest.mark.parametrize("use", ["value", "is_current", "error"])
-def test_the_first_use_after_a_fork_without_hooks_takes_over(sim, app, client, make, write, seen, use):
-    config, closed = make(client).start(), make(client, on_change=None).start()
-    closed.close()
-    pid = os.getpid()
+@contextmanager
+def forked_without_hooks():
+    """Look like a child of this process. Yields the targets of the threads that are started, which do not run."""
+    pid, targets = os.getpid(), []
 
     def thread(target, daemon):
         assert daemon
-        return SimpleNamespace(start=lambda: app.spawn(target))
+        return SimpleNamespace(start=lambda: targets.append(target))
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cached_config.threading, "Thread", thread)
         patch.setattr(os, "getpid", lambda: pid + 1)
-        assert getattr(config, use) == getattr(closed, use)
-        sim.settle()
+        yield targets
+
+
+@pytest.mark.parametrize(("call", "dials"), [("close", 1), ("start", 2)])
+def test_a_close_or_a_start_in_a_child_forestalls_the_takeover(sim, app, make, call, dials):
+    config = make().start()
+    with forked_without_hooks() as targets:
+        assert config.value == 7
+        getattr(config, call)()
+        sim.start(*targets)
+        assert (len(app.dials), config.is_current) == (dials, call == "start")
+
+
+def test_a_child_that_cannot_connect_keeps_the_value_and_says_why(sim, app, make):
+    config = make().start()
+    with forked_without_hooks() as targets:
+        assert config.error is None
+        app.can_start_threads = False
+        sim.start(*targets).result()
+        assert (config.value, config.is_current, type(config.error)) == (7, False, RuntimeError)
+        assert ["/app" in each for each in sim.logged("WARNING")] == [True]
+    app.can_start_threads = True
+
+
+@pytest.mark.parametrize("use", ["value", "is_current", "error"])
+def test_the_first_use_after_a_fork_without_hooks_takes_over(sim, app, client, make, write, seen, use):
+    config, closed = make(client).start(), make(client, on_change=None).start()
+    closed.close()
+    with forked_without_hooks() as targets:
+        assert getattr(config, use) == getattr(closed, use) == getattr(config, use)
+        (follow,) = targets
+        sim.start(follow)
         write(b"8")
         assert (seen, state(config), closed.value, len(app.dials)) == ([7, 8], (8, True, None), 7, 2)
 
