@@ -56,12 +56,15 @@ def test_a_filter_looks_at_the_name_alone_in_any_case(server):
         assert ([each["name"] for each in answer["children"]], answer["stale"]) == (names, False)
 
 
-def test_without_a_leader_only_the_page_reads_and_says_that_it_is_stale(server, monkeypatch):
+def test_without_a_leader_a_read_is_refused_unless_it_is_serializable_or_marked_stale(server, monkeypatch):
     availability = server.member.availability
     monkeypatch.setattr(type(availability), "turns_clients_away", True)
     assert server.admin.json("/ui/api/znode?path=/r")[1]["stale"] is True
-    for path in "/znode", "/znode/children", "/znode/subtree", "/znode/changes", "/znode/history", "/sessions":
+    for path in "/znode", "/znode/children", "/znode/subtree":
         assert server.admin.ask(f"{path}?path=/r").status == 503, path
+    for path in "/znode/changes", "/znode/history", "/znode/revision", "/sessions":
+        statuses = [server.admin.ask(f"{path}?path=/r{query}").status for query in ("", "&consistency=serializable")]
+        assert statuses == [503, 200], path
     availability.serving = False
     status, answer = server.admin.json("/ui/api/znode?path=/r")
     assert (status, answer["error"]["code"]) == (503, "not_serving")

@@ -8,7 +8,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.admin.harness import response
 from tests.api.harness import HttpClient
-from tests.proxy.cells.in_memory import DEFAULT, TO_B, TO_TENANT, Front, Server, steps_of_a_move
+from tests.proxy.cells.in_memory import DEFAULT, TABLE, TO_B, TO_TENANT, Front, Server, steps_of_a_move
 from tests.server.harness import create
 from znoded.daemon.admin_routes import cells_router
 from znoded.daemon.server import api_backend
@@ -173,3 +173,17 @@ def test_each_cell_has_the_admin_routes_of_a_proxy_below_its_name(front):
     for path in "/members", "/sessions/expire?id=1", "/cells/b/alarms/clear":
         answer = front.admin(path, method="POST", user="super:pw")
         assert (answer.status, json.load(answer)["code"]) == (421, "not_a_member")
+
+
+def test_the_page_of_a_cell_edits_nothing_that_belongs_or_may_belong_to_another(network, cells, monkeypatch):
+    monkeypatch.setitem(TABLE, "admin", {"edit": True})
+    cells[1].onboard()
+    front = HttpFront(network)
+
+    def error(cell, key):
+        return json.load(front.admin(f"/cells/{cell}/ui/api/txn", put(key))).get("error", {}).get("code")
+
+    assert [error("a", "/t"), error("b", "/t"), error("b", "/new")] == ["cross_cell", None, None]
+    front.silence("b")
+    assert error("a", "/new") == "placement_unknown"
+    assert [{b"/t", b"/new"} & each.tree.nodes.keys() for each in cells] == [set(), {b"/t", b"/new"}]

@@ -136,6 +136,7 @@ def test_a_source_keeps_its_data_if_the_target_has_discarded_the_copy(source, ta
 
 
 def test_no_session_is_ended_before_the_release_or_for_another_move(source, target):
+    source.client(5000).send(create(1, b"/t/other", flags=1))
     holder = source.client(7000)
     holder.send(create(1, b"/t/lock", flags=1))
     source.settle()
@@ -150,7 +151,7 @@ def test_no_session_is_ended_before_the_release_or_for_another_move(source, targ
     source.replica.writable = False
     assert (status("drain"), status("purge"), holder.is_closed) == (503, 503, False)
     source.replica.writable = True
-    assert take_step(source, "drain", "t", source.placement) == {"sessions": 1, "timeout_ms": 7000, "delayed_locks": 0}
+    assert take_step(source, "drain", "t", source.placement) == {"sessions": 2, "timeout_ms": 7000, "delayed_locks": 0}
 
 
 def test_a_step_that_times_out_may_still_take_effect(source):
@@ -192,3 +193,15 @@ def test_a_cluster_that_once_had_a_tenant_of_that_name_takes_a_new_one(source, t
     move(target, MemoryCell("http://third"))
     move(source, target)
     assert (phases(source, target), list(target.znodes)) == ([Phase.AWAY, Phase.SETTLED], [b"/t"])
+
+
+def test_a_restored_source_ends_its_holders_before_it_removes_their_locks(source, target):
+    holder = source.client(4000)
+    holder.send(create(1, b"/t/lock", flags=1))
+    move(source, target, "release")
+    backup = source.backup()
+    move(source, target)
+    source.restart(backup)
+    assert holder.session_id in source.tree.sessions
+    move(source, target)
+    assert (holder.session_id in source.tree.sessions, source.znodes) == (False, {})
