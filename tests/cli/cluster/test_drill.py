@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 from kazoo.exceptions import ConnectionDropped, ConnectionLoss, NoAuthError, NoNodeError
+from kazoo.protocol.states import KazooState
 
 from tests.cli.cluster.reports import DOWN, LEARNER, cluster, zookeeper
 from tests.cli.in_memory import ALWAYS
@@ -58,6 +59,7 @@ def run(scripted, monkeypatch):
         monkeypatch.setattr(drill, "threading", scheduler)
         done = Znoded(scripted.server.address)("drill", *options)
         assert not [path for path in scripted.server.tree.nodes if path.startswith(b"/znoded-")]
+        assert "rm -r" not in done.err
         return done
 
     return run
@@ -81,6 +83,9 @@ def test_no_failover_begins_without_redundancy_or_with_a_probes_option(scripted,
     for report in cluster(2), cluster(m3=DOWN), cluster(m3=LEARNER), cluster(4, m4=DOWN), cluster(leader=0), joining:
         scripted.routes["/cluster"] = report
         assert run().status == 1
+    for report, named in (cluster(m3=LEARNER), [2, 3]), (cluster(5, m4=DOWN, m5=LEARNER | DOWN), [4]):
+        scripted.routes["/cluster"] = report
+        assert numbers(run().err) == named
     assert scripted.server.sent(TRANSFER) == scripted.server.sent(Op.CREATE) == []
 
 
@@ -102,6 +107,7 @@ def test_a_drill_that_passes(scripted, run):
 def test_a_long_gap_or_a_failed_transfer_fails_it(scripted, run):
     (problem,) = outcome(run("--json", "--observe", 7, "--max-gap", 6.9))["problems"]
     assert "--max-gap" in problem
+    assert problem in run("--max-gap", 1).out
     scripted.routes[TRANSFER] = [refusal(504), refusal(409)]
     report = outcome(run("--json"))
     assert (report["leader"], len(report["problems"])) == (None, 1)
@@ -155,8 +161,38 @@ def test_a_probe_counts_its_results_and_queues_again_if_the_lock_was_removed(scr
     value = registry.get_sample_value
     assert [value("znoded_probe_attempts_total", {"result": each}) for each in ("success", "failure")] == [2, 1]
     assert (value("znoded_probe_up"), value("znoded_probe_lock_duration_seconds_count")) == (1, 2)
+    assert value("znoded_probe_lock_duration_seconds_sum") == pytest.approx(0.002, abs=1e-5)
+    assert value("znoded_probe_last_success_timestamp_seconds")
     scripted.server.before(Op.CREATE, NoNodeError, containing="__rlock__", times=ALWAYS)
     assert Znoded(scripted.server.address)("drill", "--probe", "--count", 1).status == 1
     assert serve.call_args.args[2].get_sample_value("znoded_probe_up") == 0
     serve.side_effect = OSError(98, "<busy>")
     assert marks(scripted.znoded.fails("drill", "--probe", "--count", 1)) == ["busy"]
+
+
+@pytest.mark.parametrize(
+    ("next_token", "is_early", "is_kept"),
+    [(8, False, True), (8, True, False), (7, False, False), (ConnectionLoss, False, False)],
+)
+def test_a_lock_must_pass_to_the_rival_after_its_release_with_a_greater_token(
+    monkeypatch, next_token, is_early, is_kept
+):
+    monkeypatch.setattr(drill, "threading", scheduler := Scheduler())
+    connection, own, other = Mock(result=lambda _: Mock(czxid=7)), Mock(client_id=[1]), Mock(client_id=[2])
+    other.Lock().client.retry.side_effect = [Mock(czxid=next_token) if isinstance(next_token, int) else next_token]
+    holder = drill.DrillClient(connection, own, "/0", "a")
+    holder.start(drill.DrillClient(connection, other, "/1", "b"))
+    if is_early:
+        waiter, scheduler.threads[0] = scheduler.threads[0], Mock()
+        waiter()
+    assert (holder.check_lock() == "") == is_kept
+
+
+def test_an_expired_session_fails_it(scripted, run):
+    def tell_of_expiry():
+        for listener in list(scripted.server.network.sessions[-1].client.state_listeners):
+            listener(KazooState.LOST)
+
+    scripted.server.before(TRANSFER, tell_of_expiry)
+    report = outcome(run("--json"))
+    assert (len(report["problems"]), report["sessions"][0]["expired"]) == (1, True)

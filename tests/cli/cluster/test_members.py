@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from tests.cli.cluster.reports import cluster
 from znoded.command import main
 
 MEMBER = {
@@ -177,3 +178,15 @@ def test_json_keeps_the_exit_status(ask: Ask, capsys: pytest.CaptureFixture[str]
     answer = {"member": 1, "leader": 1, "term": 7, "members": [MEMBER, LAGS]}
     assert ask(answer, "--json", "--incarnations") == 1
     assert json.loads(capsys.readouterr().out) == answer
+
+
+def test_a_new_line_gets_a_client_address_like_the_others_unless_forced(scripted) -> None:
+    others = {f"m{n}": {"peer": f"127.0.0.{n}:2888", "client": f"127.0.0.{n}:2181"} for n in (1, 2, 3)}
+    listed = {name: each | {"client_addresses": [each["client"]]} for name, each in others.items()}
+    scripted.routes |= {"/cluster": cluster(**listed), "/members": {"servers": []}}
+    line = "server.4=127.0.0.4:2888"
+    for words in ["add", line], ["replace", 3, line]:
+        scripted.znoded.ok("members", *words)
+        assert scripted.asked[-1][-1]["add"][0].endswith("2181")
+        scripted.znoded.ok("members", *words, "--force")
+        assert scripted.asked[-1][-1]["add"] == [line]

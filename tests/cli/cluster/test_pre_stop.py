@@ -148,3 +148,14 @@ def test_the_command_repeats_a_change_with_the_operator_token_until_the_timeout(
     assert [body for method, *_, body in scripted.asked if method == "POST"] == [{"remove": [4]}] * 4
     assert (server.data_dir / "operator-token").read_bytes().strip() in server.sent("/members")[-1]
     assert marks(scripted.znoded.fails(*command)) == ["gone"]
+
+
+def test_a_short_election_after_a_long_wait_does_not_end_it(memory_network, monkeypatch):
+    monkeypatch.setattr(pre_stop, "time", memory_network.clock)
+    needed = view(3, 3, m1=AWAY)
+    wait(member := Member(*[needed] * 20, *[needed | {"leader": 0}] * 10, view(3, 4), view(3, 3)))
+    assert member.changes == [{"remove": [4]}]
+
+
+def test_all_ready_pods_are_added_at_once():
+    assert step(view(1, 1), 3).change == {"add": ["server.2=zk-1.p:2888", "server.3=zk-2.p:2888"]}

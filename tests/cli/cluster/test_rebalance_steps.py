@@ -55,8 +55,11 @@ def test_options_that_leave_all_connections_alone(scripted, run):
     ]:
         report, moves = run(counts(9, 6, 6, holds="locks"), *options)
         assert (moves, report["even"], bool(report["stopped"])) == ([], is_even, is_stopped), options
+    assert [each["member"] for each in report["members"]] == [2, 3]
     assert rows(scripted.znoded.ok("rebalance", "--dry-run")) == [["1", "9", "2"], ["2", "6", "0"], ["3", "6", "0"]]
     assert numbers(scripted.znoded.fails("rebalance", 2, 8)) == [8]
+    scripted.routes[COUNT] = refusal(404)
+    assert scripted.server.admin_url in scripted.znoded.fails("rebalance")
 
 
 def test_api_connections_are_closed_once_at_the_rate_and_within_the_time_limit(scripted, run):
@@ -88,6 +91,19 @@ def test_no_client_is_sent_towards_a_silent_port(scripted, run):
     for port, is_safe in (TimeoutError(), False), (ConnectionRefusedError(), True), ({}, True):
         scripted.words |= {2182: TimeoutError(), 2183: port}
         report, moves = run([counts(5, 3, None), counts(4, 4, None)])
-        assert (bool(moves), not report["stopped"]) == (is_safe, is_safe), port
+        assert (bool(moves), not report["stopped"], report["even"]) == (is_safe,) * 3, port
     scripted.routes["/members"] = cluster(m3={"client": ""})
     assert run(counts(5, 3, None))[1] == []
+
+
+def test_the_text_has_each_step_and_the_counts_before_and_after(scripted, run):
+    scripted.routes[MOVE]["back"] = {"0x10": 2}
+    scripted.routes[COUNT] = [counts(5, 3, api=(12, 6)), counts(4, 4, api=(12, 6)), counts(4, 4, api=(9, 7))]
+    done = scripted.znoded("rebalance")
+    assert (numbers(done.out), numbers(done.err)[-3:]) == ([1, 5, 4, 12, 9, 2, 3, 4, 6, 7, 1, 3], [1, 4, 4])
+
+
+def test_a_member_that_no_client_reaches_is_named(scripted, run):
+    scripted.routes[MOVE]["back"] = {"0x10": 2}
+    report, _ = run([counts(5, 3, 0), counts(4, 4, 0, holds="locks")], "--spare-ephemerals")
+    assert numbers(report["stopped"]) == [3]

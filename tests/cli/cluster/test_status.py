@@ -84,6 +84,7 @@ def test_the_phase_of_an_upgrade(scripted, level, hold, phase, names_holder):
     scripted.routes["/cluster"] = cluster(m1={"metrics": current}, m3={"metrics": lagging})
     report, warning = scripted.znoded.json("status"), scripted.znoded.ok("status").partition("upgrade:")[2]
     assert (report["feature_level"], report["upgrade"]) == (level, phase)
+    assert f"{level} ({phase})" in scripted.znoded.ok("status")
     assert ("member 3" in warning, bool(warning)) == (names_holder, names_holder or phase != "finalized")
 
 
@@ -101,6 +102,7 @@ def test_a_removed_member_gives_its_reason(scripted):
     scripted.routes["/cluster"] = report | {"members": report["members"][1:]}
     done = scripted.znoded("status")
     assert (done.status, rows(done.out)[3][0], marks(done.out)) == (1, "1", ["removed"])
+    assert numbers(done.out.splitlines()[0]) == [2, 47, 1]
     assert marks(scripted.znoded("members").err) == ["removed"]
 
 
@@ -141,6 +143,7 @@ def test_a_proxy_is_healthy_if_it_serves_all_its_cells(scripted, fault, cell_fau
     assert marks(done.out) == (["edge", "alone"] if fault or cell_faults else ["edge", "above", "alone"])
     if cell_faults:
         assert numbers(done.out.splitlines()[0]) == [cell_faults.count(""), len(cell_faults)]
+        assert scripted.znoded("status", terminal=True).out.count("c: down") == cell_faults.count("down")
         assert rows(done.out) == [["c", "u", "4", "5", "6", each or "ok"] for each in cell_faults]
 
 
@@ -187,3 +190,37 @@ def test_an_admin_listener_that_fails_is_an_error_only_if_it_was_named(scripted)
     scripted.routes["/cluster"] = refusal(403)
     assert marks(scripted.znoded.fails("status")) == ["refused"]
     assert verdict(Znoded(scripted.server.address)("status")) == (0, "healthy")
+
+
+def test_a_member_that_only_misses_the_survey_gets_a_note(scripted):
+    scripted.routes["/cluster"] = cluster(m3=DOWN | {"connected": True})
+    third = scripted.znoded.json("status")["members"][2]
+    assert (third["problem"], third["note"]) == (None, "<silent>")
+
+
+def test_a_dead_host_that_is_no_member_costs_no_redundancy(scripted):
+    scripted.routes["/cluster"] = cluster()
+    report = json.loads(Znoded(f"{scripted.server.address},127.0.0.1:9")("status", "--json").out)
+    assert (report["healthy"], report["failures_tolerated"], len(report["members"])) == (False, 1, 4)
+
+
+def test_a_member_that_waits_to_join_speaks_only_for_itself(scripted):
+    scripted.routes["/cluster"] = cluster(1, m1={"not_serving": "<joining>", "has_metrics": False}) | {"members": []}
+    done = Znoded(f"{scripted.server.address},127.0.0.1:9")("status")
+    assert (verdict(done), [marks(row[-1]) for row in rows(done.out)]) == ((1, "unavailable"), [["joining"], []])
+    assert marks(scripted.znoded.fails("members")) == ["joining"]
+
+
+def test_an_older_member_is_found_among_the_hosts_by_its_number(scripted):
+    scripted.routes["/cluster"] = cluster(m3={"state": "older", "client": ""})
+    scripted.words |= {n: zookeeper("follower", 80 + n) | {"conf": f"serverId={n}\n"} for n in (3, 2)}
+    members = Znoded("127.0.0.1:3,127.0.0.1:2").json("status", "--admin", scripted.server.admin_url)["members"]
+    assert [each["revision"] for each in members] == [101, 102, 83]
+
+
+def test_warnings_and_alarms_are_shown_and_only_alarms_fail(scripted):
+    scripted.routes["/cluster"] = cluster(m3=DOWN | {"connected": True})
+    warnings, text = scripted.znoded.json("status")["warnings"], scripted.znoded.ok("status")
+    assert (numbers(text)[0], warnings[0]["message"] in text) == (len(warnings), True)
+    scripted.routes["/cluster"] = cluster(m3={"metrics": {"divergence_alarms": 4}})
+    assert numbers(scripted.znoded("status").out.splitlines()[-1]) == [4]

@@ -1,12 +1,20 @@
 """What `znoded top` asks for, and how it shows a report."""
 
+import os
+import termios
 from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import Mock
 
+import pytest
+
 from tests.cli.running import Znoded
 from tests.cli.scripted import marks, numbers, refusal, rows
 from znoded.cli.cluster import top
+
+
+class StopAsking(Exception):
+    """Ends the loop of the live view's thread."""
 
 
 def load(first):
@@ -64,3 +72,36 @@ def test_the_two_tables_of_the_live_view_share_the_screen(scripted, monkeypatch)
         lines = [" ".join(text.split()) for text, _ in shown.pop()]
         assert [lines.count("20 21 22 23 /app/q/x"), lines.count("30 31 32 33 s ann a p")] == fitting
         assert (len(lines), marks("".join(lines))) == (25, ["down", "why"])
+
+
+def test_the_live_view_sorts_by_a_key_and_shows_an_outage_until_it_ends(scripted, monkeypatch):
+    shown, threading, keys = [], Mock(), iter("wxxq")
+    outage = [refusal(500), refusal(500), StopAsking()]
+    scripted.routes["/load"] = [REPORT, *outage, refusal(500), REPORT, StopAsking()]
+
+    def next_key(_timeout_s):
+        if (key := next(keys)) == "x":
+            with pytest.raises(StopAsking):
+                threading.Thread.call_args.kwargs["target"]()
+        return key
+
+    screen = SimpleNamespace(size=(200, 25), show=shown.append, next_key=next_key)
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr(top, "full_screen", lambda: nullcontext(screen))
+    monkeypatch.setattr(top, "threading", threading)
+    monkeypatch.setattr(top, "time", scripted.clock)
+    scripted.znoded.ok("top", terminal=True)
+    assert ["<refused>" in str(each) for each in shown] == [False, False, True, False]
+    assert scripted.asked[-1][2]["sort"] == "writes"
+
+
+def test_the_screen_takes_single_keys_and_restores_the_terminal(monkeypatch):
+    master, slave = os.openpty()
+    with open(master, "wb", buffering=0) as keyboard, open(slave, encoding="utf-8") as terminal:
+        monkeypatch.setattr("sys.stdin", terminal)
+        before = termios.tcgetattr(slave)
+        with top.full_screen() as screen:
+            assert screen.next_key(0) == ""
+            keyboard.write(b"wq")
+            assert [screen.next_key(60), screen.next_key(60)] == ["w", "q"]
+        assert termios.tcgetattr(slave) == before

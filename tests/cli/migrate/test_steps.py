@@ -85,7 +85,7 @@ def test_a_failed_request_keeps_its_status(scripted, tmp_path):
         client = MigrationClient(lambda at=data_dir: admin_client(scripted.server.admin_url, None, at))
         with pytest.raises(RequestFailed) as raised:
             client.json("GET", "/migration")
-        assert raised.value.status == expected
+        assert (raised.value.status, str(raised.value) == "<refused>") == (expected, expected == 409)
 
 
 def test_a_wrong_export_command_neither_freezes_nor_thaws(scripted, tmp_path):

@@ -7,7 +7,8 @@ import pytest
 from tests.admin.harness import SUPER
 from tests.cli import in_memory
 from tests.cli.running import Znoded
-from tests.cli.scripted import rows
+from tests.cli.scripted import marks, rows
+from znoded.cli.tenants.move import Report
 from znoded.daemon.admin_routes import front_end_handlers
 from znoded.daemon.server import reads_of
 from znoded.tenants.routes import Moves
@@ -103,7 +104,8 @@ def test_an_abort_thaws_the_source_without_the_target_and_a_second_cleans_up(sou
     assert (is_writable(source), move("--abort").status, is_writable(source)) == (False, 1, True)
     assert (source.network.clock.now_ms - began_ms) // 1000 == 5
     target.has_admin = True
-    assert [json.loads(move("--abort", "--json").out)["result"] for _ in range(2)] == ["aborted", "no_move"]
+    for result, move_id in ("aborted", f"{target.tree.moves.of(b'shop').move_id:016x}"), ("no_move", None):
+        assert json.loads(move("--abort", "--json").out) == {"tenant": "shop", "result": result, "move": move_id}
 
 
 def test_an_abort_at_one_side_leaves_the_other_alone(source, target, move, interrupted):
@@ -111,3 +113,20 @@ def test_an_abort_at_one_side_leaves_the_other_alone(source, target, move, inter
     assert (target.tree.moves.of(b"shop").is_unfinished, is_writable(source)) == (False, False)
     done = at(source, "tenant", "move", "shop", "--abort")
     assert (done.status, target.admin_url in done.err, is_writable(source)) == (0, True, True)
+
+
+def test_a_wrong_command_names_what_is_missing(source, target, move):
+    for done, named in [
+        (at(source, "tenant", "move", "shop"), "--to"),
+        (Znoded(admin_port=source.admin_port)("tenant", "move", "shop", "--to", target.admin_url), "--from"),
+        (move("--admin-cert", "c", "--to-key", "k"), "--to-cert"),
+        (move("--from-key", "k"), "--from-cert"),
+    ]:
+        assert (done.status, named in done.err) == (2, True), done
+
+
+def test_a_wait_pauses_each_time_and_is_reported_once(source, capsys):
+    report, began_ms = Report(), source.network.clock.now_ms
+    for text in "<sessions>", "<sessions>", "<locks>":
+        report.waiting(text)
+    assert (marks(capsys.readouterr().err), source.network.clock.now_ms - began_ms) == (["sessions", "locks"], 750)

@@ -3,6 +3,7 @@
 from functools import partial
 
 import pytest
+from kazoo.exceptions import RolledBackError
 
 from tests.admin.harness import SUPER
 from tests.cli.running import Znoded, connected
@@ -72,3 +73,14 @@ def test_a_concurrent_change_is_not_overwritten(znoded, memory_server):
             memory_server.before(op, change, containing="max_watches")
             znoded.fails("tenant", "set", "shop", "--max-watches", 9)
             assert znoded.json("tenant", "show", "shop") == {"max_znodes": count}
+
+
+def test_no_policy_is_written_where_it_would_not_be_enforced(znoded, memory_server, monkeypatch):
+    monkeypatch.setattr("kazoo.protocol.serialization.Transaction.unchroot", lambda *_: [RolledBackError()])
+    znoded.fails("tenant", "set", "shop")
+    assert b"/zookeeper/tenants" not in memory_server.tree.nodes
+
+
+def test_a_new_tenant_with_a_similar_name_gets_a_hint(znoded):
+    errors = [znoded("tenant", "set", name).err for name in ("payments", "payment")]
+    assert ["payments" in each for each in errors] == [False, True]
