@@ -5,9 +5,12 @@ from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
+import pytest
+
+from tests.cli.in_memory import Clock
 from znoded.cli.backup.file_sets import meta_if_whole
 from znoded.cli.backup.replacement import Replacement
-from znoded.zab_raft.errors import DirectoryError
+from znoded.zab_raft.errors import DirectoryError, DirectoryLocked
 from znoded.zab_raft.membership import standing
 from znoded.zab_raft.replica.recovery import records
 from znoded.zab_raft.storage.directory import DataDirectory, Meta, read_meta
@@ -59,3 +62,11 @@ def test_an_interrupted_exchange_lets_no_server_start_and_is_finished(tmp_path):
         if places is not None:
             break
     assert (places, outcomes) == (list(map(str, kept)), {0, 1, 2})
+
+
+def test_a_running_server_is_waited_for_briefly(tmp_path, monkeypatch):
+    monkeypatch.setattr("znoded.cli.backup.replacement.time", clock := Clock())
+    began_s = clock.time()
+    with closing(DataDirectory(str(tmp_path), 1)), pytest.raises(DirectoryLocked):
+        exchange(tmp_path)
+    assert clock.time() - began_s == pytest.approx(3, abs=0.1)

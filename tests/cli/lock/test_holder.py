@@ -200,3 +200,14 @@ def test_a_command_does_not_start_after_a_signal_or_the_loss_of_its_lock(job):
         assert signalled.run(lease) == 130
         pytest.raises(holder.CommandStopped, lost.run, lease).match("deleted")
     assert job.arguments is None
+
+
+def test_the_lock_delay_applies_if_the_watchdog_is_killed_in_jeopardy(sim, job):
+    job.other.create(f"/zookeeper/lock_delay{LOCK}", b"20000", makepath=True)
+    job.start()
+    sim.app.stall()
+    sim.sleep(6.2)
+    job.pipes[1].close()
+    sim.until(lambda: job.is_killed)
+    sim.app.mend()
+    assert (job.outcome().status, job.is_free()) == (76, False)
