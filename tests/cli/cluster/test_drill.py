@@ -142,7 +142,9 @@ def test_the_operators_command_takes_the_place_of_the_transfer(scripted, run, mo
     scripted.routes["/cluster"] = [cluster(), refusal(500), cluster(leader=1), cluster()]
     assert outcome(run("--json", "--run", "stop"))["leader"] == 1
     scripted.words[2183] = zookeeper("leader")
+    scripted.routes["/cluster"] = cluster(m1={"client": "", "client_addresses": []}, m3={"client": ""})
     assert outcome(run("--json", "--run", "stop"))["leader"] == 3
+    assert (shell.call_args.args, shell.call_args.kwargs["shell"]) == (("stop",), True)
     shell.return_value.returncode = 9
     done = run("--run", "stop")
     assert (done.status, numbers(done.err)[-1], scripted.server.sent(TRANSFER)) == (1, 9, [])

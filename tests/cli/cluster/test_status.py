@@ -154,6 +154,8 @@ def test_zookeeper_is_asked_by_its_words(scripted):
     assert (report["failures_tolerated"], report["znodes"]) == (2, 77)
     found = [(each["role"], each["lag_entries"], each["connections"]) for each in report["members"]]
     assert found == [("follower", 7, 14), ("leader", 0, 14), ("observer", None, 14)]
+    assert rows(Znoded("127.0.0.1:2").ok("status"))[0][7:10] == ["2.5/9", "-", "3.9.3"]
+    assert "unknown" in Znoded("127.0.0.1:4")("status").out
     assert verdict(Znoded("127.0.0.1:1")("status")) == (1, "unavailable")
     assert verdict(Znoded("127.0.0.1:2,127.0.0.1:4")("status")) == (1, "degraded")
 
@@ -172,6 +174,10 @@ def test_older_members_are_asked_at_their_client_ports_or_the_admin_listener(scr
     assert (asked["revision"], asked["note"]) == (0x21, None)
     assert (reached["revision"], reached["znoded_version"]) == (88, "0.5.0")
     assert (hidden["revision"], hidden["problem"], bool(hidden["note"])) == (None, None, True)
+    scripted.routes["/commands/monitor"] = {"error": "<stopping>"}
+    scripted.words[2183] = zookeeper("follower", stalled=1)
+    members = json.loads(scripted.znoded("status", "--json").out)["members"]
+    assert [bool(each["problem"]) for each in members] == [True, False, True]
 
 
 def test_a_profile_of_init_is_blamed_for_a_silent_host_that_is_no_member(scripted, tmp_path):
@@ -224,3 +230,9 @@ def test_warnings_and_alarms_are_shown_and_only_alarms_fail(scripted):
     assert (numbers(text)[0], warnings[0]["message"] in text) == (len(warnings), True)
     scripted.routes["/cluster"] = cluster(m3={"metrics": {"divergence_alarms": 4}})
     assert numbers(scripted.znoded("status").out.splitlines()[-1]) == [4]
+
+
+def test_a_host_that_calls_itself_unfit_fails_strict(scripted):
+    scripted.words[1] = zookeeper("leader", unfit="<slow>")
+    assert marks(Znoded("127.0.0.1:1").ok("status")) == ["slow"]
+    assert verdict(Znoded("127.0.0.1:1")("status", "--strict")) == (1, "degraded")

@@ -95,13 +95,18 @@ def test_the_live_view_sorts_by_a_key_and_shows_an_outage_until_it_ends(scripted
     assert scripted.asked[-1][2]["sort"] == "writes"
 
 
-def test_the_screen_takes_single_keys_and_restores_the_terminal(monkeypatch):
+def test_the_screen_takes_single_keys_and_restores_the_terminal(monkeypatch, capsys):
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    monkeypatch.setenv("TERM", "xterm")
     master, slave = os.openpty()
     with open(master, "wb", buffering=0) as keyboard, open(slave, encoding="utf-8") as terminal:
         monkeypatch.setattr("sys.stdin", terminal)
         before = termios.tcgetattr(slave)
         with top.full_screen() as screen:
             assert screen.next_key(0) == ""
+            screen.show([("<line>\x1b]0;", False)])
+            drawn = capsys.readouterr().out
+            assert ("<line>" in drawn, "\x1b]" in drawn) == (True, False)
             keyboard.write(b"wq")
             assert [screen.next_key(60), screen.next_key(60)] == ["w", "q"]
         assert termios.tcgetattr(slave) == before

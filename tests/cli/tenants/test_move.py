@@ -70,6 +70,7 @@ def test_a_tenant_moves_despite_transient_errors_and_its_name_is_blocked_until_f
         assert (done.status, target.admin_url in done.err) == (1, True), command
     assert target.admin_url in rows(at(source, "tenant", "list").out)[0][-1]
     assert [at(each, "tenant", "forget", "shop").status for each in (target, source)] == [1, 0]
+    assert not target.sent("/tenant-move/forget")
     assert at(source, "create", "/shop").status == 0
 
 
@@ -89,7 +90,8 @@ def test_a_refused_step_takes_the_move_back(source, target, move):
 
 def test_the_target_gets_its_own_login_and_never_the_sources_token(source, target, move):
     assert move("--to-auth", "digest:super:wrong").status == 1
-    assert move("--data-dir", source.data_dir, "--cluster-id", source.cluster_id).status == 0
+    done = move("--data-dir", source.data_dir, "--cluster-id", source.cluster_id)
+    assert (done.status, done.out.index(source.admin_url) < done.out.index(target.admin_url)) == (0, True)
     assert [any(b"Bearer" in body for _, body in each.requests) for each in (source, target)] == [True, False]
 
 
@@ -108,10 +110,13 @@ def test_an_abort_thaws_the_source_without_the_target_and_a_second_cleans_up(sou
         assert json.loads(move("--abort", "--json").out) == {"tenant": "shop", "result": result, "move": move_id}
 
 
-def test_an_abort_at_one_side_leaves_the_other_alone(source, target, move, interrupted):
-    assert move("--abort", "--force").status == 0
+@pytest.mark.parametrize("option", ["--to", "--to-profile"])
+def test_an_abort_at_one_side_leaves_the_other_alone(source, target, interrupted, tmp_path, option):
+    (profile := tmp_path / "p.toml").write_text(f"hosts = '{target.address}'")
+    named = target.admin_url if option == "--to" else profile
+    assert at(source, "tenant", "move", "shop", "--abort", "--force", option, named).status == 0
     assert (target.tree.moves.of(b"shop").is_unfinished, is_writable(source)) == (False, False)
-    done = at(source, "tenant", "move", "shop", "--abort")
+    done = at(source, "tenant", "move", "shop", "--abort", "--json")
     assert (done.status, target.admin_url in done.err, is_writable(source)) == (0, True, True)
 
 
