@@ -62,7 +62,8 @@ class Job:
 
 
 @pytest.fixture
-def sim():
+def sim(monkeypatch):
+    """The simulation. It ends before `monkeypatch`, or its holder would kill the real descendants of this process."""
     with simulated() as testbed:
         yield testbed
 
