@@ -48,8 +48,13 @@ class Tenure:
         return self._session_timeout_s
 
     @property
+    def grace_s(self) -> float:
+        """How long a jeopardy may last."""
+        return self._grace_s
+
+    @property
     def certain_until_s(self) -> float:
-        """Until when the lock is held, whatever happens."""
+        """Until when the lock is held, unless `contact_lost` starts a grace period that ends sooner."""
         return min(self._heard_s + self._session_timeout_s, self._grace_ends_s)
 
     @property

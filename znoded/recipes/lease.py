@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import threading
 from collections.abc import Callable
 from typing import Any, Self
@@ -64,6 +65,7 @@ class Lease:
         self._own_id = own_id
         self._on_standing = on_standing
         self._clock = clock
+        self._grace_s = tenure.grace_s
         self._guard = threading.Lock()
         self._told = Standing.SAFE
         #: A jeopardy is told even if it is over by then. SAFE is told only while it is true.
@@ -90,7 +92,12 @@ class Lease:
     @property
     def remaining_s(self) -> float:
         """For how long the lock is certain to be held, whatever happens from here on; 0 if it is not certain."""
-        return 0.0 if self._origin.is_inherited else self._holding.look()[2]
+        if self._origin.is_inherited:
+            return 0.0
+        remaining_s = self._holding.look()[2]
+        if remaining_s > self._grace_s:  # after a broken connection the lease would be lost sooner
+            self._delay.promised_s = max(self._delay.promised_s, self._clock.now_s() + remaining_s)
+        return remaining_s
 
     @property
     def session_timeout_s(self) -> float:
@@ -141,6 +148,7 @@ class Lease:
     def abandon(self) -> None:
         """End the lease as a loss, for work that was interrupted: the lock is free only after its lock-delay."""
         if not self._origin.is_inherited:
+            self._delay.promised_s = -math.inf
             self._holding.end()
             self._await_removal()
 

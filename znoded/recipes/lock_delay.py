@@ -6,6 +6,7 @@ which then block the queue without holding the lock.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
@@ -32,6 +33,8 @@ class LockDelay:
         self.is_decided: Event = client.handler.event_object()
         #: The new names, which exist if the renaming succeeded.
         self.kept: list[str] = []
+        #: The znodes are kept at least until this time, which the application has from `Lease.remaining_s`.
+        self.promised_s = -math.inf
         self._client = client
         self._path = path
         self._nodes = nodes
@@ -53,14 +56,14 @@ class LockDelay:
             return
         delay_ms = _delay_ms((yield self._read_delay))
         left: dict[str, bytes] = {}
-        for node in self._nodes if delay_ms else ():
+        for node in self._nodes if delay_ms or self.promised_s > self._clock.now_s() else ():
             reply = yield partial(self._read, node)
             if not isinstance(reply.error, NoNodeError):
                 left[node] = b"" if reply.error else reply.result()[0]
         if left and not self.is_over:
             self.kept = [f"{self._path}/{_PREFIX}{node.rpartition('/')[2]}" for node in left]
             yield partial(self._rename, left)
-            self._end_at(self._clock.now_s() + delay_ms / 1000)
+            self._end_at(max(self._clock.now_s() + delay_ms / 1000, self.promised_s))
             self.is_decided.set()
             yield self._over
         self.end()

@@ -200,7 +200,7 @@ class Worker:
         recipe = kind(self._hosts if odds(0.1) else self._client, LOCK, self.program.name, **options)
 
         def work(lease):
-            hold = Hold(lease, kind is FencedReadLock, grace_s, survives, 2 + has_third)
+            hold = Hold(lease, kind is FencedReadLock, survives, 2 + has_third)
             try:
                 self._hold(hold)
             finally:

@@ -16,7 +16,6 @@ class Hold:
 
     lease: Lease
     is_shared: bool
-    grace_s: float
     survives_outage: bool
     node_count: int
     is_released: bool = False
@@ -68,7 +67,7 @@ class Witness:
         for hold in self.holds:
             is_gone = hold.lease.node.encode() not in self._testbed.server.tree.nodes
             if is_gone and not hold.is_released and not self._deletions_s(hold):
-                require(not self._claims(hold), f"a holder has its znode: {hold.lease}")
+                require(not self._claims(hold) or self._is_kept(hold), f"a holder has its znode: {hold.lease}")
                 if hold.session:
                     hold.session, hold.gone_s = 0, self._testbed.now_s
 
@@ -80,8 +79,7 @@ class Witness:
             if live.session_id == hold.session:
                 left_s = (live.silent_since_ms + live.timeout_ms) / 1000 - now_s
                 require(lease.remaining_s <= left_s + ROUNDING_S, f"the session outlasts the lease: {lease}")
-        # A broken connection starts the grace period at once, which `remaining_s` does not allow for.
-        hold.safe_s, hold.promised_s = now_s, now_s + min(lease.remaining_s, hold.grace_s)
+        hold.safe_s, hold.promised_s = now_s, now_s + lease.remaining_s
         if self.is_evicted(hold):
             return
         for other in self.holds:
@@ -100,6 +98,11 @@ class Witness:
             return True
         standing = hold.lease.standing
         return standing is Standing.SAFE or (standing is Standing.JEOPARDY and not hold.survives_outage)
+
+    def _is_kept(self, hold):
+        """Whether the lease is lost, and its znode still blocks the queue under another name."""
+        path, _, name = hold.lease.node.rpartition("/")
+        return hold.lease.standing is Standing.LOST and any(name in each for each in self._testbed.children(path))
 
     def _deletions_s(self, hold):
         return [at_s for path, at_s in self.deleted_s.items() if path.startswith(hold.prefix)]
