@@ -40,12 +40,12 @@ def parse_arguments():
     return arguments
 
 
-def files_in(paths, files):
+def files_in(paths, files, kind):
     """Return those of `files` that are in any of the paths. Exits if a path has none."""
     found = set()
     for path in paths:
         if not (inside := {file for file in files if Path(file).is_relative_to(os.path.relpath(path))}):
-            sys.exit(f"{path} has no such files as {files[-1]}")
+            sys.exit(f"{path} is neither a {kind} nor a folder with one")
         found |= inside
     return sorted(found)
 
@@ -109,6 +109,8 @@ def report_mutants(groups, lines, trial, arguments):
     killed = cache.load("killed") or set()
     skipped = killed if arguments.resume else ()
     tasks = [each for sample, _ in samples.values() for each in sample if each.name not in skipped]
+    if arguments.resume:
+        print(f"trying {len(tasks)} mutants; the others count as killed, since an earlier run killed them")
     test_files = sorted({file_of(test) for each in tasks for test in trial.choose(each)})
     try:
         for each, verdict in zip(tasks, map_in_workers(trial.run, tasks, arguments.jobs, test_files, {}), strict=True):
@@ -127,11 +129,14 @@ def main():
         sys.exit("mutants run in a sandbox: install bubblewrap, which needs Linux")
     os.chdir(ROOT)
     lines = changed_lines(arguments.since) if arguments.since else dict.fromkeys(SOURCES, range(sys.maxsize))
-    groups = {path: [each for each in files_in(path.split(","), SOURCES) if each in lines] for path in arguments.paths}
+    groups = {
+        path: [each for each in files_in(path.split(","), SOURCES, "source file") if each in lines]
+        for path in arguments.paths
+    }
     if not (sources := set().union(*groups.values())):
         print(f"no source file there has changed since {arguments.since}")
         return
-    test_files = files_in(arguments.tests, sorted(map(str, Path("tests").rglob("test_*.py"))))
+    test_files = files_in(arguments.tests, sorted(map(str, Path("tests").rglob("test_*.py"))), "test file")
     for folder in ("tests", "znoded"):  # a sandbox keeps no bytecode
         if not compileall.compile_dir(ROOT / folder, rx=re.compile("node_modules"), quiet=1):
             sys.exit(1)

@@ -49,7 +49,8 @@ def reach_of(test_files, sources, jobs):
     def record(call, file):
         tests = call("record", file)
         ran = {source: digests[source] for reach in tests.values() if reach for source in reach.probes}
-        cache.save(f"reach/{file}", (ran, tests), versions[file])
+        if all(tests.values()):
+            cache.save(f"reach/{file}", (ran, tests), versions[file])
         return tests
 
     if stale:

@@ -65,8 +65,8 @@ def test_probes_record_statements_and_a_missing_else(name, missed):
     ("failing", "verdict"),
     [
         ({"good"}, Verdict("tests/a.py::good", 2, 3)),
-        ({"broken", "good"}, Verdict("tests/a.py::good", 1, 3)),
-        ({"broken", "slow", "elsewhere"}, Verdict(None, 1, 3)),
+        ({"broken", "good"}, Verdict("tests/a.py::good", 2, 3)),
+        ({"broken", "slow", "elsewhere"}, Verdict(None, 2, 3)),
     ],
 )
 def test_a_killer_reaches_the_line_fits_the_budget_and_passes_on_the_original(failing, verdict):

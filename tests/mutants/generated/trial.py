@@ -63,19 +63,23 @@ class Trial:
         return chosen
 
     def run(self, call, mutation):
-        """Try a mutant in the worker that `call` reaches. A test that also fails on the original is no killer."""
-        chosen = self.choose(mutation)
+        """Try a mutant in the worker that `call` reaches."""
+        chosen, reaching = self.choose(mutation), len(self._reaching(mutation))
         earlier = self._killers_by_function[mutation.file, mutation.function]
         tests = list(dict.fromkeys([*(test for test in reversed(earlier) if test in chosen), *chosen]))
-        while tests := [test for test in tests if self._passes_unmutated.get(test, True)]:
-            if not (killer := call("first_failure", self._timeouts_s(tests), mutation)):
-                break
-            if killer not in self._passes_unmutated:
-                self._passes_unmutated[killer] = not call("first_failure", self._timeouts_s([killer]), None)
-            if self._passes_unmutated[killer]:
-                earlier.append(killer)
-                return Verdict(killer, len(tests), len(self._reaching(mutation)))
-        return Verdict(None, len(tests), len(self._reaching(mutation)))
+        while tests and (failed := call("first_failure", {test: self._timeout_s(test) for test in tests}, mutation)):
+            if self._kills(call, failed, mutation):
+                earlier.append(failed)
+                return Verdict(failed, len(chosen), reaching)
+            del tests[: tests.index(failed) + 1]
+        return Verdict(None, len(chosen), reaching)
 
-    def _timeouts_s(self, tests):
-        return {test: 1.5 + 4 * (self._reach[test].total_s + self._setup_s[file_of(test)]) for test in tests}
+    def _kills(self, call, test, mutation):
+        """Whether a test, alone and with more time, passes on the original and fails on the mutant."""
+        alone = {test: 2 * self._timeout_s(test)}
+        if test not in self._passes_unmutated:
+            self._passes_unmutated[test] = not call("first_failure", alone, None)
+        return self._passes_unmutated[test] and call("first_failure", alone, mutation)
+
+    def _timeout_s(self, test):
+        return 1.5 + 4 * (self._reach[test].total_s + self._setup_s[file_of(test)])
