@@ -56,20 +56,26 @@ class LockDelay:
             return
         delay_ms = _delay_ms((yield self._read_delay))
         left: dict[str, bytes] = {}
-        for node in self._nodes if delay_ms or self.promised_s > self._clock.now_s() else ():
+        for node in self._nodes if delay_ms or self._is_promised else ():
             reply = yield partial(self._read, node)
             if not isinstance(reply.error, NoNodeError):
                 left[node] = b"" if reply.error else reply.result()[0]
-        if left and not self.is_over:
+        if len(left) < len(self._nodes):  # whoever deleted one wants the lock freed
+            self.promised_s = -math.inf
+        if left and (delay_ms or self._is_promised) and not self.is_over:
             self.kept = [f"{self._path}/{_PREFIX}{node.rpartition('/')[2]}" for node in left]
             yield partial(self._rename, left)
-            self._end_at(max(self._clock.now_s() + delay_ms / 1000, self.promised_s))
+            self._end_at(self._clock.now_s() + delay_ms / 1000)
             self.is_decided.set()
             yield self._over
         self.end()
 
+    @property
+    def _is_promised(self) -> bool:
+        return self._clock.now_s() < self.promised_s
+
     def _end_at(self, ends_s: float) -> None:
-        if self.is_over or self._clock.now_s() >= ends_s or self._client.state == KazooState.LOST:
+        if self.is_over or self._clock.now_s() >= max(ends_s, self.promised_s) or self._client.state == KazooState.LOST:
             self.end()
         else:
             per_client(self._client, Dispatcher).retry_later(partial(self._end_at, ends_s))

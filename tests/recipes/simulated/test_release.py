@@ -132,19 +132,19 @@ def test_an_abandoned_lock_is_free_in_the_second_after_its_delay(sim, other, sta
     assert len(sim.server.tree.sessions) == 1
 
 
-@pytest.mark.parametrize("case", ["client", "hosts", "not asked", "release", "abandon"])
+@pytest.mark.parametrize("case", ["client", "hosts", "not asked", "release", "abandon", "deleted"])
 def test_a_short_grace_does_not_free_the_lock_within_the_time_that_the_holder_was_promised(sim, app, other, case):
     lease = FencedLock("a" if case == "hosts" else app.connect("a"), LOCK, grace_s=0.01).acquire()
     promised_s = 0 if case == "not asked" else lease.remaining_s
     assert case == "not asked" or promised_s > 4
-    with sim.takes((promised_s if case in ("client", "hosts") else 0) + 0.5, margin_s=0.5):
-        if case == "abandon":
-            lease.abandon()
+    with sim.takes((promised_s if case in ("client", "hosts") else 0) + 0.7, margin_s=0.7):
+        if case == "deleted":
+            other.delete(lease.node)
         app.disconnect()
         assert lease.wait_until_over(0.02)
-        if case == "release":
+        if case in ("release", "abandon"):
             sim.sleep(0.5)
-            lease.release()
+            getattr(lease, case)()
         FencedLock(other, LOCK).acquire()
 
 
