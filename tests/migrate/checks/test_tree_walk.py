@@ -13,6 +13,7 @@ from tests.tree.world import only, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
+from znoded.jute.records import Acl
 from znoded.migrate.checks.behaviour import Behaviour
 from znoded.migrate.checks.tree_walk import TreeWalk
 from znoded.migrate.files.convert import to_tree
@@ -91,6 +92,21 @@ def test_an_acl_is_taken_only_from_the_same_znode_under_the_same_aversion():
     walk = walked(server)
     assert walk.their_tree().acls == TREE.acls | {b"/a": world(7), b"/secret": OPEN_ACL, b"/secret2": OPEN_ACL}
     assert walk.behaviour() == Behaviour(requires_login=False)
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        (15, b"digest", b"user:hash"),
+        (31, b"sasl", b"user:hash"),
+        (31, b"digest", b"x:hash"),
+        (31, b"digest", b"user:y"),
+    ],
+)
+def test_a_difference_in_any_part_of_an_acl_is_found(entry):
+    server = OldServer(deepcopy(STATE), redacts=False)
+    server.state.acls[b"/shared"] = acl = (Acl(*entry), *world(1))
+    assert walked(server).their_tree().acls[b"/shared"] == acl
 
 
 def test_an_acl_with_its_hashes_shown_is_the_same_acl():

@@ -126,20 +126,19 @@ def test_a_step_that_is_overtaken_does_not_report_success(cell):
     assert cell.migration is None
 
 
-def test_a_session_that_opens_at_zookeeper_before_the_marker_calls_the_cutover_off(cell):
+@pytest.mark.parametrize("waive", [(), ALL - {Check.SESSIONS}])
+@pytest.mark.parametrize("way_out", [{"force": True}, {"waive": {Check.SESSIONS}}])
+def test_a_session_that_opens_at_zookeeper_before_the_marker_calls_the_cutover_off(cell, waive, way_out):
     def open_a_session():
         if cell.migration.is_holding:
             cell.inform((Op.CREATE_SESSION, i4(10_000)), cxid=0)
             cell.answer()
 
-    assert "session" in refusal(cell, cell.control.cutover(), open_a_session)
+    assert "session" in refusal(cell, cell.control.cutover(waive=waive), open_a_session)
     began_s = cell.clock.seconds()
-    answer = cell.step(cell.control.cutover(force=True), cell.answer)
-    assert answer == {
-        "zxid": cell.tree.zxid,
-        "took_ms": round((cell.clock.seconds() - began_s) * 1000),
-        "waived_checks": {},
-    }
+    answer = cell.step(cell.control.cutover(**way_out), cell.answer)
+    assert list(answer.pop("waived_checks")) == [each.label for each in way_out.get("waive", ())]
+    assert answer == {"zxid": cell.tree.zxid, "took_ms": round((cell.clock.seconds() - began_s) * 1000)}
 
 
 def test_force_ends_a_cutover_whose_marker_does_not_come(cell):
