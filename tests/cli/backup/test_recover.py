@@ -21,7 +21,7 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_for_text, wait_for_value
 from tests.tree.tables import Checkpoint
 from tests.tree.world import World
-from znoded.cli.backup.other_members import look_for
+from znoded.cli.backup.other_members import look_for, signs_of
 from znoded.command import main
 from znoded.member.offline_tree import OfflineTree
 from znoded.tree.options import TreeOptions
@@ -259,3 +259,17 @@ def test_the_history_is_kept_for_as_long_as_the_member_was_told_to() -> None:
     again.history.log.read_stored = store.read_stored
     again.load(store.read)
     assert again.history.oldest == house.tree.history.oldest
+
+
+def test_every_member_is_looked_for_and_either_address_is_enough(monkeypatch: pytest.MonkeyPatch) -> None:
+    answers = {13: "", 24: "Mode: follower\n", 25: "Mode: observer\n", 16: ""}
+
+    def ask_word(address, _word, _timeout_s):
+        if address.port not in answers:
+            raise TimeoutError
+        return answers[address.port]
+
+    monkeypatch.setattr("znoded.cli.backup.other_members.ask_word", ask_word)
+    members = [Member(n, f"127.0.0.1:1{n}", f"127.0.0.1:2{n}" * (n != 6)) for n in range(2, 8)]
+    found = [(each.member.number, each.peer_answers, each.mode) for each in signs_of(members)]
+    assert found == [(3, True, ""), (4, False, "follower"), (5, False, "observer"), (6, True, "")]

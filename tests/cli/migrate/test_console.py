@@ -84,3 +84,11 @@ def test_an_undo_names_the_directories_that_may_be_deleted(capsys):
     for data_dir, log_dir, left in ("/w/data", "", ["/w-old"]), ("/data", "/log", ["/w-old", "/data", "/log-old"]):
         console.Terminal().show_undone(SimpleNamespace(data_dir=data_dir, log_dir=log_dir), Path("/w"), Path("/w-old"))
         assert [word.strip(".") for word in capsys.readouterr().out.split() if word.startswith("/")] == left
+
+
+def test_the_enter_key_alone_is_no_consent(resume, monkeypatch):
+    monkeypatch.setattr("sys.stdin", Mock())
+    monkeypatch.setattr("click.termui.visible_prompt_func", lambda _prompt: "")
+    assert not console.Terminal().confirm("Restart?")
+    with pytest.raises(click.ClickException):
+        resume(Mock(), is_undo=True)

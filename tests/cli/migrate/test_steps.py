@@ -97,6 +97,7 @@ def test_a_wrong_export_command_neither_freezes_nor_thaws(scripted, tmp_path):
         ([tmp_path / "out"], "--data-dir"),
         ([tmp_path / "out", "--waive", CHECK], "--waive"),
         ([tmp_path / "file/out", "--live"], str(tmp_path)),
+        ([tmp_path, "--live"], str(tmp_path)),
     ]:
         done = scripted.znoded("export", *arguments)
         assert (done.status > 0, named in done.err, scripted.asked) == (True, True, []), arguments

@@ -1,5 +1,6 @@
 """The rule for how an old server's tree may differ from the cluster's, field by field and at each boundary."""
 
+from itertools import permutations
 from types import SimpleNamespace
 
 from tests.migrate.checks.states import SECRET_ACL
@@ -55,6 +56,10 @@ def test_a_znode_differs_only_by_what_is_dated_after_the_clusters_last_txn():
         ({}, {"owner": 6}, {}, LOST, name),
         ({"owner": 7}, {}, {}, None),
         ({"owner": 7, "mtime": 7}, {"owner": 7}, {}, None),
+        ({"aversion": -(1 << 31)}, {"aversion": (1 << 31) - 1}, None, None),
+        ({"aversion": (1 << 31) - 1}, {"aversion": -(1 << 31)}, None, LOST, name),
+        ({"mzxid": NOW + 1, "version": 6, "aversion": 7}, {}, None, LOST, name),
+        (None, {"owner": 6}, {"owner": 6}, LOST, name),
         ({"aversion": 7}, {}, None, LOST, name),
         ({"aversion": 9}, {}, {}, LOST, name),
         ({"aversion": 9}, {}, {"aversion": 9}, None),
@@ -99,6 +104,7 @@ def test_another_acl_counts_only_under_the_same_aversion():
 def test_only_the_configuration_and_the_usage_of_quotas_are_each_servers_own():
     own = [b"/zookeeper/config", b"/zookeeper/quota/a/b\n/zookeeper_stats"]
     shared = [b"/zookeeper/quota/a/zookeeper_limits", b"/zookeeper/quota/a/zookeeper_stats/x", b"/a/zookeeper_stats"]
+    shared += [b"/zookeeper/config2", b"/zookeeper/tenants/a", b"/a/zookeeper/config"]
     ours, theirs = (tree({path: {"data": data} for path in own + shared}) for data in (b"x", b"y"))
     assert [each.path for each in found(theirs, ours)] == shared
     assert [each.path for each in found(tree({}), ours, ours)] == sorted([own[1], *shared])
@@ -139,3 +145,16 @@ def test_a_sequence_number_is_repeated_if_it_is_below_the_counter_and_a_create_i
         )
         assert found(theirs, ours) == [(LOST, path, Naming(path.decode()))] * is_repeated
         assert found(theirs, ours, is_mixed=True) == []
+
+
+def test_each_part_of_each_acl_entry_is_compared():
+    [entry] = SECRET_ACL
+    ours = tree({PARENT: {}}, {PARENT: (entry, entry)})
+    for change in ({"perms": 15}, {"scheme": b"sasl"}, {"id": b"user:other"}, {"id": b"User:hash"}):
+        for acl in permutations((entry, entry._replace(**change))):
+            assert found(tree({PARENT: {}}, {PARENT: acl}), ours) == [(Kind.ACL, PARENT, Naming("'/p'"))]
+
+
+def test_one_difference_of_a_znode_hides_no_other():
+    theirs = tree({PARENT: {"data": b"y", "creates": 11}}, {PARENT: SECRET_ACL})
+    assert {each.kind for each in found(theirs, tree({PARENT: {}}))} == {LOST, Kind.ACL, Kind.COUNTER_BEHIND}

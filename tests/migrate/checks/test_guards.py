@@ -242,3 +242,35 @@ def test_status_names_a_straggler_by_its_address_and_ephemerals():
     cluster.inform(files.create(b"/secret/name", ephemeral=True))
     assert cluster.status().stragglers[0].ephemerals == ["/lock", "/secret/name"]
     assert cluster.status(viewer=Viewer(())).stragglers[0].ephemerals == ["/lock"]
+
+
+# ---- waivers
+
+
+def test_no_step_is_freed_from_a_check_by_the_waivers_of_all_others(tmp_path):
+    def assert_blocks(check, step, **options):
+        assert failed_checks(cluster, step(waive=set(Check) - {check}, **options)) == {check.label}
+
+    cluster = described_by(tmp_path, f"{LINES}clientPort=2181\n")
+    control = cluster.control
+    assert_blocks(Check.PORTS_OPEN, control.retreat)
+    cluster.answers = {"old1:2181": FOLLOWER, "old3:2181": FOLLOWER}
+    assert cluster.step(control.retreat(set(Check)))["addresses"] == list(cluster.answers)
+    assert_blocks(Check.RETREAT, control.cutover)
+    cluster.step(control.follow())
+    assert_blocks(Check.PORTS_CLOSED, control.cutover)
+    cluster.step(control.cutover(waive={Check.PORTS_CLOSED}), cluster.answer)
+    cluster.inform(files.create(b"/stray"))
+    assert_blocks(Check.PORTS_CLOSED, control.finish)
+    assert_blocks(Check.STRAY_WRITES, control.finish)
+    assert_blocks(Check.STRAY_WRITES, control.freeze)
+    cluster.open.clear()
+    cluster.step(control.freeze({Check.STRAY_WRITES}))
+    assert_blocks(Check.PORTS_CLOSED, control.thaw)
+
+    cluster = Guarded()
+    cluster.open.clear()
+    cluster.hang_up()
+    for cluster.migration.phase, check in [(Phase.FOLLOWING, Check.LINK), (Phase.DIVERGED, Check.DIVERGED)]:
+        assert_blocks(check, cluster.control.cutover)
+        assert_blocks(Check.OLD_LEADER, cluster.control.follow, discard=True)

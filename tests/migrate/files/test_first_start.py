@@ -13,7 +13,7 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.migrate import zookeeper_files as files
 from tests.migrate.checks.states import state_after
 from tests.migrate.files.data_dirs import log_of, written
-from tests.migrate.files.histories import body_of, ephemeral, opened, sealed
+from tests.migrate.files.histories import body_of, digest_section, ephemeral, opened, sealed
 from tests.support.inline_reactor import InlineReactor, result_of
 from tests.support.naming import Naming
 from tests.tree.world import only
@@ -110,3 +110,18 @@ def test_an_unused_directory_yields_only_to_data_that_is_due_to_be_imported(quic
     (data / "imported").unlink()
     assert start(config)
     assert read_meta(str(data)).seed is Origin.IMPORT
+
+
+def test_the_first_start_waives_neither_the_logs_nor_the_digest(quick_path):
+    snapshot = {"snapshot.5": sealed(body_of(state_after()), digest_section(5, 7))}
+    for waiver, logs in {"--snapshot-only": {}, "--ignore-digest": log_of(6)}.items():
+        data = written(quick_path / "data", snapshot | logs)
+        assert (refusal_of(config_of(data)), list(data.iterdir())) == (Naming(waiver), [data / "version-2"])
+
+
+def test_no_seed_is_made_without_the_record_that_detects_a_second_history(quick_path):
+    data = written(quick_path / "data", LOG)
+    (data / "imported").mkdir()
+    with pytest.raises(IsADirectoryError):
+        start(config_of(data))
+    assert not (data / "meta").exists()

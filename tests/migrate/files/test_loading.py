@@ -196,3 +196,20 @@ def test_progress_is_reported_by_file(new):
     ZooKeeperDirectory(str(new(contents)), progress=lambda *report: reports.append(report)).load()
     ends = [(name, len(content), len(content)) for name, content in contents.items()]
     assert list(dict.fromkeys(reports)) == [("snapshot.3", 1 << 20, ends[0][2]), *ends]
+
+
+def test_the_rank_is_by_the_current_epoch_in_decimal_and_not_by_the_accepted_one(new):
+    assert load(new({"currentEpoch": b"12", "acceptedEpoch": b"13"}), new(log(1, 2))).rank == 12 << 32
+
+
+def test_no_waiver_accepts_a_hole_or_leaves_a_log_out(new):
+    waivers = {"snapshot_only": True, "check_digest": False}
+    assert load(new(snapshot(3) | log(4, 5)), **waivers).state.nodes == at(5).nodes
+    for contents, named in [
+        (snapshot(3) | log(5, 6), "log.5"),
+        (log(1, 2) | log_of(EPOCH_2 + 2, WRITES[2]), "log.200000002"),
+        (snapshot(3, digest(6)) | log(4, 5), "0x6"),
+        (log(1, 2) | {"log.3": JUNK}, "log.3"),
+        (log(1, 2) | {FENCE: b""}, FENCE),
+    ]:
+        assert refusal_of(new(contents), **waivers) == Naming(named)

@@ -172,3 +172,18 @@ def test_neither_side_gets_the_addresses_of_the_other():
     tree.nodes[CONFIG] = with_data_unnoticed(tree.nodes[CONFIG], encode_buffer(b"server.1=new"))
     assert b"server.1" not in b"".join(to_snapshot(tree, 9))
     assert read_snapshot(to_snapshot(tree, 9))[1].end_zxid == 9
+
+
+def test_similar_acls_stay_apart_through_an_import_and_an_export():
+    [anyone], [user] = ACLS[0], SECRET_ACL
+    similar = [(anyone._replace(perms=15),), (anyone, user), (user, anyone), (user,)]
+    similar += [(user._replace(**each),) for each in ({"perms": 1}, {"scheme": b"sasl"}, {"id": b"user:other"})]
+    acls = {b"/%d" % number: acl for number, acl in enumerate(similar)}
+    tree = to_tree(state_after(*(files.create(path, acl=acl) for path, acl in acls.items())))
+    assert read_snapshot(to_snapshot(tree, 9))[0].acls == tree.acls == Tree().acls | acls
+
+
+def test_a_name_that_only_begins_like_a_reserved_one_is_ordinary():
+    assert len({state_after(files.create(b"/zookeeper2", data)).digest() for data in (b"x", b"y")}) == 2
+    state = state_after(files.create(CONFIG + b"2", b"kept"))
+    assert b"kept" in b"".join(to_snapshot(to_tree(state), 9))

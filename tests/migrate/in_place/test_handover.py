@@ -120,3 +120,11 @@ def test_a_handover_that_fails_leaves_all_ports_as_they_were(member, tmp_path):
     member.start(tmp_path)
     assert (member.post("take-ports"), member.post("release-ports"), member.open_count) == (409, 409, 2)
     assert str(tmp_path / PORTS_TAKEN) in str(member.body)
+
+
+def test_clients_are_dropped_only_when_no_port_would_take_them_again(member, quick_path):
+    open_counts = []
+    handover = Handover(str(quick_path), member.listeners, lambda: open_counts.append(member.open_count), member.files)
+    for step in (handover.start, handover.take_ports, handover.release_ports):
+        member.step(step())
+    assert open_counts == [0]

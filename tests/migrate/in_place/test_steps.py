@@ -312,3 +312,24 @@ def test_steps_are_urgent_in_a_freeze_and_after_a_failure():
     assert all(is_urgent(well, each) for each in frozen)
     for cluster in (None, Cluster("own", ZXID, False, Board())):
         assert (is_under_way(cluster), is_urgent(well, cluster), is_urgent(failed, cluster)) == (False, False, True)
+
+
+def test_an_observer_is_waited_for_like_a_voter():
+    at = partial(step, observers=[8])
+    assert at(READY, READY, NEW) == [8]
+    assert at(MOVED, fences=[Fence.UP, Fence.UP, Fence.PLANNED], is_fenced=True, **PRIVATE) == [8]
+    at = partial(at, phase="frozen", undo=True, **WITH_EXPORT)
+    assert at(EXPORTED, EXPORTED, STANDBY, freeze=Freeze.PLANNED) == [8]
+    for seen in ({}, {"unattended": [8], "is_stalled": True, "modes": MODES | {8: ""}}):
+        assert at(STANDBY, STANDBY, EXPORTED, freeze=Freeze.CALLED_OFF, **seen) == [8]
+
+
+def test_the_turn_of_server_0_is_a_turn():
+    at = partial(step, MOVED, turn=0, **PRIVATE)
+    assert at() == at(undo=True) == step(AGREED, turn=0) == step(RETURNED, undo=True, turn=0) == [0]
+
+
+def test_a_fence_alone_does_not_count_as_a_stopped_zookeeper_for_a_thaw():
+    at = partial(step, EXPORTED, STANDBY, phase="frozen", undo=True, freeze=Freeze.CALLED_OFF, **WITH_EXPORT)
+    assert at(zookeeper=Listens.PUBLIC) is Action.STOP_ZOOKEEPER
+    assert at(zookeeper=Listens.PUBLIC, last_zxid=ZXID + 1) == {FREEZE: Freeze.SERVED}

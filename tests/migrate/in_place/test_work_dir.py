@@ -158,3 +158,43 @@ def test_a_file_that_was_replaced_or_deleted_gets_its_owner_and_mode_back(host, 
     monkeypatch.delattr(os, "fchown")
     host.files.restore()
     assert mode_of(dynamic) == 0o666
+
+
+def test_each_directory_needs_its_fence_and_a_broken_download_moves_no_data(host):
+    def chunks():
+        yield b"half"
+        raise ConnectionResetError
+
+    (logs := host.home / "logs/version-2").mkdir(parents=True)
+    host.configure(f"clientPort=2181\ndataLogDir={logs.parent}\n{LINES}")
+    for folder in (host.folder, logs):
+        host.files.fence()
+        (folder / FENCE).unlink()
+        assert (host.files.is_fenced, host.files.is_enabled) == (False, False)
+    with pytest.raises(ConnectionResetError):
+        host.files.import_export(ZXID, chunks())
+    assert [each.read_text() for each in host.files.data_files] == ["old tree"]
+
+
+def test_a_changed_dynamic_file_is_not_edited_and_a_torn_write_is_not_taken_for_the_original(host, monkeypatch):
+    (dynamic := host.home / "dynamic").write_text(text := LINES.replace("\n", ";2181\n", 1))
+    host.configure(f"dynamicConfigFile={dynamic}\n")
+    files, real_open = host.agreed().files, os.open
+    dynamic.write_text(f"{text}server.9=127.0.0.9:1:2\n")
+    with pytest.raises(MigrationError, match=str(dynamic)):
+        files.edit()
+    assert files.is_original
+    dynamic.write_text(text)
+
+    def open_file(path, flags, *rest, **options):
+        if path == str(dynamic) and flags & os.O_WRONLY:
+            for each in (host.zoo_cfg, dynamic):
+                each.write_text("torn")
+            raise InterruptedError
+        return real_open(path, flags, *rest, **options)
+
+    monkeypatch.setattr(os, "open", open_file)
+    for change in (files.edit, files.restore):
+        with pytest.raises(InterruptedError):
+            change()
+        assert (files.is_original, files.is_edited) == (False, False)

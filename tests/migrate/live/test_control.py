@@ -11,6 +11,7 @@ from twisted.internet.task import Clock
 from tests.admin.harness import SUPER, Admin
 from tests.jute.factory import i4
 from tests.migrate import zookeeper_files as files
+from tests.migrate.checks.states import failed_checks
 from tests.migrate.scripted import CLIENT_PORT, LEADER, Migrating
 from tests.tree.following import OLD
 from znoded.config import parse
@@ -329,3 +330,49 @@ def test_a_member_whose_settings_are_unknown_blocks_the_cutover_with_the_reason(
     for each, reason in [(cell.control, "version"), (control_of(cell), "[migrate]")]:
         [text] = cell.step(each.status()).failed_checks["settings"]
         assert (f"member {cell.member.config.member} " in text, reason in text) == (True, True)
+
+
+def test_a_half_loaded_tree_is_neither_verified_nor_taken_over(cell):
+    cell.migration.is_loading = True
+    for step in (cell.control.verify(), cell.control.cutover(waive=ALL), cell.control.cutover(force=True)):
+        assert "tree" in refusal(cell, step)
+
+
+def test_the_trees_are_compared_again_after_a_verification_and_beside_other_waivers(cell):
+    assert cell.step(cell.control.verify()).problems == []
+    lose_a_write(cell)
+    assert failed_checks(cell, cell.control.cutover(waive=ALL - {Check.DIGEST})) == {"digest"}
+    admin = Admin(Migration(cell.control), settle=cell.run)
+    for waived, count in [("old-servers", 1), ("digest", 0)]:
+        assert len(admin.json(f"/migration/verify?waive={waived}")[1]["problems"]) == count
+
+
+def test_a_port_that_opens_during_the_comparison_blocks_the_cutover(cell):
+    def offload(job):
+        cell.open.add(CLIENT_PORT)
+        return maybeDeferred(job)
+
+    assert failed_checks(cell, control_of(cell, cell.follower, offload=offload).cutover()) == {"ports-closed"}
+
+
+def test_checks_that_began_before_a_new_link_do_not_allow_the_cutover(cell):
+    comparing, errors = Deferred(), []
+    jobs = [comparing]
+    slow = control_of(
+        cell, cell.follower, offload=lambda job: jobs.pop().addCallback(lambda _: job()) if jobs else maybeDeferred(job)
+    )
+    Deferred.fromCoroutine(slow.cutover()).addErrback(lambda failure: errors.append(failure.type))
+    cell.elect()
+    cell.snap()
+    comparing.callback(None)
+    cell.run()
+    cell.answer()
+    assert (errors, cell.migration.phase) == ([StepRefused], Phase.FOLLOWING)
+
+
+def test_a_download_that_has_begun_ends_at_a_thaw(own):
+    chunks = own.control.snapshot(own.step(own.control.freeze())["zxid"])
+    assert next(chunks)
+    own.step(own.control.thaw())
+    with pytest.raises(StepRefused):
+        next(chunks)

@@ -32,7 +32,7 @@ def with_acl(acl):
 
 
 def second_entry(scheme, name):
-    return i4(2) + OPEN_ACL[4:] + i4(31) + string(scheme) + string(name)
+    return i4(3) + OPEN_ACL[4:] + i4(31) + string(scheme) + string(name) + OPEN_ACL[4:]
 
 
 CHECK = Op.CHECK, string(b"/") + i4(-1)
@@ -79,6 +79,8 @@ def test_an_invalid_write_is_refused_alone_and_in_a_multi():
         ],
         ErrorCode.MARSHALLING_ERROR: [
             (Op.CREATE, create(0, path=None)),
+            (Op.CREATE2, create(0, path=None)),
+            (Op.CREATE_CONTAINER, create(4, path=None)),
             (Op.CREATE_TTL, create(5, 9, path=None)),
             (Op.DELETE, i4(-1) + i4(7)),
             (Op.CHECK, i4(-1) + i4(7)),
@@ -94,6 +96,7 @@ def test_an_invalid_write_is_refused_alone_and_in_a_multi():
                 assert to_request(op, record, abilities) == placeholder(op, error), record
             if op != Op.SET_ACL and record not in (create(-1), create(5)):  # a multi with these is malformed
                 assert to_request(Op.MULTI, multi(CHECK, (op, record)), abilities) == placeholder(Op.MULTI, error)
+                assert to_request(Op.MULTI, multi((op, record), CHECK), abilities) == placeholder(Op.MULTI, error)
 
 
 def test_what_the_cluster_answers_itself_only_takes_a_place_in_the_order():

@@ -6,6 +6,7 @@ import pytest
 
 from tests.jute.factory import i4, i8
 from tests.migrate import zookeeper_files as files
+from tests.migrate.files.histories import container, ephemeral, opened, timed
 from tests.migrate.scripted import snapshot_of
 from tests.tree.following import multi
 from tests.tree.world import only
@@ -112,3 +113,30 @@ def test_neither_a_count_of_creates_nor_a_pzxid_goes_back():
         [piece] = resync(Dump([snapshot_of(with_counts(*their, write))], 15, []), ours, 14, False).pieces
         load_piece(ours, Reader(piece))
         assert (ours.nodes, ours.created) == (expected.nodes, expected.created)
+
+
+def test_a_discard_replaces_a_znode_that_has_the_same_stat():
+    for own, their in [
+        (files.create(b"/a", b"x"), files.create(b"/a", b"y")),
+        (files.create(b"/a", acl=ACL), files.create(b"/a", acl=only(b"ip", b"10.0.0.2"))),
+        (container(b"/a"), files.create(b"/a")),
+        (timed(b"/a", 7), timed(b"/a", 9_000)),
+    ]:
+        ours, theirs = to_tree(state_of(own)), to_tree(state_of(their))
+        [piece] = resync(dump_of(their), ours, 0, False).pieces
+        load_piece(ours, Reader(piece))
+        assert (ours.nodes, ours.acls, ours.kinds) == (theirs.nodes, theirs.acls, theirs.kinds)
+
+
+def test_a_lost_write_is_found_among_other_differences_and_at_a_leader_that_is_ahead():
+    def changes(data, **acl):
+        return files.create(b"/a", **acl), files.create(b"/b", data), files.create(b"/c", **acl)
+
+    for is_mixed in (False, True):
+        dump = dump_of(*changes(b"x", acl=ACL), files.create(b"/later"))
+        assert "'/b'" in resync(dump, to_tree(state_of(*changes(b"y"))), 13, is_mixed).loss
+
+
+def test_an_ephemeral_is_an_orphan_only_if_no_txn_brings_its_session():
+    dump = dump_of(ephemeral(b"/held", 41), ephemeral(b"/orphan", 42), txns=[files.txn(13, *opened(41))])
+    assert tree_of(dump, to_tree(state_of())).nodes.keys() & {b"/held", b"/orphan"} == {b"/held"}

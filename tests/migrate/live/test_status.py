@@ -140,3 +140,25 @@ def test_a_path_is_shown_only_to_a_caller_who_could_list_its_parent():
     for viewer, shown in [(None, 0), (Viewer(()), 1), (Viewer((SUPER,)), 3)]:
         answer = without_hidden_paths({"texts": [*paths, 7]}, situation()[0], viewer)
         assert answer == {"texts": [*paths[:shown], *[HIDDEN] * (3 - shown), 7]}
+
+
+def test_one_member_is_enough_to_block_the_cutover_whether_it_leads_or_not():
+    for check, seen in [
+        ("addresses", {"addresses_needed": 2, "addresses_known": ["a:1", "a:1"]}),
+        ("ports-closed", {"open_ports": {"a:1": UNIDENTIFIED}}),
+        ("ports-reachable", {"open_ports": {"a:1": UNREACHABLE}}),
+    ]:
+        assert list(status(leader=seen).failed_checks) == list(status(other=seen).failed_checks) == [check]
+    tree, surveyed = situation(silent=[103])
+    surveyed.members.remove(101)
+    assert list(status_of(tree, surveyed, True, ()).failed_checks) == ["members"]
+
+
+def test_a_link_that_still_syncs_blocks_the_cutover():
+    assert list(status(is_up=False, link=21, leader={"link_address": "zk:1"}).failed_checks) == ["link"]
+
+
+def test_every_path_of_a_text_is_hidden_from_an_ordinary_login_whatever_its_quotes():
+    text = " ".join(map(repr, ("/a", "/gone/a", "/gone/it's", "/gone/'\"", "/b")))
+    shown = without_hidden_paths(text, situation()[0], Viewer(((b"digest", b"super:hash"),)))
+    assert shown == f"'/a' {HIDDEN} {HIDDEN} {HIDDEN} '/b'"
