@@ -139,7 +139,9 @@ def test_a_session_that_opens_at_zookeeper_before_the_marker_calls_the_cutover_o
     began_s = cell.clock.seconds()
     answer = cell.step(cell.control.cutover(**way_out), cell.answer)
     assert list(answer.pop("waived_checks")) == [each.label for each in way_out.get("waive", ())]
-    assert answer == {"zxid": cell.tree.zxid, "took_ms": round((cell.clock.seconds() - began_s) * 1000)}
+    checks_ms = round((cell.clock.seconds() - began_s) * 1000) - answer.pop("took_ms")
+    assert checks_ms == 0 if "force" in way_out else checks_ms > 0
+    assert answer == {"zxid": cell.tree.zxid}
 
 
 def test_force_ends_a_cutover_whose_marker_does_not_come(cell):
