@@ -1,3 +1,5 @@
+"""The files that configurations refer to."""
+
 from contextlib import chdir
 from pathlib import Path
 

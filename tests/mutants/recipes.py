@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.mutants.mutant import Mutant
 
 MUTANTS = [
-    Mutant("lost-lease-skips-the-lock-delay", "lock_delay.py", "if left and not self.is_over:", "if False:"),
+    Mutant("lost-lease-skips-the-lock-delay", "lock_delay.py", "if left and (", "if False and ("),
     Mutant("exclusive-lock-is-shared", "names.py", "SHARED if is_shared else EXCLUSIVE", "SHARED"),
     Mutant("token-is-the-session-id", "attempt.py", "stat.czxid,", "stat.ephemeralOwner,"),
     Mutant(

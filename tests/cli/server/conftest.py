@@ -1,3 +1,5 @@
+"""Directories that `znoded init` has made."""
+
 import shutil
 from contextlib import chdir
 
