@@ -5,6 +5,7 @@ from contextlib import closing
 import click
 import pytest
 
+from tests.cli.running import Znoded
 from tests.support.naming import Naming
 from znoded.backup.store import BackupError, Stored
 from znoded.cli.backup.source import BackupSource, open_archive
@@ -14,6 +15,7 @@ from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveWriter, Header
 from znoded.zab_raft.storage.checkpoint import Checkpoint
+from znoded.zab_raft.storage.directory import Origin, read_meta
 
 HEADER = Header(1, 1, 1, "today", "1", True, "ab" * 16)
 
@@ -75,3 +77,9 @@ def test_the_znodes_of_a_half_loaded_tree_are_not_offered(monkeypatch):
     tree.migration.is_loading = True
     with pytest.raises(click.ClickException, match="ZooKeeper"):
         BackupTree(None, source)
+
+
+def test_an_archive_becomes_a_seed_whose_zxids_will_jump(archives, quick_path):
+    (quick_path / "file").write_bytes(archives["current"])
+    Znoded().ok("restore", quick_path / "file", "--data-dir", quick_path / "new")
+    assert read_meta(f"{quick_path}/new").seed is Origin.RESTORE

@@ -124,3 +124,9 @@ def test_a_live_export_is_written_only_if_the_whole_snapshot_arrives(scripted, t
         assert marks(done.out) == ["waived", "lost"]
     else:
         assert (done.status, written, "--live --abort" in done.err) == (1, {}, True)
+
+
+def test_all_waivers_are_sent(scripted):
+    scripted.routes["/migration/finish"] = WAIVED
+    scripted.znoded.ok("migrate", "finish", "--waive=ports-closed", "--waive=stray-writes")
+    assert scripted.asked[0][3] == {"waive": ["ports-closed", "stray-writes"]}

@@ -97,6 +97,12 @@ def test_a_setting_fails_if_clients_would_get_less_or_a_protection_would_be_lost
             ("words.allow", ["*"], ["ruok"], NOTE),
             ("words.allow", None, ["ruok"], NOTE),
             ("auth.ensemble_names", None, ["a"], FAILS),
+            ("auth.ensemble_names", ["a"], ["a", "b"], FAILS),
+            ("auth.ensemble_names", ["a"], ["b"], FAILS),
+            ("auth.require", ["sasl"], ["sasl", "digest"], FAILS),
+            ("auth.require", ["sasl", "digest"], ["sasl"], FAILS),
+            ("auth.superusers", ["sasl:a"], ["sasl:b"], FAILS),
+            ("auth.sasl_users", {"a": "x", "b": "y"}, {"a": "y", "b": "x"}, FAILS),
             ("auth.require", ["sasl"], ["digest"], FAILS),
             ("auth.super_digest", "super:other", DIGEST, FAILS),
             ("auth.superusers", ["sasl:a", "sasl:b"], ["sasl:a"], FAILS),
@@ -129,6 +135,8 @@ def test_kerberos_has_to_give_the_same_names_for_the_same_service(tmp_path, monk
         ("principal", "zk/a@R", "zk/b@R", NOTE),
         ("principal", "zk/a@R", None, NOTE),
         ("principal", None, "zk/a@R", NOTE),
+        ("principal", "zk/a@R", "zk2/a@R", FAILS),
+        ("principal", "zk2/a@R", "zk/a@R", FAILS),
         ("default_realm", "A", "B", FAILS),
         ("default_realm", None, "B", NOTE),
         ("auth_to_local", None, "RULE:[1:$1]", FAILS),
@@ -155,6 +163,7 @@ def test_clients_have_to_get_the_same_tls(client_tls, pki):
             ("client.tls.client_ca", f"{ca}.missing", ca, NOTE),
             ("client.tls.protocols", None, None, NOTHING),
             ("client.tls.protocols", None, ["TLSv1.3"], NOTE),
+            ("client.tls.protocols", ["TLSv1.2"], ["TLSv1.3"], FAILS),
             ("client.tls.port_unification", None, True, NOTE),
             ("client.tls.cipher_suites", ["other"], ["TLS_AES_256_GCM_SHA384"], FAILS),
             (points, None, None, NOTHING),
@@ -189,7 +198,9 @@ def test_a_listener_that_other_machines_reach_must_not_be_less_protected(name, p
         (tls | points, tls | points, NOTHING),
         (tls | points, tls | {"crl": str(pki.crl)}, NOTHING),
     ]
-    for lax in [{"port_unification": True}, {"client_auth": "want"}] + [{"verify_hosts": False}] * (name == "cluster"):
+    for lax in [{"port_unification": True}, {"client_auth": "want"}, {"client_auth": "none"}] + [
+        {"verify_hosts": False}
+    ] * (name == "cluster"):
         rows += [(tls, tls | lax, FAILS), (tls | lax, tls | lax, NOTHING)]
     assert_rules([(key, *row) for row in rows], CLUSTER | {f"{name}.listen": EXPOSED})
     assert_rules([(key, tls, None, NOTE)], CLUSTER | {f"{name}.listen": LOCAL})

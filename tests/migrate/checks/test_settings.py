@@ -195,10 +195,15 @@ def test_the_same_cas_in_another_file_pass(directory):
     assert compared(directory, TLS, derived(directory, TLS.replace("ca.crt", "same.crt")))[0] == []
 
 
-@pytest.mark.parametrize(("limits", "checks"), [(b"count=3", []), (b"countHardLimit=3", [Check.QUOTAS])])
+@pytest.mark.parametrize(
+    ("limits", "checks"),
+    [(b"count=3", []), (b"countHardLimit=3", [Check.QUOTAS]), (b"byteHardLimit=3", [Check.QUOTAS])],
+)
 def test_a_quota_that_zookeeper_never_enforced_fails_only_if_it_is_hard(directory, limits, checks):
     house = World()
     client = house.session()
+    client.create(b"/zookeeper/quota/soft")
+    client.create(b"/zookeeper/quota/soft/zookeeper_limits", b"bytes=9")
     client.create(b"/zookeeper/quota/app")
     client.create(b"/zookeeper/quota/app/zookeeper_limits", limits)
     assert [each.check for each in compared(directory, "", parse(MEMBERS), house.tree)[0]] == checks

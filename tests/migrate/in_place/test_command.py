@@ -232,3 +232,15 @@ def test_both_questions_name_the_ensemble(run, tmp_path, monkeypatch):
         assert named in run(*COMMANDS, "--start-command", "false")[1]
     WorkDir(tmp_path / "znoded").record(Mark.AGREED)
     assert named in run(*COMMANDS, "--undo")[1]
+
+
+def test_each_option_reaches_the_run_under_its_own_name():
+    line = "migrate run --zoo-cfg z --restart-command r --stop-command p --start-command s --command-timeout 7"
+    for flag in ("--yes", "--undo", "--dry-run"):
+        with patch("znoded.cli.migrate.console.run_migration") as run_migration:
+            assert main([*line.split(), "--waive=tls", "--waive=quotas", flag]) == 0
+        _, _, options, is_dry = run_migration.call_args.args
+        assert (options.restart_command, options.stop_command, options.start_command) == ("r", "p", "s")
+        assert (options.timeout_s, options.waive) == (7, ("tls", "quotas"))
+        flags = {"--yes": options.is_confirmed, "--undo": options.is_undo, "--dry-run": is_dry}
+        assert list(filter(flags.get, flags)) == [flag]

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.migrate.in_place.host import LINES, TIMEOUT_S, ZXID, interrupt, lacking
+from tests.migrate.in_place.host import LINES, OPTIONS, TIMEOUT_S, ZXID, interrupt, lacking
+from znoded.migrate.checks.named import CHECKS
 from znoded.migrate.errors import RequestFailed
 from znoded.migrate.in_place import interface
 from znoded.migrate.in_place.failure import FENCED_TEXT
@@ -297,3 +298,10 @@ def test_no_other_machine_is_asked_in_its_turn_or_between_the_cutover_and_the_st
     host.board = replace(host.moved().board, turn=8)
     host.after(0.5, phase="own", board=replace(host.board, turn=None))
     assert (host.run(), host.asked_in) == (["start", "stop"], set())
+
+
+def test_each_check_that_neither_time_nor_the_handover_mends_stops_the_run_by_itself(host):
+    for name in sorted(CHECKS.keys() - {"link", "members", "sessions", "ports-closed", *OPTIONS.waive}):
+        host.failed_checks = {"status": {name: ["why"]}}
+        host.fails()
+        assert (list(host.console.verdicts.pop()["failed_checks"]), host.board) == ([name], Board())

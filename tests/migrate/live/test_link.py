@@ -170,6 +170,10 @@ def test_a_former_leader_or_a_refused_login_ends_the_link_at_once():
         assert named in ends.link.problem
 
 
+def test_a_leader_is_judged_by_the_last_epoch_seen_even_if_that_had_no_txn():
+    assert [Ends(epoch=9).begin(epoch=each).link.has_ended for each in (8, 9)] == [True, False]
+
+
 def test_trunc_is_a_divergence_only_if_a_later_leader_lacks_a_txn_that_counts():
     for epoch, state, expected in [
         (EPOCH, {}, (False, False)),
@@ -239,6 +243,8 @@ def test_sessions_are_claimed_after_a_freeze_and_when_their_client_comes():
 def test_sessions_are_kept_alive_at_zookeeper_until_the_cutover():
     for phase, touches in [(Phase.FOLLOWING, i8(SESSION) + i4(9_000) + i8(24) + i4(8_000)), (Phase.OWN, b"")]:
         assert Ends(phase=phase).sync().say(Kind.PING, 77) == encode_packet(Kind.PING, 77, touches)
+    for state in ({"phase": Phase.FROZEN}, {"is_holding": True}):
+        assert i8(SESSION) in Ends(**state).sync().say(Kind.PING)
 
 
 def test_questions_for_the_owner_of_a_session_are_limited_and_answered_by_their_own_txns(monkeypatch):
@@ -248,7 +254,13 @@ def test_questions_for_the_owner_of_a_session_are_limited_and_answered_by_their_
         ends.link.ask_owner(session, answers.append)
     requests = (i8(session) + i4(cxid) + i4(Op.MULTI) + PLACEHOLDER for session in (41, 42))
     assert ends.link.take_output() == b"".join(encode_packet(Kind.REQUEST, -1, each, i4(0)) for each in requests)
-    for txn in [(moved, 41, 5), (moved, 42, cxid), (CHECK, 41, cxid), (moved, 42, cxid), (moved, 43, cxid)]:
+    for txn in [
+        (moved, 41, 5),
+        (moved, 42, cxid),
+        (failed(ErrorCode.NO_AUTH), 41, cxid),
+        (moved, 42, cxid),
+        (moved, 43, cxid),
+    ]:
         ends.inform(*txn)
     assert answers == [False, True]
 
@@ -272,7 +284,13 @@ def test_a_link_ends_after_a_silence_or_an_unanswered_write():
 
 
 def test_a_link_ends_when_the_cluster_has_gone_on_without_it_or_its_log_is_full():
-    for state, has_ended in [((GENERATION, 0), False), ((30, LINK), False), ((30, 0), True), (None, True)]:
+    for state, has_ended in [
+        ((GENERATION, 0), False),
+        ((30, LINK), False),
+        ((30, 0), True),
+        ((30, 29), True),
+        (None, True),
+    ]:
         ends = Ends().sync()
         ends.tree.migration = state and Migration(Phase.FOLLOWING, *state)
         ends.link.applied()
@@ -340,7 +358,12 @@ def test_a_snapshot_is_compared_with_a_copy_of_the_tree_which_may_be_ahead_only_
     for zxid, change in enumerate([*map(files.create, (b"/b", b"/a")), *[files.set_data(b"/a", b"", 1)] * 2], LAST - 1):
         nodes = to_tree(copy.deepcopy(state)).nodes
         state.replay(decode_txn(files.txn(zxid, *change)))
-    for facts, expected in [({}, (True, 0)), ({"is_loading": True}, (False, 0)), ({"phase": Phase.OWN}, (False, 1))]:
+    for facts, expected in [
+        ({}, (True, 0)),
+        ({"phase": Phase.FROZEN}, (True, 0)),
+        ({"is_loading": True}, (False, 0)),
+        ({"phase": Phase.OWN}, (False, 1)),
+    ]:
         ends = Ends(**facts)
         ends.snapshot, ends.tree.nodes = snapshot_of(state), dict(nodes)
         ends.sync(Kind.SNAP).tree.nodes.clear()
