@@ -127,3 +127,12 @@ def test_writes_of_the_native_api_are_logged_with_their_client(house: Audited) -
         "delete znode=/a result=failure",
     ]
     assert all("\tip=192.0.2.7\t" in line for line in house.lines())
+
+
+def test_a_write_that_the_log_has_twice_is_answered_and_logged_once(house: Audited) -> None:
+    client = house.client()
+    client.send(create(1, b"/a"))
+    house.replica.collected *= 2
+    client.send(set_data(2, b"/a"))
+    assert [line.split()[0] for line in house.operations()] == ["create", "setData"]
+    assert (client.replies(), client.is_closed) == ([(1, 0), (2, 0)], False)

@@ -262,3 +262,36 @@ def test_deletions_after_a_revision_are_those_of_persistent_znodes_with_their_ac
     assert [each["path"].encode() for each in reversed(found)] == late
     assert {each["previous"]["acl"][0]["id"] for each in found} == {ANN[1].decode()}
     assert listed(house, "/q", user="", deleted_after=after) == []
+
+
+def test_a_mass_deletion_says_where_it_was_and_whether_one_revision_has_all_of_it(house):
+    def deleted(*paths):
+        for path in paths:
+            if path not in house.tree.nodes:
+                house.bob.create(path)
+            house.ann.delete(path)
+        entry = house.admin.json("/znode/changes?path=/&limit=1", user=SUPER)[1]["changes"][0]
+        assert (entry["count"], entry["last_revision"]) == (len(paths), house.tree.zxid)
+        return entry["path"], entry["includes_path"], entry["all_existed"]
+
+    assert deleted(*fill(house.ann, b"/a", 4), b"/a") == ("/a", True, True)
+    assert deleted(*fill(house.ann, b"/b", 4), b"/b/late") == ("/b", False, False)
+    assert deleted(house.ann.create(b"/cc"), *fill(house.ann, b"/c", 4), b"/c") == ("/", False, True)
+
+
+def test_a_revision_lasts_until_the_next_change_or_until_now(house, monkeypatch):
+    house.ann.create(b"/a")
+    first = house.tree.zxid
+    house.now_ms += 60_000
+    house.ann.set(b"/a")
+    monkeypatch.setattr(changes, "wall_ms", lambda: house.now_ms + 700)
+    ends = [house.admin.json(f"/znode/revision?until={first + n}")[1]["until_ms"] for n in range(3)]
+    assert ends == [house.now_ms, house.now_ms + 700, None]
+
+
+def test_of_too_many_changes_in_one_multi_the_latest_and_the_first_are_listed(house, monkeypatch):
+    monkeypatch.setattr(changes, "MAX_LISTED", 3)
+    house.ann.create(b"/a")
+    house.ann.multi(*[set_data(b"/a")] * 7)
+    page = house.admin.json("/znode/history?path=/a&limit=1")[1]
+    assert ([each["previous"]["stat"]["version"] for each in page["changes"]], page["omitted"]) == ([6, 5, 0], 4)

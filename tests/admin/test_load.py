@@ -216,3 +216,9 @@ def test_processes_without_a_usable_answer_are_named(house, monkeypatch):
 def test_bad_parameters_are_named(house, query):
     status, answer = house.admin.json(f"/load?{query}")
     assert (status, query.partition("=")[0] in answer["error"]) == (400, True)
+
+
+def test_only_operators_learn_from_where_the_api_is_called(house):
+    ends = [begin(house, user=user) for user in ("", SUPER)]
+    house.dial("192.0.2.77").send("get", {"key": "/a"})
+    assert ["192.0.2.77" in str(end()) for end in ends] == [False, True]

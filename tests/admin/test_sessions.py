@@ -68,3 +68,20 @@ def test_an_expiry_is_reported_only_once_it_is_applied(server, monkeypatch):
     client = server.admin.send(f"/sessions/expire?id={first}", method="POST", user=SUPER)
     server.clock.pump([0, LEADER_TIMEOUT_S, 0])
     assert client.answer()[1]["code"] == "outcome_unknown"
+
+
+def test_a_session_without_a_connection_is_listed_without_address_and_logins(server):
+    client = server.client()
+    client.drop()
+    server.client()
+    *_, dropped, last = server.admin.json("/sessions?identities=1", user=SUPER)[1]["sessions"]
+    assert (dropped["id"], dropped["address"], "identities" in dropped) == (hex(client.session_id), None, False)
+    assert (last["address"], last["internal"]) == ("127.0.0.1:50000", False)
+
+
+def test_a_list_has_some_of_a_sessions_ephemerals_and_its_own_page_has_all(server):
+    client = server.client()
+    client.send(*[create(1, b"/many", flags=3)] * 13)
+    server.settle()
+    rows = [server.admin.json(f"/sessions?{query}")[1]["sessions"][-1] for query in ("", f"id={client.session_id}")]
+    assert [(len(row["ephemerals"]), row["ephemeral_count"]) for row in rows] == [(10, 13), (13, 13)]

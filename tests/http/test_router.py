@@ -9,10 +9,13 @@ from twisted.logger import capturedLogs
 from tests.admin import harness
 from tests.admin.harness import SUPER, SUPER_DIGEST, Admin
 from tests.http.access_rules import DOWNLOADS, may_call
+from znoded.access.operator import TOKEN_FILE
 from znoded.config import parse
 from znoded.daemon.admin_routes import CELLS_ROUTES, ROUTES
 from znoded.http.gate import EDIT_PATH
+from znoded.http.limits import BODY_BYTES
 from znoded.http.route import RunsOn
+from znoded.tree.acl import digest_id
 
 LOGINS = {"anonymous": "", "any password": "app:guess", "SASL user": "app:secret", "superuser": SUPER}
 
@@ -28,12 +31,12 @@ class Handler:
 
 
 @pytest.fixture
-def serve(monkeypatch):
+def serve(monkeypatch, tmp_path):
     def serve(routes, **keys):
         routes = [replace(route, handler=Handler.handle, runs_on=RunsOn.ALL) for route in routes]
         monkeypatch.setattr(harness, "ROUTES", routes)
         config = parse({"auth": {"super_digest": SUPER_DIGEST, "sasl_users": {"app": "secret"}}}, keys)
-        return Admin(handler := Handler(), config=config), handler
+        return Admin(handler := Handler(), config=config, data_dir=tmp_path), handler
 
     return serve
 
@@ -65,3 +68,38 @@ def test_an_internal_error_is_logged_and_not_shown(serve, path):
         status, text = serve(ROUTES)[0].text(f"{path}?fail=1")
     assert (status, '"internal"' in text, "secret" in text) == (500, True, False)
     assert [each["log_failure"].type for each in events if "log_failure" in each] == [RuntimeError]
+
+
+def test_only_a_login_of_a_required_scheme_counts(serve, tmp_path):
+    (tmp_path / TOKEN_FILE).write_text("t" * 32)
+    right = {"digest": [SUPER, "ann:pw", "bob:pw"], "sasl": ["app:secret"], "token": [":" + "t" * 32]}
+    users = [*(user for each in right.values() for user in each), "ann:guess", "app:guess", ":" + "t" * 31]
+    listed = [digest_id(each).decode() for each in (b"ann:pw", b"bob:pw")]
+    for schemes in ["digest"], ["sasl"], ["token"], list(right):
+        admin, _ = serve(ROUTES, **{"admin.require": schemes, "admin.digest_users": listed * ("digest" in schemes)})
+        admitted = [user for user in users if admin.ask("/metrics", user=user).status == 200]
+        assert admitted == [user for scheme in schemes for user in right[scheme]]
+
+
+def test_a_wrong_password_in_the_pages_own_dialog_opens_no_prompt_of_the_browser(serve):
+    admin, _ = serve(ROUTES, **{"admin.require": ["sasl"]})
+    answers = [admin.ask(path, user=user) for path, user in product(["/znode", "/ui/api/znode"], ["", "app:guess"])]
+    assert ["Basic" in each.getheader("www-authenticate") for each in answers] == [True, True, True, False]
+
+
+def test_even_the_listeners_own_page_may_post_nothing_but_an_edit(serve):
+    admin, _ = serve(ROUTES)
+    options = {"method": "POST", "user": SUPER, "headers": {"Origin": "http://localhost"}}
+    paths = [route.path for route in ROUTES if route.method == "POST"]
+    assert [path for path in paths if admin.ask(path, **options).status != 403] == [EDIT_PATH]
+
+
+def test_who_is_no_operator_may_send_a_large_body_only_as_an_edit_that_is_allowed(serve):
+    for is_allowed, path, size_bytes, status in [
+        (True, EDIT_PATH, 2 * BODY_BYTES, 200),
+        (True, EDIT_PATH, 2 * BODY_BYTES + 1, 413),
+        (False, EDIT_PATH, BODY_BYTES + 1, 413),
+        (True, "/znode/counters", BODY_BYTES + 1, 413),
+    ]:
+        admin, _ = serve(ROUTES, **{"admin.edit": is_allowed, "limits.frame_bytes": BODY_BYTES})
+        assert admin.ask(path, body=bytes(size_bytes), user="app:secret").status == status

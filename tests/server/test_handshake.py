@@ -7,6 +7,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.jute.factory import frame, i4, i8, request, string
 from tests.server.harness import Client, House, close, create, get_data, ping, set_data
+from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.net.rate_limited_log import LINES_PER_ADDRESS
 from znoded.tree.proposals import attach_session, expire_session, new_session
@@ -347,3 +348,13 @@ def test_clients_whose_zxid_is_ahead_are_all_counted_and_some_logged(house: Hous
             house.connect().shake(zxid=0x5000)
     assert house.member.handshake.zxid_ahead_count == 20
     assert sum("has seen zxid 0x5000, which is ahead" in formatEvent(event) for event in events) == LINES_PER_ADDRESS
+
+
+def test_a_read_only_session_reads_and_closes_without_the_log(house: House) -> None:
+    house.member.availability.is_cut_off = True
+    client = house.connect()
+    client.send(frame(i4(0), i8(0), i4(10_000), i8(0), string(bytes(16)), b"\1"))
+    client.established()
+    client.send(get_data(1, b"/"), create(2, b"/a"), close(3), get_data(4, b"/"))
+    assert client.replies() == [(1, 0), (2, ErrorCode.NOT_READ_ONLY), (3, 0)]
+    assert (client.is_closed, client.transport.aborted, house.replica.collected) == (True, False, [])

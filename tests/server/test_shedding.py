@@ -11,6 +11,7 @@ from znoded.admin.sessions import session_text
 from znoded.daemon.server import reads_of
 from znoded.http.errors import RouteError
 from znoded.member.routes import Rebalance
+from znoded.server.availability import DRAINING
 
 EPHEMERAL, EPHEMERAL_SEQUENTIAL = 1, 3
 QUERY = {"within_ms": 1000, "min_timeout_ms": 4000}
@@ -124,3 +125,9 @@ def test_a_bad_request_is_refused(house, body):
     (error,) = post(house, Rebalance.move, body)
     assert isinstance(error, RouteError)
     assert error.code == "bad_request"
+
+
+def test_a_member_that_drains_reports_that_as_its_problem(house):
+    house.member.availability.is_draining = True
+    ((member,),) = (each["members"] for each in post(house, Rebalance.count))
+    assert DRAINING in member["problem"]

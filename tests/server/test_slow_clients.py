@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
+from twisted.logger import capturedLogs
 
 from tests.jute.factory import i4, request, string
 from tests.server.harness import (
     Client,
     GatedHouse,
     House,
+    close,
     create,
     exists,
     get_children,
@@ -200,3 +204,27 @@ def test_one_that_was_stopped_for_a_limit_stays_so_when_more_was_already_read() 
     assert client.transport.producerState == "paused"
     client.send(set_data(5, b"/a"))
     assert client.transport.producerState == "paused"
+
+
+def test_a_large_answer_before_a_close_is_sent_whole(house: House, client: Client) -> None:
+    make_nodes(house, client)
+    narrow(client)
+    client.send(set_data(1, b"/a"), get_data(2, b"/big"), close(3))
+    house.replica.commit()
+    for _ in range(10):
+        if client.is_closed:
+            break
+        client.transport.unblock()
+    assert (client.replies(), client.transport.aborted) == ([(1, 0), (2, 0), (3, 0)], False)
+
+
+def test_a_socket_that_fails_closes_only_its_own_connection(house: House, client: Client) -> None:
+    for make in get_data, set_data:
+        broken = house.client()
+        broken.transport.write = Mock(side_effect=RuntimeError)  # type: ignore[method-assign]
+        with capturedLogs() as events:
+            for each in broken, client:
+                each.send(make(1, b"/"))
+            house.replica.commit()
+        assert (broken.transport.aborted, client.replies()) == (True, [(1, 0)])
+        assert [each["log_failure"].type for each in events if "log_failure" in each] == [RuntimeError]

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from znoded.config import Config
-from znoded.config.schema import ApiConfig, CellConfig, CellTlsConfig
+from znoded.config.schema import AdminConfig, ApiConfig, CellConfig, CellTlsConfig, ClientConfig, MetricsConfig
 from znoded.status.certificates import CertificateExpiry
 from znoded.testing.certificates import (
     certificate_pem,
@@ -46,3 +46,18 @@ def test_a_renewal_is_seen_and_a_broken_file_keeps_the_last_value(tmp_path: Path
         assert years(expiry) == {"api": year}
     file.write_text("half written")
     assert years(expiry) == {"api": 2036}
+
+
+def test_every_listener_counts_and_mntr_has_the_first_end_of_each_use(tmp_path: Path) -> None:
+    def endpoint(year: int) -> str:
+        write(tmp_path / f"{year}.pem", year)
+        return f"ssl:{year}:privateKey=key.pem:certKey={tmp_path}/{year}.pem"
+
+    config = Config(
+        client=ClientConfig(listen=tuple(map(endpoint, (2042, 2041, 2043)))),
+        admin=AdminConfig(listen=endpoint(2044)),
+        metrics=MetricsConfig(listen=endpoint(2045)),
+    )
+    metrics: list[Any] = list(CertificateExpiry(config).mntr_metrics())
+    ends = {each.labels["key"]: datetime.fromtimestamp(each.value, UTC).year for each in metrics}
+    assert ends == {"client": 2041, "admin": 2044, "metrics": 2045}

@@ -1,10 +1,12 @@
 """Surveys between processes that are joined in memory, on a fake clock."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
+from twisted.logger import capturedLogs
 
 from znoded.status import cluster_survey
 from znoded.status.cluster_survey import BUSY, TOO_OLD, ClusterSurvey, Neighbour, Place, Reply
@@ -228,3 +230,11 @@ def test_a_row_on_the_wire_has_only_the_released_fields():
         [["member 1", 1, "2", ""]],
     ]
     assert decode(b'["rows",7,[["a",null,"2","","more"]]]').rows == [Row("a", None, "2", "")]
+
+
+def test_an_internal_error_is_logged_and_costs_only_that_answer(world):
+    world.a.survey.on("echo", Mock(side_effect=RuntimeError))
+    with capturedLogs() as events:
+        answers = world.members[0].ask()
+    assert [name for name in NAMES if answers[name] != 1] == ["proxy a"]
+    assert [each["log_failure"].type for each in events] == [RuntimeError]

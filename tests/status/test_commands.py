@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from tests.status.fakes import ENSEMBLE, Connection, Live, Server
+from tests.status.fakes import ENSEMBLE, PEERS, Connection, Live, Server
 from znoded.status.commands import BY_NAME, COMMANDS
 from znoded.status.four_letter_words import Words
 from znoded.status.reports import NOT_SERVING
@@ -85,3 +86,37 @@ def test_without_a_quorum_the_error_is_zookeeper_s(server: Server, has_started: 
     assert answered == ["environment", "get_trace_mask", "system_properties", "zabstate"]
     assert run(server, "srvr") == {"error": NOT_SERVING}
     assert run(server, "ruok")["lines"] == ["imok"]
+
+
+def test_each_member_tells_its_own_role(server: Server) -> None:
+    for own in PEERS:
+        server.members = replace(ENSEMBLE, own=own)
+        state = run(server, "zabstate")
+        assert state["is_leader"] == run(server, "leader")["is_leader"] == (own.number == 2)
+        assert state["voting"] == (run(server, "conf")["peerType"] == 0) == (own.number != 3)
+        assert (state["myid"], state["zabstate"]) == (own.number, "broadcast")
+    server.is_syncing = True
+    assert run(server, "zabstate")["zabstate"] == "synchronization"
+    server.has_leader = False
+    assert run(server, "zabstate") == {"error": None, "voting": False, "zabstate": ""}
+
+
+def test_a_proxy_is_an_observer_without_a_number_and_never_leads() -> None:
+    proxy = Server(is_proxy=True)
+    assert [run(proxy, "conf")[key] for key in ("serverId", "peerType", "proxy")] == [-1, 1, "true"]
+    assert run(proxy, "leader") == {"error": None, "is_leader": False, "leader_id": -1, "leader_ip": ""}
+    assert run(proxy, "icfg")["initial_configuration"] is None
+    assert "clientPort=2181" in run(Server(), "icfg")["initial_configuration"]
+
+
+def test_each_count_is_under_its_own_key(server: Server) -> None:
+    server.stats.answered(3, 10.0)
+    server.stats.answered(1, 30.0)
+    server.stats.packets_received, server.proposal_sizes = 9, (60, 50, 70)
+    server.connected = [Connection(stats=server.stats)]
+    counts = {"packets_sent": 4, "packets_received": 9, "min_latency": 10, "avg_latency": 15, "max_latency": 30}
+    sizes = {"data_dir_size": 4096, "log_dir_size": 67_109_358, "num_alive_client_connections": 1, "uptime": 3_555}
+    stats = run(server, "srvr")
+    assert (counts | sizes).items() <= stats["server_stats"].items()
+    assert counts.items() <= run(server, "cons")["connections"][0].items()
+    assert stats["proposal_stats"] == {"last_buffer_size": 60, "min_buffer_size": 50, "max_buffer_size": 70}

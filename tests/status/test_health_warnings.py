@@ -1,5 +1,7 @@
 """What gets a warning, and the ordinary case next to it that gets none."""
 
+import re
+
 import pytest
 
 from znoded.status.health_warnings import DAY_S, ServerMetrics, health_warnings
@@ -66,3 +68,31 @@ ORDINARY = {
 @pytest.mark.parametrize("case", ORDINARY)
 def test_an_ordinary_cluster_gets_none(case):
     assert warnings(*ORDINARY[case]) == []
+
+
+def test_a_warning_names_just_the_members_that_it_is_about():
+    full = {"tree_memory_bytes": 90, "tree_memory_limit_bytes": 100, "tree_memory_limit_member": 0}
+    lists = {"a_certificate_revocations": 3, "b_certificate_revocations": 5}
+    for leader, other, expected in [
+        ({}, {"unimported_zookeeper_data": 1}, ["import 2"]),
+        ({}, {"writes_accepted": "0"}, ["disk 2"]),
+        (disk(9, 2000), disk(1, 11), ["disk 1", "disk 2"]),
+        ({}, {"certificate_deadlines_due": 1}, ["certificate 2"]),
+        ({}, certificate("peer", 300) | certificate("api", 2) | certificate("admin", 3), ["certificate 2"] * 2),
+        (lists, lists | {"b_certificate_revocations": 4}, ["revocation 2 1"]),
+        (lists, dict.fromkeys(lists, 4), ["revocation 1 2", "revocation 2 1"]),
+        (lists, {"a_certificate_revocations": 3}, []),
+        ({}, {"unstored_revocation_lists": 1}, ["revocation 2"]),
+        ({}, {"CN_3da_certificate_list_missing": 1}, ["revocation 2"]),
+        (full, memory(85) | {"server_state": "follower"}, ["memory 0"]),
+        (full, memory(85) | {"server_state": "observer"}, ["memory 0", "memory 2"]),
+        (full | {"tree_memory_bytes": 10}, full, []),
+        ({"backpressure": 1}, {"unstored_bytes": 5, "unstored_limit_bytes": 10}, ["backpressure 2"]),
+        ({"log_backlog_bytes": 5, "log_backlog_limit_bytes": 10}, {"backpressure": 1}, ["backpressure 1"]),
+        (HOURLY | {"server_state": "standalone", "scheduled_backup_failures": 1}, {}, ["backup 1"]),
+        ({"backup_interval_seconds": DAY_S, "scheduled_backup_due_seconds": 3601}, {}, ["backup 1"]),
+        ({"backup_interval_seconds": 60, "scheduled_backup_due_seconds": 61}, {}, ["backup 1"]),
+        ({"backup_interval_seconds": 1, "scheduled_backup_due_seconds": 10}, {}, []),
+    ]:
+        named = [" ".join(re.findall(r"^\w+|(?<=member )\d", each)) for each in warnings(leader, other)]
+        assert named == expected, (leader, other)

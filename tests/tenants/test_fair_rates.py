@@ -208,3 +208,23 @@ def test_withdrawals_of_nothing_succeed_and_write_no_more_than_the_rate():
     withdrawal = {"lock": "/t/n", "session": house.session(), "contender": "a" * 32}
     revisions = {house.done("lock/release", withdrawal)["revision"] for _ in range(50)}
     assert 1 < len(revisions) <= 12
+
+
+def test_a_client_that_leaves_gives_up_its_place_and_its_write():
+    house = house_with(writes_per_second=1)
+    house.write(SET)
+    (leaving,), (staying,) = flood(house, create(1, b"/t/left"), count=1), flood(house, SET, count=1)
+    leaving.drop()
+    house.pass_time(1.3, 0.1)
+    assert (staying.replies(), b"/t/left" in house.member.tree.nodes) == ([(1, 0)], False)
+
+
+def test_a_holder_checks_only_its_own_znode_for_free():
+    house = house_with(reads_per_second=0.1)
+    house.write(GET)
+    for own, frame in (b"/t/a", get_data(2, b"/t/a")), (b"/t/b", exists(2, b"/t/a")):
+        holder = house.client()
+        holder.send(create(1, own, flags=1))
+        house.settle()
+        holder.send(exists(3, own), frame)
+        assert holder.replies() == [(1, 0), (3, 0)]

@@ -11,13 +11,14 @@ from tests.api.harness import b64
 from tests.jute.factory import i4, i8, multi, request, string, strings
 from tests.server.harness import create, exists, get_data, ping, set_data
 from tests.support.server_process import ROOT
-from tests.tenants.harness import POLICIES, TenantHouse, cluster_of, house_with, run
+from tests.tenants.harness import POLICIES, TenantHouse, cluster_of, house_with, identity, run
 from tests.tree.tenants import PEM
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.status.prometheus import MetricCollector
 from znoded.tenants import metrics as tenant_metrics
-from znoded.tenants.tenancy import TICK_S
+from znoded.tenants.metrics import usage_of
+from znoded.tenants.tenancy import TICK_S, from_sender
 
 PONG, FULL = (-2, 0), ErrorCode.QUOTA_EXCEEDED
 
@@ -264,3 +265,98 @@ def test_each_metric_of_a_tenant_has_its_own_count():
         "tenant_limit t max_watches": 3,
         "tenant_limit t max_znodes": 2,
     }
+
+
+def test_a_transaction_costs_its_longest_part_and_a_reader_pays_with_reads():
+    roles = {role: [identity(role)] for role in ("reader", "writer")}
+    house = house_with(reads_per_second=1000, writes_per_second=1000, roles=roles)
+    get, check = {"op": "get", "key": "/t/n"}, {"key": "/t/n", "target": "version", "is": "=", "number": 0}
+
+    def cost(user, then, otherwise, compare):
+        before = usage_of(house.parts.tenancy, tenant := house.member.tree.tenants.of(b"/t"))
+        house.ask("txn", {"then": [get] * then, "else": [get] * otherwise, "compare": [check] * compare}, user=user)
+        after = usage_of(house.parts.tenancy, tenant)
+        return after.reads - before.reads, after.writes - before.writes
+
+    for sizes in (5, 3, 2), (2, 5, 3), (3, 2, 5):
+        assert [cost(f"{user}:pw", *sizes) for user in ("writer", "reader", "stranger")] == [(0, 5), (5, 0), (0, 0)]
+
+
+def test_a_request_is_charged_to_its_own_tenant_whatever_came_before_it():
+    house = house_with(reads_per_second=1000, writes_per_second=1000)
+    for name in b"tt", b"other2":
+        house.policy(name, reads_per_second=1000)
+    paths = b"/t/n", b"/tt/n", b"/tt/n", b"/other/n", *[b"/other2/n"] * 4, b"/t/n", b"/t"
+    house.client().send(*(get_data(1, path) for path in paths), set_data(1, b"/t/n"))
+    house.settle()
+    usage = {name: usage_of(house.parts.tenancy, each) for name, each in house.member.tree.tenants.by_name.items()}
+    charged = {name: (each.reads, each.writes) for name, each in usage.items()}
+    assert charged == {b"t": (3, 1), b"tt": (2, 0), b"other2": (4, 0)}
+
+
+def test_a_multi_waits_for_the_slowest_of_its_tenants():
+    house = house_with(writes_per_second=2)
+    house.policy(b"other", writes_per_second=1)
+    frames = set_data(1, b"/t"), set_data(1, b"/other")
+    house.write(*frames)
+    client = house.client()
+    client.send(request(7, Op.MULTI, multi(*((Op.SET_DATA, each[12:]) for each in frames))))
+    house.pass_time(0.8, 0.1)
+    assert client.replies() == []
+    house.pass_time(0.5, 0.1)
+    assert client.replies() == [(7, 0)]
+
+
+def test_a_transaction_waits_for_the_slowest_of_its_tenants_and_its_refusal_names_that():
+    house = house_with(writes_per_second=2)
+    house.policy(b"other", writes_per_second=0.3)
+    ops = {"then": [{"op": "put", "key": key, "value": ""} for key in ("/t", "/other")]}
+    house.done("txn", ops)
+    client = house.dial()
+    client.send("txn", ops)
+    house.pass_time(3)
+    assert not client.is_answered
+    house.pass_time(0.5)
+    assert client.answer()[0] == 200
+    house.policy(b"other", writes_per_second=0.125)
+    assert "0.125" in house.ask("txn", ops)[1]["error"]["message"]
+
+
+def test_watches_that_are_set_together_count_for_each_of_their_tenants():
+    house = house_with(max_watches=2)
+    house.policy(b"free")
+    house.policy(b"other", max_watches=9)
+    paths = [b"/free/a", b"/other/a", b"/none", b"/t/a", b"/t/b"]
+    assert [house.parts.tenancy.may_watch(each, True) for each in (paths, [*paths, b"/t/c"])] == [True, False]
+
+
+def test_the_watches_of_each_proxy_behind_one_member_count_until_it_falls_silent():
+    (proxy,), house, reports = cluster_of(1, max_watches=7), house_with(max_watches=7), []
+    proxy.replica.tell_members = reports.append
+    proxy.write(exists(1, b"/t", True), exists(2, b"/t/n", True))
+    proxy.pass_time(1.5)
+    tenancy = house.parts.tenancy
+
+    def room():
+        return max(count for count in range(9) if tenancy.may_watch([b"/t/a"] * count))
+
+    for sender in 71, 72:
+        tenancy.reported(2, from_sender(60, from_sender(sender, reports[-1])))
+    house.pass_time(2)
+    tenancy.reported(2, from_sender(72, reports[-1]))
+    assert room() == 3
+    house.pass_time(2)
+    assert room() == 5
+
+
+def test_a_malformed_request_behind_a_delayed_one_is_refused_in_its_turn():
+    house = house_with(writes_per_second=1)
+    client = house.client()
+    client.send(set_data(1, b"/t"), set_data(2, b"/t"), request(3, Op.MULTI, i4(Op.CREATE)))
+    house.pass_time(1.5)
+    assert client.replies() == [(1, 0), (2, 0), (3, ErrorCode.MARSHALLING_ERROR)]
+    client.send(set_data(4, b"/t"), set_data(5, b"/t"), i4(-4), ping())
+    house.pass_time(0.1)
+    assert (client.is_closed, client.replies()) == (False, [])
+    house.pass_time(3)
+    assert client.is_closed

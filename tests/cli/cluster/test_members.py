@@ -160,6 +160,7 @@ def test_member_zero_may_lead(ask: Ask, capsys: pytest.CaptureFixture[str]) -> N
         (("replace", "3"), {"replace": [3], "add": []}),
         (("replace", "3", "server.3=d:1:2"), {"replace": [3], "add": ["server.3=d:1:2"]}),
         (("replace", "3", "server.4=d:1:2"), {"remove": [3], "add": ["server.4=d:1:2"]}),
+        (("replace", "3", "server.31=d:1:2"), {"remove": [3], "add": ["server.31=d:1:2"]}),
     ],
 )
 def test_a_change_goes_to_the_listener_named_before_the_subcommand(ask, posted, capsys, words, request_) -> None:
@@ -190,3 +191,8 @@ def test_a_new_line_gets_a_client_address_like_the_others_unless_forced(scripted
         assert scripted.asked[-1][-1]["add"][0].endswith("2181")
         scripted.znoded.ok("members", *words, "--force")
         assert scripted.asked[-1][-1]["add"] == [line]
+
+
+def test_a_change_fails_if_something_else_answers(ask: Ask, capsys: pytest.CaptureFixture[str]) -> None:
+    assert [ask(answer, "remove", "4", "--json") for answer in ({}, (404, b""))] == [1, 1]
+    assert capsys.readouterr().out == ""

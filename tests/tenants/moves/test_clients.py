@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, i8, request, string, strings
-from tests.server.harness import Client, create, exists, get_children, get_data, ping, set_data
-from tests.tenants.moves.cells import SUPER, MemoryCell, abort, move
+from tests.server.harness import Client, auth, create, exists, get_children, get_data, ping, set_data
+from tests.tenants.moves.cells import POLICY, SUPER, MemoryCell, abort, move
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import EventType, Op
 from znoded.jute.primitives import Reader
@@ -257,3 +257,31 @@ def test_a_connection_that_was_routed_by_the_tenant_is_closed_with_the_release(s
     assert ask(routed, get_data(1, b"/t/a")) == [0]
     move(source, target, before="drain")
     assert (routed.is_closed, neighbour.is_closed) == (True, False)
+
+
+def test_a_move_leaves_the_clients_of_similar_paths_alone(source, target) -> None:
+    source.put("/tt")
+    neighbour = source.client()
+    neighbour.connection.tenant = b"tt"
+    frames = create(1, b"/tt/e", flags=EPHEMERAL), add_watch(b"/tt", True), add_watch(b"/other/t", True)
+    assert ask(neighbour, *frames, add_watch(b"/", False)) == [0] * 4
+    move(source, target)
+    assert (neighbour.is_closed, b"/tt/e" in source.tree.nodes, b"/tt" in target.tree.nodes) == (False, True, False)
+
+
+def test_only_who_may_read_a_znode_is_told_of_its_arrival(source, target) -> None:
+    op = {"op": "put", "key": "/t/secret", "value": "", "acl": [{"perms": ["read"], "scheme": "auth", "id": ""}]}
+    source.done("txn", {"then": [op]}, user="ann:pw")
+    clients = {user: target.client() for user in (b"bob:pw", b"ann:pw")}
+    for user, client in clients.items():
+        ask(client, auth(b"digest", user), exists(1, b"/t/never", True), exists(2, b"/t/secret", True))
+    move(source, target)
+    assert list(map(events, clients.values())) == [[], [(CREATED, b"/t/secret")]]
+
+
+def test_a_recursive_watch_from_above_catches_up_on_what_has_arrived_below_it(source, target) -> None:
+    clients, seen_zxid = {path: target.client() for path in (b"/", b"/zookeeper")}, target.tree.zxid
+    move(source, target)
+    for top, expected in (b"/", [b"/t", b"/t/a", b"/t/a/b", POLICY]), (b"/zookeeper", [POLICY]):
+        told = events(restored(clients[top], seen_zxid, recursive=[top]))
+        assert {each for each in told if each[1] in (*target.znodes, POLICY)} == {(CREATED, path) for path in expected}

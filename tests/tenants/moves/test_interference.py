@@ -205,3 +205,29 @@ def test_a_restored_source_ends_its_holders_before_it_removes_their_locks(source
     assert holder.session_id in source.tree.sessions
     move(source, target)
     assert (holder.session_id in source.tree.sessions, source.znodes) == (False, {})
+
+
+def test_a_second_attempt_copies_what_was_written_since_the_abort(source, target):
+    move(source, target, "release")
+    abort(source, target)
+    source.put("/t/new", b"value")
+    znodes = source.znodes
+    move(source, target)
+    assert target.znodes == znodes
+
+
+def test_a_source_keeps_its_data_if_the_target_was_restored_to_before_the_copy(source, target):
+    empty = target.backup()
+    move(source, target, "activate")
+    with pytest.raises(MoveFailed, match="--force"):
+        move_with(source, target, "activate", lambda: target.restart(empty))
+    assert (source.placement.phase, list(source.znodes), target.znodes) == (Phase.RELEASED, [b"/t"], {})
+
+
+def test_a_move_succeeds_if_another_command_finishes_and_forgets_it(source, target):
+    def finish():
+        move(source, target)
+        take_step(source, "forget", "t", source.placement)
+
+    assert move_with(source, target, "activate", finish) == (source.placement, target.placement)
+    assert (phases(source, target), source.znodes, list(target.znodes)) == ([Phase.SETTLED] * 2, {}, [b"/t"])
