@@ -49,14 +49,6 @@ def session(server):
         yield client
 
 
-@pytest.fixture
-def client(session):
-    """Each test has a chroot of its own."""
-    session.chroot = ""
-    session.chroot = session.create("/test-", sequence=True)
-    return session
-
-
 @pytest.fixture(autouse=True)
 def temporary_files(memory_network, tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
