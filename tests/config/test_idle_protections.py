@@ -93,10 +93,15 @@ def test_what_the_file_itself_leaves_open_is_a_warning():
 
 def test_proxies_should_not_have_the_secret_of_the_members():
     same = {"cluster.secret_file": "secret", "proxy.secret_file": "copy"}
+    inline = {"cluster.secret": FILES["secret"]}
     with written({"copy": f"\ufeff{FILES['secret']}\r\n"}):
         check_warnings(
             [
                 (MEMBERS | same, "proxy.secret_file"),
+                (MEMBERS | inline | {"proxy.secret_file": "copy"}, "proxy.secret_file"),
+                (MEMBERS | inline | {"proxy.secret_file": "other-secret"},),
+                (MEMBERS | inline,),
+                (MEMBERS | {"proxy.secret_file": "copy"},),
                 (MEMBERS | same | PROXY,),
                 (same,),
                 (MEMBERS | same | {"proxy.secret_file": "other-secret"},),

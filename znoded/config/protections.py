@@ -57,7 +57,10 @@ def _has_proxy_secret(config: Config) -> bool:
 
 
 def _has_one_secret_for_both(config: Config) -> bool:
-    own, members = config.proxy.secret_file, config.cell.secret_file
+    own, cell = config.proxy.secret_file, config.cell
+    if not own:
+        return False
     with suppress(ValueError):
-        return bool(own and members and secret_text(read_secret(own)) == secret_text(read_secret(members)))
+        members = read_secret(cell.secret_file) if cell.secret_file else (cell.secret or "").encode()
+        return secret_text(read_secret(own)) == secret_text(members)
     return False
