@@ -124,6 +124,13 @@ def test_a_count_that_rises_by_more_than_one_shows_a_missing_transaction():
         assert state.skipping_znode(txn(20, change)) is None, change
 
 
+def test_only_the_counts_of_the_system_subtree_may_skip():
+    paths = b"/zookeeper/stats", b"/zookeeper2", b"/zookeeper2/a"
+    state = state_after(*map(files.create, paths))
+    assert [state.skipping_znode(txn(20, files.set_data(path, b"", 2))) for path in paths] == [None, *paths[1:]]
+    assert [state.skipping_znode(txn(20, files.set_data(path, b"", 1))) for path in paths] == [None] * 3
+
+
 def test_a_tree_keeps_owners_and_kinds_and_gives_out_no_session_id_again():
     state = state_after(
         *map(opened, (ONE + 4, TWO + 8, TWO + 6, LIKE_A_TTL)),

@@ -122,7 +122,7 @@ class ZooKeeperState:
             path, count, place = parent_of(change.path), change.parent_cversion, _CREATES_PLACE
         else:
             return None
-        if path not in self.nodes or path.startswith(b"/zookeeper"):
+        if path not in self.nodes or (path + b"/").startswith(b"/zookeeper/"):
             return None
         stat = STORED_STAT.unpack(self.nodes[path][STAT_AT:])
         return path if stat[0] < txn.zxid and count > stat[place] + 1 else None
