@@ -49,7 +49,7 @@ AT_OLDEST := tests/backup tests/daemon/test_service.py tests/test_private_names.
 	tests/zab_raft/storage/test_lmdb_engines.py
 # The libraries and the client commands.
 SERVER_ONLY := migrate/console.py backup/recover.py backup/replacement.py backup/restore.py
-ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py forks.py platforms.py) \
+ON_WINDOWS := $(addprefix znoded/,client fencing recipes testing jute command.py common/forks.py common/platforms.py) \
 	$(filter-out $(addprefix znoded/cli/,$(SERVER_ONLY)),$(wildcard znoded/cli/*.py znoded/cli/*/*.py))
 
 # Without bytecode on disk, each pytest worker and each server that a test starts compiles its imports again.

@@ -8,9 +8,9 @@ import time
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
+from znoded.common.word_client import ask_word
 from znoded.testing.ports import HOST
 from znoded.testing.process import Process
-from znoded.word_client import ask_word
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 LOOPBACK = HOST

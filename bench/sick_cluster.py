@@ -18,7 +18,7 @@ from bench.driver import Relay, build_preload
 from bench.server import LOOPBACK, Server, ServerError
 from bench.tier import Proxy
 from tests.drill.disk import Disk, build_library
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 
 #: A tenth of a core.
 RUN_US, PERIOD_US = 10_000, 100_000

@@ -9,10 +9,8 @@ ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "znoded"
 #: A package imports only those of earlier layers.
 LAYERS = [
-    {"feature_level", "platforms"},
-    {"addresses", "atomic_file", "backoff", "bootstrap_marks", "certificates", "forks", "input_files", "lock_queue",
-     "login_schemes", "multiplex", "tenure", "units", "volume", "word_client"},
-    {"jute", "net", "config", "metrics", "path_index", "fair_queue", "write_window", "installer"},
+    {"common"},
+    {"jute", "net", "config", "metrics", "installer"},
     {"tree", "watches", "zab_raft", "process", "rollout"},
     {"access"},
     {"status"},
@@ -29,7 +27,7 @@ LAYERS = [
     {"cli"},
     {"command"},
     {"__main__", "container"},
-]  # fmt: skip
+]
 #: The public libraries, which import nothing of the server.
 LIBRARIES = {"client", "recipes", "fencing", "testing"}
 

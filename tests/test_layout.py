@@ -24,7 +24,7 @@ KEPT_FOLDERS = ("znoded", "twisted", "tests", "bench", "examples", "conf", "docs
 TEXT_SUFFIXES = {".py", ".toml", ".cfg", ".md", ".service", ".c", ".h", ".java", ".go", ".js", ".sh", ".txt", ""}
 
 MAY_IMPORT = {name: set().union(*LAYERS[:depth]) for depth, layer in enumerate(LAYERS) for name in layer}
-MAY_IMPORT |= dict.fromkeys(LIBRARIES, (LAYERS[0] | LAYERS[1]) - {"feature_level", "login_schemes"})
+MAY_IMPORT |= dict.fromkeys(LIBRARIES, LAYERS[0])
 MAY_IMPORT["cli"] |= {"testing", "recipes"}  # for `serve --members` and `lock`
 
 #: The folders of tests/ that belong to no single package.
@@ -90,6 +90,16 @@ def test_a_package_imports_only_the_packages_below_it() -> None:
         return [name for name in imports_of(path) if name.startswith("znoded.") and name.split(".")[1] not in allowed]
 
     assert not findings([path for path in SOURCES if package_of(path) != "__init__"], upward_imports)
+
+
+def test_a_library_imports_no_helper_of_the_server() -> None:
+    helpers = {"fair_queue", "feature_level", "login_schemes", "path_index", "write_window"}
+
+    def server_helpers(path):
+        return helpers & {module.stem for module in modules_imported_by(path)}
+
+    assert server_helpers(PACKAGE / "tree" / "tree.py")
+    assert not findings([path for path in SOURCES if package_of(path) in LIBRARIES], server_helpers)
 
 
 def test_the_commands_for_znodes_and_for_history_share_only_what_is_below_both() -> None:

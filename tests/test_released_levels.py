@@ -9,9 +9,9 @@ import pytest
 from tests.layout import ROOT
 from tests.replay.generator import Generator
 from tests.support.releases import level_of
-from znoded.feature_level import CURRENT, Level, first_release
+from znoded.common.feature_level import CURRENT, Level, first_release
+from znoded.common.login_schemes import SCHEMES
 from znoded.jute.ops import Op
-from znoded.login_schemes import SCHEMES
 from znoded.proxy.feed import wire as feed
 from znoded.tree.commands import Command
 from znoded.tree.options import REPLICATED, TreeOptions

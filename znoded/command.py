@@ -18,7 +18,7 @@ from znoded.cli.completion import register_shells
 from znoded.cli.help_sections import use_help_sections
 from znoded.cli.signals import no_lost_interrupts
 from znoded.cli.suggestions import with_suggestion
-from znoded.platforms import IS_POSIX, UnsupportedPlatform, require_posix
+from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, require_posix
 from znoded.process.journal import with_priority
 
 #: In the order of `--help`. Each is imported when it runs, so that none waits for the libraries of the others.

@@ -11,8 +11,8 @@ from typing import NamedTuple
 from tests.jute.factory import i4, request, string
 from tests.support.codec import NOTIFICATION_XID, auth_body, event_of, path_body, reply_of, set_watches_body
 from tests.support.socket_client import ANSWER_TIMEOUT_S, Wire
-from znoded import multiplex
 from znoded.access.sasl import DIGEST_URI, DigestMd5Client
+from znoded.common import multiplex
 from znoded.jute.ops import Op
 
 TENANT = "/team"

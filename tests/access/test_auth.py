@@ -10,9 +10,9 @@ from tests.admin.harness import SUPER_DIGEST
 from znoded.access import auth, logins
 from znoded.access.operator import TOKEN_FILE
 from znoded.access.sasl import DIGEST_URI, DigestMd5Client
+from znoded.common.login_schemes import OPERATOR
 from znoded.config import AuthConfig, load_toml
 from znoded.jute.records import AuthRequest
-from znoded.login_schemes import OPERATOR
 from znoded.net import reloaded
 from znoded.tree.acl import SUPER, digest_id
 from znoded.tree.commands import encode_identities

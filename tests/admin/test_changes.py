@@ -13,7 +13,7 @@ from tests.tree.world import EPHEMERAL, OPEN, create, delete, only, set_data
 from znoded.admin import changes, subtree_changes
 from znoded.admin.changes import Changes
 from znoded.admin.subtree_changes import MAX_COMPLETED, MAX_PAUSE_MS, SubtreeChanges
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.http.reads import LARGE_PAGES, Reads
 from znoded.tree.acl import digest_id
 from znoded.tree.history.log import BLOCK_CHANGES

@@ -11,8 +11,8 @@ from twisted.internet.error import ConnectionLost
 from twisted.python.failure import Failure
 
 from tests.server.harness import House, Transport
-from znoded import multiplex
 from znoded.api.site import ApiSite
+from znoded.common import multiplex
 from znoded.daemon.server import api_backend
 
 Fields = dict[str, Any]

@@ -9,7 +9,7 @@ from itertools import count
 from tests.api.harness import ApiHouse
 from tests.api.streams import MIB
 from tests.support.cost import Cost, measure, traced_memory
-from znoded import multiplex
+from znoded.common import multiplex
 from znoded.jute.frames import frame
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT

@@ -10,8 +10,8 @@ from tests.api.streams import ONLY_CREATOR, block_after_each_write, ending, even
 from tests.jute import factory as wire
 from tests.server.harness import create
 from znoded.api import errors, feed, groups, hits, replay
+from znoded.common.path_index import PathIndex
 from znoded.jute.ops import Op
-from znoded.path_index import PathIndex
 from znoded.tree.history import history
 from znoded.tree.history.history import History
 

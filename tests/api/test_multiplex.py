@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse, Connection
-from znoded import multiplex
 from znoded.api import locks, multiplexer, reservations
 from znoded.api.calls import CALL_BYTES
+from znoded.common import multiplex
 from znoded.net.http.channel import REQUEST_TIMEOUT_S
 from znoded.net.reactor.scheduler import scheduler_of
 

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from tests.api.calls import SUPER, headers, outcome, put, result, send, start, write
 from tests.api.harness import Connection
 from tests.api.streams import ending
-from znoded.multiplex import REQUEST
+from znoded.common.multiplex import REQUEST
 from znoded.tenants import api_rules
 from znoded.tree.moves.state import Phase, Placement
 

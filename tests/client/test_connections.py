@@ -4,9 +4,9 @@ import pytest
 
 from tests.client.loops import CANCELLED
 from tests.client.world import LATENCY_S, SILENCE, in_turn, late, refusal, worlds
-from znoded import multiplex
 from znoded.client import Standing, Unavailable
 from znoded.client.connections import LOCK_PLACES, PLAIN_WAITS
+from znoded.common import multiplex
 
 both = worlds("asyncio", "plain")
 

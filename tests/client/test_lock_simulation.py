@@ -7,7 +7,7 @@ from znoded.client import Client, Held, Session
 from znoded.client.held_keys import HeldKeys
 from znoded.client.lock_delays import LockDelays
 from znoded.client.multiplexed import SharedCall
-from znoded.tenure import Tenure
+from znoded.common.tenure import Tenure
 
 
 def returning(value):

@@ -6,8 +6,8 @@ from unittest.mock import ANY
 import pytest
 
 from tests.client.world import SILENCE, in_thirds, in_turn, refusal, worlds
-from znoded import multiplex
 from znoded.client import ApiError, Event, Events, Leader, Progress, Unavailable
+from znoded.common import multiplex
 
 
 def follow(world, stream):

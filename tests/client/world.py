@@ -20,8 +20,8 @@ from twisted.logger import globalLogPublisher
 
 from tests.api.harness import ApiHouse
 from tests.client.loops import Process, Task, Timer
-from znoded import multiplex
 from znoded.client import ApiError, Client
+from znoded.common import multiplex
 from znoded.server.state import ServerState
 
 PORT = 2380

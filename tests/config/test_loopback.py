@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from tests.config.messages import mentions
-from znoded.addresses import endpoint_at, is_ip_address
+from znoded.common.addresses import endpoint_at, is_ip_address
 from znoded.config import parse
 from znoded.config.loopback import loopback_warning
 

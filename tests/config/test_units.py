@@ -6,9 +6,9 @@ import click
 import pytest
 
 from znoded.cli.seconds import Days, Seconds
+from znoded.common.units import duration_ms, size_bytes
 from znoded.config import Config, ConfigError, parse, values
 from znoded.config.cell_tables import FollowedCell
-from znoded.units import duration_ms, size_bytes
 
 
 @pytest.mark.parametrize(

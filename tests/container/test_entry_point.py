@@ -13,7 +13,7 @@ from tests.migrate.zookeeper_files import unpack
 from tests.process.twistd import TIMEOUT_S, client
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
-from znoded.volume import KEEP_LOG_FILE
+from znoded.common.volume import KEEP_LOG_FILE
 
 
 def on_loopback(port):

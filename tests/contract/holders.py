@@ -19,8 +19,8 @@ from tests.cli.lock.lock_command import ZNODED, end_session, environment
 from tests.support.waiting import WAIT_TIMEOUT_S, InThread, wait_until
 from znoded.client.asyncio_io import asyncio_client
 from znoded.client.twisted_io import twisted_client
+from znoded.common.tenure import Standing, Tenure
 from znoded.recipes import FencedElection, FencedLock, FencedReadLock
-from znoded.tenure import Standing, Tenure
 
 #: Calls of the HTTP clients give up this soon, so that the cleanup in the background is tested.
 PATIENCE_S = 1.0

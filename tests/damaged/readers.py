@@ -30,7 +30,7 @@ from znoded.cli.backup.restore import read_backup
 from znoded.cli.backup.source import BackupSource
 from znoded.cli.subtree.dump_format import BadDump, read_dump
 from znoded.cli.subtree.plan import Refusal
-from znoded.feature_level import UpgradeNeeded
+from znoded.common.feature_level import UpgradeNeeded
 from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import JuteError, encode_buffer
 from znoded.jute.txns import decode_txn

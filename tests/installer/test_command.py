@@ -7,7 +7,7 @@ import pytest
 
 from tests.cli.server.directory import contents, edit
 from tests.installer.fake_machine import FakeMachine
-from znoded.bootstrap_marks import BOOTSTRAP, DEPLOYED_RECORD, FIRST_START
+from znoded.common.bootstrap_marks import BOOTSTRAP, DEPLOYED_RECORD, FIRST_START
 
 STARTED, RESTARTED, UNDISTURBED, REFUSED = (0, ["start"]), (0, ["stop", "start"]), (0, []), (1, [])
 

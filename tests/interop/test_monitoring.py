@@ -20,9 +20,9 @@ from kazoo.client import KazooClient
 
 from tests.interop.conftest import Parts
 from tests.support.server_process import ROOT, TWISTD, free_port
+from znoded.common.word_client import ask_word
 from znoded.status.commands import COMMANDS
 from znoded.status.reports import NOT_SERVING
-from znoded.word_client import ask_word
 
 STATES = ("standalone", "leader", "follower", "no quorum")
 DEADLINE_S = 120

@@ -23,8 +23,8 @@ from tests.support.server_process import free_port
 from tests.support.waiting import wait_for_value, wait_until
 from tests.upgrade.conftest import python_of
 from tests.zab_raft.damage import flip_text
+from znoded.common.word_client import ask_word
 from znoded.status.reports import NOT_SERVING
-from znoded.word_client import ask_word
 
 SECRET = "the secret of this cluster"
 #: A short log and slow snapshots keep a member waiting for as long as a test looks at it.

@@ -4,8 +4,8 @@ from contextlib import closing
 
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
-from znoded.bootstrap_marks import DEPLOYED_RECORD
 from znoded.command import main
+from znoded.common.bootstrap_marks import DEPLOYED_RECORD
 
 
 def installed_cluster(path, size=3):

@@ -7,8 +7,8 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
+from znoded.common.feature_level import CURRENT, Level
 from znoded.config import parse
-from znoded.feature_level import CURRENT, Level
 from znoded.member.file_membership import RETRY_S, TICK_S, FileMembership
 from znoded.member.operator_changes import Cause, ChangeFailed
 from znoded.zab_raft.membership.file_record import FILE_NAME, FileRecord

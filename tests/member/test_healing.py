@@ -7,7 +7,7 @@ from kazoo.exceptions import ConnectionLoss
 from tests.cli.running import Znoded, connected
 from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
-from znoded.volume import CATCHING_UP_FILE
+from znoded.common.volume import CATCHING_UP_FILE
 
 FAST = "[cell]\nheartbeat_ms = 50\nelection_ms = 500\n"
 

@@ -14,8 +14,8 @@ from tests.member.installed import (
     wait_until_all_serve,
 )
 from tests.migrate.files.clients import connected
-from znoded.bootstrap_marks import BOOTSTRAP, FIRST_START
 from znoded.command import main
+from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 from znoded.zab_raft.storage.marks import marks_in
 
 one_and_three = pytest.mark.parametrize("cluster", [1, 3], indirect=True)

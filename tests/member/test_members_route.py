@@ -7,7 +7,7 @@ from twisted.internet.defer import fail, succeed
 from twisted.internet.task import Clock
 
 from tests.admin.harness import SUPER, Admin
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.records import ReconfigRequest

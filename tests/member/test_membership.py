@@ -9,8 +9,8 @@ import pytest
 
 from tests.tree.world import Client, World
 from tests.zab_raft.membership.samples import THREE, member
+from znoded.common.feature_level import Level
 from znoded.config import parse
-from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError

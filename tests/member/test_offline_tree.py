@@ -8,7 +8,7 @@ import pytest
 
 from tests.tree.world import World
 from tests.zab_raft.replica.journal import member
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.member.offline_tree import OfflineTree, read_stopped, seed_from_import
 from znoded.tree.proposals import new_session
 from znoded.tree.reconfig import CONFIG

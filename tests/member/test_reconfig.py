@@ -10,7 +10,7 @@ import pytest
 from tests.tree.tables import state
 from tests.zab_raft.replica import harness as cells
 from tests.zab_raft.replica.harness import Cell
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader

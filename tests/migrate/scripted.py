@@ -12,11 +12,11 @@ from twisted.internet.testing import MemoryReactorClock
 from tests.migrate import zookeeper_files as files
 from tests.server.harness import HandReplica, House, Transport
 from tests.tree.following import CHECK, EPOCH, FIRST, OLD, multi
+from znoded.common.feature_level import Level
 from znoded.config import parse
 from znoded.config.old_ensemble import OldEnsemble, OldServer
 from znoded.config.schema import MigrateConfig
 from znoded.daemon.member import assemble_member
-from znoded.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int
 from znoded.jute.txns import decode_txn

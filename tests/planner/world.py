@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from tests.planner.directory import CRASHES, SERVES_NOBODY, Config, Keys, machine_of, number_of
-from znoded.bootstrap_marks import BOOTSTRAP
+from znoded.common.bootstrap_marks import BOOTSTRAP
 from znoded.installer.facts import VOTER, Claim, Member
 
 EMPTY, RESTORED = "empty", "restored"

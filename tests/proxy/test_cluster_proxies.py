@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.proxy.feed.cluster_proxies import REPORT_BYTES_LIMIT, ClusterProxies
 from znoded.proxy.feed.wire import ProxyStatus
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind

@@ -4,7 +4,7 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.harness import close, create, get_data
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.proxy import copy
 from znoded.proxy.copy import CopyDigest
 from znoded.proxy.feed.wire import index_of

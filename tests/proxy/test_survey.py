@@ -2,7 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.server.shedding import SHED
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.server.harness import Client, create, get_data, set_data
 from tests.tree.tables import state
-from znoded.feature_level import UpgradeNeeded
+from znoded.common.feature_level import UpgradeNeeded
 from znoded.jute.errors import ErrorCode
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from znoded import platforms
+from znoded.common import platforms
 from znoded.recipes import clock
 
 SYSTEMS = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from znoded.lock_queue import distance, sequence_of
+from znoded.common.lock_queue import distance, sequence_of
 from znoded.recipes.names import Queue, own, prefixes, queue
 
 ME = "0123456789abcdef0123456789abcdef"

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 
 from tests.replay.compare import differences, logs_of, other_ways, release
 from tests.upgrade.conftest import COMMITS
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 
 
 def main():

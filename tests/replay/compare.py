@@ -14,7 +14,7 @@ from tests.replay.generator import Generator
 from tests.replay.replayer import WAYS, Way
 from tests.replay.writes import WriteGenerator
 from tests.upgrade.conftest import check_out
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 
 ROOT = Path(__file__).parents[2]
 LOG_LENGTH = 600
@@ -62,8 +62,9 @@ def release(revision):
     with tempfile.TemporaryDirectory() as source:
         check_out(revision, source, "znoded")
         theirs = [Replay(f"{way.name} at {revision}", way, source=Path(source)) for way in WAYS if way.keeps_everything]
+        package = "znoded.common" if Path(source, "znoded/common").exists() else "znoded"
         level, file = (
-            theirs[0].run("-c", "import znoded.feature_level as f; print(+f.CURRENT, f.__file__)").split(None, 1)
+            theirs[0].run("-c", f"import {package}.feature_level as f; print(+f.CURRENT, f.__file__)").split(None, 1)
         )
         assert Path(file).is_relative_to(Path(source).resolve()), file
         yield min(int(level), CURRENT), theirs

@@ -5,7 +5,7 @@ from collections import Counter
 
 from tests.migrate import zookeeper_files as files
 from tests.replay import hostile
-from znoded.feature_level import CURRENT, Level
+from znoded.common.feature_level import CURRENT, Level
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import encode_buffer, encode_int, encode_strings, encode_vector

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from tests.replay import hostile, malformed
 from tests.replay.generator import Generator
-from znoded.feature_level import CURRENT, Level
+from znoded.common.feature_level import CURRENT, Level
 from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import encode_buffer, encode_int

@@ -11,9 +11,9 @@ from twisted.internet.testing import MemoryReactorClock, StringTransport
 
 from tests.jute.factory import i4, request, string
 from tests.support.codec import NOTIFICATION_XID, Session, connect_request, connect_response_of, event_of, reply_of
+from znoded.common.feature_level import CURRENT
 from znoded.config import parse
 from znoded.daemon.member import assemble_member
-from znoded.feature_level import CURRENT
 from znoded.jute.frames import FrameSplitter
 from znoded.jute.ops import Op
 from znoded.server.connection import ClientConnection

@@ -9,7 +9,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import QuotaExceededError
 
 from tests.support.server_process import ServerProcess
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 
 
 def test_a_full_standalone_server_refuses_growth_and_takes_deletes_and_sessions(tmp_path: Path) -> None:

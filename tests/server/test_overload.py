@@ -3,8 +3,8 @@
 import pytest
 
 from tests.server.harness import House, ping, set_data
+from znoded.common.write_window import HALF_LIFE_S, WriteWindow
 from znoded.server.limiter import MIN_WINDOW_WRITES
-from znoded.write_window import HALF_LIFE_S, WriteWindow
 
 STEP_S = 0.05
 BATCH = [set_data(xid, b"/") for xid in range(1000)]

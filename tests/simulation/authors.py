@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.simulation.reference import Reference, Step
 from tests.zab_raft.core.history import require
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.tree.commands import EXPIRY_SEQUENCE, TXN, Command

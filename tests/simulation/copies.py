@@ -23,8 +23,8 @@ from tests.simulation.machine import Machine
 from tests.simulation.network import FIRST_COPY_HOST
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
+from znoded.common.feature_level import CURRENT
 from znoded.config import Config
-from znoded.feature_level import CURRENT
 from znoded.zab_raft.errors import IsCopy
 from znoded.zab_raft.peers.connection import SILENCE_S
 

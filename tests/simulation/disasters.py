@@ -21,7 +21,7 @@ from tests.simulation.clusters import Cluster, ObservedOfflineTree, Source
 from tests.simulation.machine import Machine, Rehearsal
 from tests.simulation.world import EPOCH_S, Process
 from znoded.cli.backup import recover, restore
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.zab_raft.errors import StorageError
 
 if TYPE_CHECKING:

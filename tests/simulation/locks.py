@@ -30,13 +30,13 @@ from tests.simulation.machine import quick_directory
 from tests.simulation.simulation import Simulation
 from tests.simulation.trouble import Trouble
 from tests.zab_raft.core.history import require
+from znoded.common.tenure import Standing, Tenure
 from znoded.fencing import StaleToken
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, Op
 from znoded.jute.primitives import Reader
 from znoded.jute.stat import Stat
 from znoded.recipes.names import Queue, own, prefixes
-from znoded.tenure import Standing, Tenure
 
 WORKERS = 3
 #: Clients with smaller numbers are those of every simulation.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from tests.zab_raft.core.history import require
 from tests.zab_raft.damage import flip_byte
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine

@@ -28,7 +28,7 @@ from tests.simulation.tenants import has_tenant
 from tests.simulation.world import Process
 from tests.tenants.moves.cells import SUPER, MemoryCell, Report
 from tests.zab_raft.core.history import require
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.http.errors import RouteError
 from znoded.http.reads import Reads
 from znoded.tenants import routes as tenant_moves

@@ -22,7 +22,7 @@ from tests.simulation.peer_connection import Connection
 from tests.simulation.snapshot_streams import SnapshotStreams
 from tests.simulation.world import Process, World
 from tests.zab_raft.core.history import require
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.lanes import Lanes, Overtaking, has_two_lanes
 from znoded.zab_raft.peers.liveness import RESPONSES, Requests

@@ -19,7 +19,7 @@ from tests.simulation.config import server_line
 from tests.simulation.disasters import Disasters
 from tests.simulation.machine import Machine
 from tests.simulation.reference import Step
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.member.membership import configured_membership
 from znoded.member.operator_changes import ChangeFailed
 from znoded.tree.commands import Command

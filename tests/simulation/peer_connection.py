@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.peers.connection import BULK_UNACKNOWLEDGED_MS, UNACKNOWLEDGED_MS
 from znoded.zab_raft.peers.lanes import Receipts
 from znoded.zab_raft.peers.liveness import SilenceWatch

@@ -14,7 +14,7 @@ from tests.simulation.proxy_witness import ProxyWitness
 from tests.simulation.world import Process
 from tests.tree.tables import state
 from tests.zab_raft.core.history import require
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation

@@ -18,7 +18,7 @@ from tests.simulation.clusters import Voter, end_of
 from tests.simulation.lost_data import has_role
 from tests.simulation.world import Process
 from tests.zab_raft.core.simulated_member import Disk as Durable
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine

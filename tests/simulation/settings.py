@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from tests.simulation.reference import Step
 from tests.zab_raft.core.history import require
+from znoded.common.feature_level import Level
 from znoded.config import Config
-from znoded.feature_level import Level
 from znoded.tree import keyspace
 from znoded.tree.commands import Command
 from znoded.tree.tree import Tree

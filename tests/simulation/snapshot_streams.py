@@ -20,7 +20,7 @@ from twisted.internet.error import ConnectionRefusedError
 from tests.simulation.admission import End
 from tests.simulation.disk import Disk, WorldPool
 from tests.simulation.world import Process
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers import snapshot_receive, snapshot_send
 from znoded.zab_raft.peers.acceptor import Incoming

@@ -19,7 +19,7 @@ from tests.simulation.rules import INNER, NOTICE, POLICY, QUOTA, TOP, Rules, is_
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
 from znoded.access.rates import BURST_S
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import CreateFlags, Op
 from znoded.tree.acl import Identity

@@ -20,7 +20,7 @@ from tests.simulation.proxy_host import ProxyHost
 from tests.simulation.simulation import Simulation
 from tests.simulation.trouble import Trouble
 from tests.zab_raft.damage import flip_stored_value
-from znoded.feature_level import CURRENT, Level
+from znoded.common.feature_level import CURRENT, Level
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest
 from znoded.tree.acl import OPEN_ACL

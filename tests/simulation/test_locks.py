@@ -14,8 +14,8 @@ from tests.fencing.resources import Violation as ResourceViolation
 from tests.simulation import locks
 from tests.simulation.search import any_seed, unreached
 from tests.zab_raft.core.history import Violation
+from znoded.common.tenure import Tenure
 from znoded.fencing import InProcessGuard
-from znoded.tenure import Tenure
 
 #: Seeds that found something once.
 FAILED_SEEDS = (1796185770, 1796187311, 1796205961, 8000236, 1796423431321)

@@ -13,7 +13,7 @@ from tests.simulation.outages import Outages
 from tests.simulation.scenarios import SCRIPTS, Scenario, Script
 from tests.simulation.slow_disks import SlowDisks
 from tests.simulation.trouble import ELECTION_MS
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 
 ELECTION_S = ELECTION_MS / 1000
 

@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from tests.zab_raft.core.history import require
+from znoded.common.feature_level import CURRENT, Level
 from znoded.config import Config
-from znoded.feature_level import CURRENT, Level
 from znoded.tree.commands import HEAD, Command
 from znoded.tree.options import TreeOptions
 from znoded.tree.proposals import new_term

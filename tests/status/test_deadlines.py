@@ -19,15 +19,15 @@ from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_for_value
 from znoded.access.revocation_files import start_revocations
-from znoded.certificates import Pair, certificate_pem, issue, key_pem, renewed
 from znoded.command import main
+from znoded.common.certificates import Pair, certificate_pem, issue, key_pem, renewed
+from znoded.common.word_client import ask_word
 from znoded.config import parse
 from znoded.net import reloaded
 from znoded.net.tls.deadlines import MAX_RECENT, RECENT_S
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.status.certificates import MAX_DEADLINES, CertificateExpiry
 from znoded.status.health_warnings import DAY_S, ServerMetrics, health_warnings
-from znoded.word_client import ask_word
 
 
 def day(days):

@@ -7,10 +7,10 @@ import pytest
 from twisted.internet.defer import succeed
 
 from tests.status.fakes import ENSEMBLE, Server
+from znoded.common.word_client import ASK_IDENTITY, ASK_MEMBERS
 from znoded.status.cluster_survey import NOT_CONNECTED, Reply
 from znoded.status.directory import Directory
 from znoded.status.four_letter_words import Words
-from znoded.word_client import ASK_IDENTITY, ASK_MEMBERS
 
 
 @pytest.fixture

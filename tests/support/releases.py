@@ -1,6 +1,6 @@
 """The feature levels of releases."""
 
-from znoded.feature_level import FIRST_RELEASES, Level
+from znoded.common.feature_level import FIRST_RELEASES, Level
 
 
 def level_of(version: str) -> int:

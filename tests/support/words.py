@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from znoded.word_client import ask_word
+from znoded.common.word_client import ask_word
 
 
 def word(port: int, text: str, host: str = "127.0.0.1") -> str:

@@ -11,7 +11,7 @@ from tests.api.harness import Connection
 from tests.jute.factory import i4, multi, request, string
 from tests.server.harness import create, exists, get_data, set_data
 from tests.tenants.harness import POLICIES, cluster_of, house_with, run
-from znoded import multiplex
+from znoded.common import multiplex
 from znoded.jute.ops import Op
 from znoded.tenants.api_rules import MAX_WAIT_S
 

@@ -6,7 +6,7 @@ FIXTURES = """
 import os, sys
 import pytest
 from tests.testing.clients import connected
-from znoded.forks import ForkError
+from znoded.common.forks import ForkError
 from znoded.testing import Cluster, Server
 
 def refused(target, *calls):
@@ -46,7 +46,7 @@ print("done")
 HARNESS = """
 import os, sys
 import pytest
-from znoded.forks import ForkError
+from znoded.common.forks import ForkError
 from znoded.testing import KazooTestCase
 
 os.environ["ZOOKEEPER_CLUSTER_SIZE"] = "1"

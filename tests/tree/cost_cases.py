@@ -23,7 +23,7 @@ from tests.tree.world import (
     set_data,
     set_limit,
 )
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.jute import txns
 from znoded.jute.ops import CreateFlags, Op, WatcherType
 from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_strings, encode_ustring

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.migrate import zookeeper_files as files
 from tests.tree.world import SECRET, START_MS
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int, encode_vector
 from znoded.tree.commands import ATTACH, HEAD, Command, encode_command

@@ -17,7 +17,7 @@ from tests.tree.world import (
     SECRET,
     create,
 )
-from znoded.feature_level import CURRENT, Level
+from znoded.common.feature_level import CURRENT, Level
 from znoded.jute import multi
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op

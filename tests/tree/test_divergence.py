@@ -7,7 +7,7 @@ import pytest
 
 from tests.tree.tables import Checkpoint, use_everything
 from tests.tree.world import SECRET, World, world
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Perm
 from znoded.tree import alarms, tables

@@ -7,7 +7,7 @@ import pytest
 from tests.jute.factory import i4, i8, string
 from tests.tree.tables import loaded
 from tests.tree.world import SECRET, Client, World
-from znoded.feature_level import CURRENT, Level, UpgradeNeeded
+from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.tree.commands import Command, encode_command

@@ -4,7 +4,7 @@ import pytest
 
 from tests.tree.past import kept, store
 from tests.tree.world import EPHEMERAL, EPHEMERAL_SEQUENTIAL, START_MS, World, create, only
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest
 from znoded.tree.acl import OPEN_ACL, SUPER, digest_id

@@ -9,10 +9,10 @@ import pytest
 from tests.tree.moves import freeze, step
 from tests.tree.tenants import text, user
 from tests.tree.world import EPHEMERAL, OPEN, World, check, create, delete, only, set_data, set_limit, world
+from znoded.common.lock_queue import distance, is_shared, sequence_of
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader, encode_int
 from znoded.jute.records import Acl
-from znoded.lock_queue import distance, is_shared, sequence_of
 from znoded.tree import indexes, lock_delay, reads
 from znoded.tree.acl import SUPER, LongAcl, allowed, encode_acl, indexed, size_bytes
 from znoded.tree.commands import Command

@@ -19,9 +19,9 @@ from tests.tree.world import (
     set_data,
     world,
 )
+from znoded.common.lock_queue import MAX_DELAY_MS
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Perm
-from znoded.lock_queue import MAX_DELAY_MS
 from znoded.tree.lock_delay import Delays, delay_ms
 
 DELAY_MS = 5000

@@ -2,7 +2,7 @@
 
 from itertools import product
 
-from znoded.lock_queue import DELAYED, HOLDS, WAITS, LockQueue, parse, parse_delay_ms, recipe_of
+from znoded.common.lock_queue import DELAYED, HOLDS, WAITS, LockQueue, parse, parse_delay_ms, recipe_of
 
 #: A name without its number, whether it reads, and whether a lock-delay keeps it.
 KINDS = [

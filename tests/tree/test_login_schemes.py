@@ -2,11 +2,11 @@
 
 import pytest
 
+from znoded.common.feature_level import CURRENT
+from znoded.common.login_schemes import SCHEMES, Scheme
 from znoded.config import Config
-from znoded.feature_level import CURRENT
 from znoded.jute.errors import Refused
 from znoded.jute.records import Acl
-from znoded.login_schemes import SCHEMES, Scheme
 from znoded.tree.acl import SUPER, digest_id, fix_acl, login_texts
 from znoded.tree.options import TreeOptions
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy

@@ -5,7 +5,7 @@ import pytest
 from tests.tree.past import kept, store
 from tests.tree.tables import Checkpoint
 from tests.tree.world import EPHEMERAL, World, world
-from znoded.feature_level import CURRENT, UpgradeNeeded
+from znoded.common.feature_level import CURRENT, UpgradeNeeded
 from znoded.jute.ops import Perm
 from znoded.jute.primitives import encode_buffer
 from znoded.tree import quota, tables

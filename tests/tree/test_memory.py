@@ -8,7 +8,7 @@ import pytest
 
 from tests.tree.tables import loaded
 from tests.tree.world import EPHEMERAL, OPEN, SECRET, World, only
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest

@@ -6,7 +6,7 @@ import pytest
 
 from tests.migrate import zookeeper_files as files
 from tests.tree.following import Following, multi
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.tree.migration.state import Phase
 from znoded.tree.znode import parsed_stat
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from tests.migrate import zookeeper_files as files
 from tests.tree.following import CHECK, EPOCH, FIRST, NEW, OLD, Following, failed, multi
 from tests.tree.world import CHANGED, START_MS
-from znoded.feature_level import UpgradeNeeded
+from znoded.common.feature_level import UpgradeNeeded
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_int

@@ -25,7 +25,7 @@ from tests.tree.world import (
     set_data,
     set_limit,
 )
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer, encode_strings

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from znoded.lock_queue import sequence_of
+from znoded.common.lock_queue import sequence_of
 from znoded.tree.znode import created_count, new_stat, parsed_stat, with_child_created, with_creates
 
 

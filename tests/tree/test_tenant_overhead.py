@@ -4,7 +4,7 @@ import pytest
 
 from tests.tree.tenants import FULL, POLICY, onboard, text, usage
 from tests.tree.world import check, create, delete, set_limit
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.records import Acl
 from znoded.tree import memory
 from znoded.tree.tenants.state import MIN_OVERHEAD_BYTES, SETTING_BYTES

@@ -12,7 +12,7 @@ from tests.jute.factory import request
 from tests.server.harness import House
 from tests.tree.tables import state
 from tests.tree.world import EPHEMERAL, EPHEMERAL_SEQUENTIAL, SEQUENTIAL, Client, World, only, world
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Perm
 from znoded.jute.primitives import Reader

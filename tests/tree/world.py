@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.jute.errors import ErrorCode
 from znoded.jute.fields import Record
 from znoded.jute.multi import MultiReply, MultiRequest

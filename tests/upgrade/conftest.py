@@ -17,7 +17,7 @@ import pytest
 from tests.support.cluster_processes import CellProcesses
 from tests.support.releases import level_of
 from tests.support.server_process import ROOT, ServerProcess, free_port
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 
 COMMITS = {
     "0.1": "61ab0419b258",

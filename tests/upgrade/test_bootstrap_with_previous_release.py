@@ -17,7 +17,7 @@ from tests.member.installed import (
 )
 from tests.support.server_process import ServerProcess, free_port
 from tests.upgrade.conftest import python_of
-from znoded.bootstrap_marks import BOOTSTRAP, FIRST_START
+from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 
 
 @pytest.mark.parametrize("version", ["0.4", "0.5"])

@@ -12,7 +12,7 @@ from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
 from tests.upgrade.members import have_one_digest, metric, restart
 from tests.upgrade.workload import connected
-from znoded.feature_level import CURRENT, first_release
+from znoded.common.feature_level import CURRENT, first_release
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.tables import NODES
 from znoded.zab_raft.storage.checkpoint import Checkpoint

@@ -20,7 +20,7 @@ from tests.upgrade import page
 from tests.upgrade.conftest import RECENT, Release, toml
 from tests.upgrade.members import restart
 from tests.upgrade.workload import PATIENCE_S, Stored, Writer, check_session_goes_on, connected, dump, levels, post
-from znoded.feature_level import CURRENT, Level
+from znoded.common.feature_level import CURRENT, Level
 from znoded.zab_raft.storage.directory import read_meta
 
 

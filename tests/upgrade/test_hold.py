@@ -17,7 +17,7 @@ from tests.upgrade import page
 from tests.upgrade.conftest import EARLIER, toml
 from tests.upgrade.members import have_one_digest, restart
 from tests.upgrade.workload import Stored, Writer, check_session_goes_on, connected, levels
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.service import HOLD_VARIABLE
 
 

@@ -9,7 +9,7 @@ from tests.support.waiting import wait_until
 from tests.tenants.moves.processes import AUTH, TOML, sides
 from tests.upgrade.conftest import python_of
 from tests.upgrade.members import have_one_digest, metric, restart
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 
 
 def test_a_move_waits_for_the_last_member(tmp_path):

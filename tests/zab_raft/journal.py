@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.storage.checkpoint import ReadTable
 from znoded.zab_raft.storage.increment import Changes

@@ -4,7 +4,7 @@ import sys
 
 from twisted.application.service import ServiceMaker
 
-from znoded.platforms import IS_POSIX, needs_posix
+from znoded.common.platforms import IS_POSIX, needs_posix
 
 
 class _ServiceMaker(ServiceMaker):

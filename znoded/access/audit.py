@@ -13,13 +13,13 @@ from typing import Any, NamedTuple
 
 from twisted.logger import Logger
 
+from znoded.common.login_schemes import IP, scheme_of
 from znoded.config.schema import AuditConfig
 from znoded.jute.multi import MultiReply, MultiRequest
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import CreateFlags, EventType, Op, Perm
 from znoded.jute.primitives import JuteError, Reader
 from znoded.jute.records import Acl, CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest
-from znoded.login_schemes import IP, scheme_of
 from znoded.process.log_file import LogFile
 from znoded.tree.acl import public_id
 from znoded.tree.commands import HEAD, HEAD_BYTES, TXN, Command

@@ -14,9 +14,9 @@ from znoded.access.kerberos import GssapiServer
 from znoded.access.logins import with_superuser
 from znoded.access.operator import is_operator_token
 from znoded.access.sasl import DigestMd5Server, SaslFailure
+from znoded.common.login_schemes import DIGEST, IP, OPERATOR, SASL
 from znoded.config import AuthConfig
 from znoded.jute.records import AuthRequest
-from znoded.login_schemes import DIGEST, IP, OPERATOR, SASL
 from znoded.tree.acl import SUPER, Identities, digest_id
 from znoded.tree.commands import cached_by_identities, cached_identities, encode_identities
 

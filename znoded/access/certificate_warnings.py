@@ -12,12 +12,12 @@ from OpenSSL.crypto import X509
 
 from znoded.access.revocation_files import read_list_files
 from znoded.access.tls import settings_of
-from znoded.addresses import host_of, is_loopback
+from znoded.common.addresses import host_of, is_loopback
+from znoded.common.input_files import read_pem_or_der
 from znoded.config import Config
 from znoded.config.checks import listeners
 from znoded.config.tls_tables import CellTlsConfig
 from znoded.config.values import ALL_INTERFACES, place_of
-from znoded.input_files import read_pem_or_der
 from znoded.net.listen import endpoint_tls
 from znoded.net.rate_limited_log import printable
 from znoded.net.tls.certificate_hosts import host_names, names_host

@@ -6,8 +6,8 @@ import hmac
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from znoded.common.login_schemes import SASL
 from znoded.config import AuthConfig, Config, ConfigError
-from znoded.login_schemes import SASL
 from znoded.net.reloaded import Reloaded
 from znoded.tree.acl import SUPER, Identity
 

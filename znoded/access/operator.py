@@ -19,9 +19,9 @@ from twisted.logger import Logger
 from znoded.access.kerberos import KerberosFailure, accept_negotiate
 from znoded.access.logins import sasl_identities, with_superuser
 from znoded.access.tls import certificate_identities
+from znoded.common.input_files import secret_text
+from znoded.common.login_schemes import SASL
 from znoded.config import AuthConfig
-from znoded.input_files import secret_text
-from znoded.login_schemes import SASL
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.rate_limited_log import ClientLog
 from znoded.tree.acl import SUPER, Identity, digest_id

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from znoded.access.logins import with_superuser
+from znoded.common.login_schemes import X509
 from znoded.config import AuthConfig
 from znoded.config.tls_tables import TLS_1_2_SUITES, TLS_1_3_SUITES, TlsTable
-from znoded.login_schemes import X509
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings, subject_rfc2253
 from znoded.net.tls.distinguished_name import subject_of

@@ -16,11 +16,11 @@ from znoded.access import auth, logins
 from znoded.access.kerberos import KerberosFailure
 from znoded.access.operator import OperatorAccess
 from znoded.access.tls import settings_of
+from znoded.common.login_schemes import DIGEST, IP, X509
 from znoded.config import AuthConfig, Config
 from znoded.config.schema import ClientConfig
 from znoded.config.values import place_of
 from znoded.jute.records import AuthRequest
-from znoded.login_schemes import DIGEST, IP, X509
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.http.hosts import LOCALHOST, is_loopback
 from znoded.net.tls.contexts import ReloadingContext, TlsFilesError

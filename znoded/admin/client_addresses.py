@@ -6,7 +6,7 @@ import struct
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.server.sessions.live import SessionTracker
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.tree.sessions import AT_A_PROXY, Session, attach_member

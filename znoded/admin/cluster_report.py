@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from znoded import __version__
-from znoded.addresses import dialled
+from znoded.common.addresses import dialled
 from znoded.http.route import Answer, Call
 from znoded.metrics.metric import Metric, monitor_values
 from znoded.net.reactor.interface import wall_ms

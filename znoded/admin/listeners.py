@@ -14,7 +14,7 @@ from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
 from znoded.access.operator import OperatorAccess
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.config.memory import buffer_bytes
 from znoded.config.schema import AdminConfig
 from znoded.config.tls_tables import TlsTable

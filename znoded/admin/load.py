@@ -12,9 +12,9 @@ from heapq import nlargest
 from typing import Any, TypeVar
 
 from znoded.access.viewer import Viewer
-from znoded.addresses import Address
 from znoded.admin.load_measurement import Measurements, NamedClient
 from znoded.admin.sessions import session_text
+from znoded.common.addresses import Address
 from znoded.http.errors import bad_request
 from znoded.http.reads import Reads
 from znoded.http.route import Answer, Call

@@ -5,10 +5,10 @@ from __future__ import annotations
 import base64
 
 from znoded.admin.sessions import session_text
+from znoded.common.login_schemes import scheme_of
 from znoded.http.reads import PATHS_BYTES, Reads
 from znoded.http.route import Answer, Call
 from znoded.jute.primitives import Reader
-from znoded.login_schemes import scheme_of
 from znoded.tree.acl import OPEN_ACL, Acls, Identities
 from znoded.tree.create import CONTAINER
 from znoded.tree.history.history import PastNode

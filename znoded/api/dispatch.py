@@ -15,7 +15,6 @@ from twisted.logger import Logger
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET
 
-from znoded import multiplex
 from znoded.access.tls import certificate_identities
 from znoded.api import errors
 from znoded.api.calls import Call
@@ -30,6 +29,7 @@ from znoded.api.operations import Operations
 from znoded.api.request import asked_of, form_of, hosts_of, identities_of, last_event_id
 from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, STREAMS, WAITS, Schema
 from znoded.api.streams import Stream, WatchStream
+from znoded.common import multiplex
 from znoded.net.http.hosts import is_known
 from znoded.tree.acl import Identities
 

@@ -29,11 +29,11 @@ from znoded.api.items import text_of
 from znoded.api.lines import EncodedRevision
 from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
+from znoded.common.path_index import PathIndex
 from znoded.net.http.backpressure import Unread
 from znoded.net.reactor.interface import wall_ms
 from znoded.net.reactor.periodic import Periodic
 from znoded.net.reactor.scheduler import scheduler_of
-from znoded.path_index import PathIndex
 from znoded.tree.history.history import Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 

@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from znoded.api.items import Fields, text_of, value_of, with_text
-from znoded.login_schemes import IP
+from znoded.common.login_schemes import IP
 from znoded.tree.acl import Acls, Identities
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change

@@ -12,7 +12,7 @@ from znoded.api.items import Fields, acl_of, bytes_of, contender_fields, text_of
 from znoded.api.locks import Locks
 from znoded.api.operations import LINEARIZABLE, after_barrier
 from znoded.api.sessions import Sessions
-from znoded.lock_queue import Contender
+from znoded.common.lock_queue import Contender
 from znoded.tree.acl import Identities
 from znoded.tree.znode import pzxid_of
 

@@ -19,8 +19,8 @@ from znoded.api.backend import Backend, Committed
 from znoded.api.items import text_of
 from znoded.api.queues import SHORT, Queues, contender_of
 from znoded.api.waiting import shielded
+from znoded.common.lock_queue import Contender, is_shared
 from znoded.jute.ops import CreateFlags
-from znoded.lock_queue import Contender, is_shared
 from znoded.tree.acl import READ, Identities, allowed
 from znoded.tree.history.block import DELETED
 from znoded.tree.history.history import CATCH_UP_BYTES

@@ -13,11 +13,11 @@ from urllib.parse import parse_qs
 
 from twisted.logger import Logger
 
-from znoded import multiplex
 from znoded.api import errors
 from znoded.api.calls import call_bytes
 from znoded.api.lines import Form
 from znoded.api.streams import Stream
+from znoded.common import multiplex
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
 from znoded.net.reactor.scheduler import scheduler_of

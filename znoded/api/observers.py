@@ -12,8 +12,8 @@ from znoded.api.locks import Locks
 from znoded.api.replay import Portion
 from znoded.api.streams import Stream
 from znoded.api.waiting import RETRY_S
+from znoded.common.lock_queue import Contender
 from znoded.http.reads import has_same_value
-from znoded.lock_queue import Contender
 from znoded.tree.acl import Identities
 
 

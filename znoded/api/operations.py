@@ -14,11 +14,11 @@ from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, t
 from znoded.api.sessions import Sessions, secret_of
 from znoded.api.subtree_delete import delete_subtree
 from znoded.api.waiting import PATIENCE_S
+from znoded.common.feature_level import Level
+from znoded.common.login_schemes import IP
 from znoded.config.memory import buffer_bytes
-from znoded.feature_level import Level
 from znoded.http.errors import RouteError
 from znoded.jute.ops import CreateFlags
-from znoded.login_schemes import IP
 from znoded.tree.acl import Identities
 from znoded.tree.cost import CommandCosts
 from znoded.tree.history.history import PastNode

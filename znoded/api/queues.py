@@ -13,7 +13,7 @@ from functools import partial
 
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.lock_queue import Contender, LockQueue, parse
+from znoded.common.lock_queue import Contender, LockQueue, parse
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change, Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable

@@ -17,9 +17,9 @@ from znoded.api.calls import Call
 from znoded.api.items import Fields
 from znoded.api.lines import SSE_TYPE, Form
 from znoded.api.schema import Schema, check, resolved
+from znoded.common.login_schemes import DIGEST, SASL
 from znoded.config import Config
 from znoded.jute.records import AuthRequest
-from znoded.login_schemes import DIGEST, SASL
 from znoded.net.http.channel import LimitedRequest
 from znoded.tree.acl import Identities
 

@@ -12,7 +12,7 @@ from znoded.api.lines import Form, line
 from znoded.api.load import Caller
 from znoded.api.replay import Portion
 from znoded.api.waiting import RETRY_S
-from znoded.login_schemes import IP
+from znoded.common.login_schemes import IP
 from znoded.tree.acl import Identities
 
 

@@ -13,7 +13,7 @@ from typing import Any, BinaryIO
 import pyrage
 
 from znoded.backup.store import BackupError
-from znoded.input_files import read_text
+from znoded.common.input_files import read_text
 
 Read = Callable[[int], bytes]
 

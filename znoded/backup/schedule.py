@@ -17,10 +17,10 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.backoff import Backoff
 from znoded.backup.backups import Backups
 from znoded.backup.extras import extra_needed, open_store
 from znoded.backup.store import CELL_DIGITS, BackupError, Store, Stored, backups_among
+from znoded.common.backoff import Backoff
 from znoded.config.schema import BackupConfig
 from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.net.reactor.interface import Reactor

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from shutil import copyfileobj
 from typing import BinaryIO, NamedTuple, Protocol
 
-from znoded.atomic_file import atomic_file
+from znoded.common.atomic_file import atomic_file
 from znoded.zab_raft.storage.files import DIRECTORY_MODE, FILE_MODE
 
 _TIME = "%Y%m%dT%H%M%SZ"

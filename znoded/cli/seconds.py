@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from znoded.units import DURATION_FORM, duration_ms
+from znoded.common.units import DURATION_FORM, duration_ms
 
 DAY_MS = 86_400_000
 

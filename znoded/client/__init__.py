@@ -10,8 +10,8 @@ from znoded.client.locks import Held
 from znoded.client.sessions import Session
 from znoded.client.txn import Committed, Txn
 from znoded.client.values import Child, Children, Event, Events, Item, Leader, Page, Progress
-from znoded.forks import ForkError
-from znoded.tenure import Standing
+from znoded.common.forks import ForkError
+from znoded.common.tenure import Standing
 
 __all__ = [
     "ApiError",

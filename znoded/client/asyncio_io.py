@@ -11,7 +11,7 @@ from znoded.client.client import Client
 from znoded.client.connections import PLAIN_WAITS
 from znoded.client.members import Members
 from znoded.client.sockets import Descriptor
-from znoded.platforms import elapsed_s
+from znoded.common.platforms import elapsed_s
 
 T = TypeVar("T")
 

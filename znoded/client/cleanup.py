@@ -5,11 +5,11 @@ from __future__ import annotations
 import random
 from collections.abc import Awaitable, Callable
 
-from znoded.backoff import Backoff
 from znoded.client.errors import ApiError, Unavailable
 from znoded.client.io import Io, new_signal
 from znoded.client.values import Fields
-from znoded.forks import Origin
+from znoded.common.backoff import Backoff
+from znoded.common.forks import Origin
 
 FIRST_PAUSE_S, MAX_PAUSE_S = 0.05, 1.0
 

@@ -11,7 +11,6 @@ from typing import Any, Self
 from urllib.parse import urlencode
 from weakref import WeakSet
 
-from znoded.backoff import Backoff
 from znoded.client.calls import Call
 from znoded.client.connections import KEEP_ALIVE, PLAIN_WAITS, RELEASE, REQUEST, TRY, WAIT, Connections
 from znoded.client.errors import TRY_ELSEWHERE, ApiError, Unavailable
@@ -24,7 +23,8 @@ from znoded.client.sessions import KEEP_ALIVES, Session
 from znoded.client.sockets import drop_inherited
 from znoded.client.txn import Acl, Txn
 from znoded.client.values import Child, Children, Event, Events, Fields, Item, Leader, Page, Progress, decoded, encoded
-from znoded.forks import Origin
+from znoded.common.backoff import Backoff
+from znoded.common.forks import Origin
 
 #: A member answers sooner than this, if only that it cannot.
 ANSWER_TIMEOUT_S = 15.0

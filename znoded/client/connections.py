@@ -6,8 +6,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from znoded import multiplex
-from znoded.addresses import Address
 from znoded.client.calls import CONNECT_TIMEOUT_S, Call
 from znoded.client.gate import Gate
 from znoded.client.http import Exchange, ProtocolError
@@ -15,7 +13,9 @@ from znoded.client.io import Io, Stream, has_signals
 from znoded.client.members import Member
 from znoded.client.multiplexed import Link
 from znoded.client.pool import Pool
-from znoded.forks import Origin
+from znoded.common import multiplex
+from znoded.common.addresses import Address
+from znoded.common.forks import Origin
 
 #: Answers to the upgrade that say nothing about whether the member multiplexes.
 UNAVAILABLE = frozenset((429, 502, 503, 504))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar, cast
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 
 T = TypeVar("T")
 

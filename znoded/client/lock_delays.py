@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from znoded.client.cleanup import MAX_PAUSE_S
 from znoded.client.errors import ApiError, Unavailable
 from znoded.client.values import Fields, Item
-from znoded.forks import Origin
-from znoded.lock_queue import DELAY_ROOT, KEPT, MAX_DELAY_MS, parse_delay_ms
+from znoded.common.forks import Origin
+from znoded.common.lock_queue import DELAY_ROOT, KEPT, MAX_DELAY_MS, parse_delay_ms
 
 if TYPE_CHECKING:
     from znoded.client.client import Client

@@ -12,7 +12,7 @@ from znoded.client.cleanup import FIRST_PAUSE_S, Cleanup
 from znoded.client.errors import ApiError, LockLost, Unavailable
 from znoded.client.io import Signal, new_signal
 from znoded.client.values import Fields
-from znoded.tenure import Standing
+from znoded.common.tenure import Standing
 
 if TYPE_CHECKING:
     from znoded.client.calls import Call

@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from itertools import count
 
-from znoded import multiplex
 from znoded.client.calls import IDLE_MOST_S
 from znoded.client.http import ProtocolError
 from znoded.client.io import Io, Signal, Stream, new_signal
+from znoded.common import multiplex
 
 #: Silence is counted in so many reads that time out, so that one stall of this process is not taken for it.
 SILENT_READS = 3

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from weakref import WeakSet
 
-from znoded.forks import Origin, after_fork, disown_sockets
+from znoded.common.forks import Origin, after_fork, disown_sockets
 
 #: A connection on which nothing comes for 10 s is asked whether its other end is there, three times 5 s apart. So who
 #: waits for long at a member that vanished without a word asks another one. macOS names the first TCP_KEEPALIVE.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from znoded.addresses import PORT_MOST
+from znoded.common.addresses import PORT_MOST
 from znoded.config import values
 from znoded.config.fields import key, section, section_reader
 from znoded.config.tls_tables import CellTlsConfig

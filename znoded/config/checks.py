@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from znoded.addresses import is_wildcard, listener_key
+from znoded.common.addresses import is_wildcard, listener_key
+from znoded.common.login_schemes import REQUIRABLE
 from znoded.config import values
 from znoded.config.old_ensemble import migration_problems
 from znoded.config.protections import protection_problems
 from znoded.config.schema import CELL_COMMAND_BYTES_MOST, ELECTION_HEARTBEATS, Config
 from znoded.config.several_cells import cell_problems
 from znoded.config.values import Problem, shown, wrong
-from znoded.login_schemes import REQUIRABLE
 
 
 def contradictions(config: Config) -> Iterator[Problem]:

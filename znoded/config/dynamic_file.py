@@ -13,8 +13,8 @@ import stat
 
 import javaproperties
 
-from znoded.atomic_file import atomic_file
-from znoded.input_files import MAX_TEXT_BYTES, read_bytes
+from znoded.common.atomic_file import atomic_file
+from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes
 
 #: Keys of zoo.cfg that the dynamic file replaces.
 _MEMBERSHIP_KEY = re.compile(r"(zookeeper\.)?((server|group|weight)\..*|dynamicConfigFile|peerType)")

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any
 
-from znoded.addresses import is_loopback
+from znoded.common.addresses import is_loopback
 from znoded.config.schema import Config
 from znoded.config.tls_tables import TlsTable
 from znoded.config.values import EVERY_WORD, place_of

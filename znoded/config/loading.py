@@ -8,12 +8,12 @@ import os
 import re
 from collections.abc import Mapping
 
+from znoded.common.input_files import read_tables
 from znoded.config import zoo_cfg
 from znoded.config.checks import contradictions
 from znoded.config.fields import read_section
 from znoded.config.schema import Config
 from znoded.config.values import BASE_DIRECTORY, Problem, directory
-from znoded.input_files import read_tables
 
 
 class ConfigError(ValueError):

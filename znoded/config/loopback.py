@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from znoded.addresses import Address, host_of, is_loopback, is_wildcard
+from znoded.common.addresses import Address, host_of, is_loopback, is_wildcard
 from znoded.config import Config
 from znoded.config.values import place_of
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 
-from znoded.addresses import HOST, PORT_MOST, bracketed
+from znoded.common.addresses import HOST, PORT_MOST, bracketed
 from znoded.config import zoo_cfg
 from znoded.config.schema import Config
 from znoded.config.values import Problem

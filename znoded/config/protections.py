@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from znoded.common.input_files import secret_text
+from znoded.common.login_schemes import VERIFIED
 from znoded.config.schema import Config
 from znoded.config.values import Problem, read_secret
-from znoded.input_files import secret_text
-from znoded.login_schemes import VERIFIED
 
 _HOSTS_UNCHECKED = 'has no effect without [cluster.tls], or with client_auth = "none" there'
 

@@ -10,14 +10,14 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 
-from znoded.addresses import Address, endpoint_at, is_ip_address
+from znoded.common.addresses import Address, endpoint_at, is_ip_address
+from znoded.common.login_schemes import REQUIRABLE
 from znoded.config import values
 from znoded.config.cell_tables import FollowedCell, RouteConfig, read_cells, read_routes
 from znoded.config.fields import OnProxy, key, name_in_files, section, section_reader
 from znoded.config.kerberos import KerberosConfig
 from znoded.config.tls_tables import CellTlsConfig, ServerTlsConfig, TlsConfig
 from znoded.config.values import Problem, shown, wrong
-from znoded.login_schemes import REQUIRABLE
 
 HARMLESS_WORDS = ("ruok", "srvr", "stat", "mntr", "conf", "envi", "isro", "cons", "wchs", "dirs")
 ADMIN_SCHEMES = ("digest", "sasl", "kerberos", "x509", "token")

@@ -19,10 +19,10 @@ from twisted.internet.interfaces import IStreamServerEndpointStringParser
 from twisted.internet.protocol import Factory
 from twisted.plugin import getPlugins
 
-from znoded.addresses import HOST, PORT_MOST, endpoint_at, is_ip_address, is_port
-from znoded.input_files import read_bytes, read_pem_or_der
-from znoded.login_schemes import VERIFIED, forms_of
-from znoded.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
+from znoded.common.addresses import HOST, PORT_MOST, endpoint_at, is_ip_address, is_port
+from znoded.common.input_files import read_bytes, read_pem_or_der
+from znoded.common.login_schemes import VERIFIED, forms_of
+from znoded.common.units import DURATION_FORM, SIZE_FORM, duration_ms, size_bytes
 
 FOUR_LETTER_WORDS = (
     "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "isro", "mntr",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from znoded.volume import contents_of
+from znoded.common.volume import contents_of
 
 #: In the directory of `znoded serve --members`.
 MEMBER_FILES = "member-*/member.toml"

@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from znoded.common.input_files import read_text
 from znoded.config.values import shown
 from znoded.config.zoo_cfg.translation import is_on
 from znoded.container import ContainerError
-from znoded.input_files import read_text
 
 #: What Kubernetes sets for a Service, beside the `tcp://` addresses.
 _SERVICE_LINK = re.compile(r".*_(SERVICE_(HOST|PORT).*|PORT_[0-9]+_TCP.*)")

@@ -12,9 +12,9 @@ import zlib
 from contextlib import suppress
 from typing import NamedTuple
 
+from znoded.common.volume import CATCHING_UP_FILE
+from znoded.common.word_client import ask_word, mode_in
 from znoded.container import ContainerError
-from znoded.volume import CATCHING_UP_FILE
-from znoded.word_client import ask_word, mode_in
 
 TIMEOUT_S = 4
 _RECORD = "listeners.json"

@@ -6,7 +6,9 @@ import os
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 
-from znoded.atomic_file import atomic_file
+from znoded.common.atomic_file import atomic_file
+from znoded.common.input_files import read_text
+from znoded.common.volume import KEEP_LOG_FILE
 from znoded.config import Config, ConfigError, load_zoo_cfg, zoo_cfg
 from znoded.config.values import place_of
 from znoded.config.znoded_data import is_znoded_directory
@@ -16,10 +18,8 @@ from znoded.config.zookeeper_data import find_zookeeper_data
 from znoded.container import ContainerError, probes, user, volumes, warn
 from znoded.container.environment import Line
 from znoded.container.variables import FOR_ZOO_CFG, Variables
-from znoded.input_files import read_text
 from znoded.member.offline_tree import OfflineTree, may_have_writes
 from znoded.migrate.files.importer import zookeeper_may_have_writes
-from znoded.volume import KEEP_LOG_FILE
 from znoded.zab_raft.replica.startup.unused import is_unused_at
 from znoded.zab_raft.storage.log_location import LOCATION_FILE
 

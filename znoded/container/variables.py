@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from znoded.addresses import is_port
+from znoded.common.addresses import is_port
 from znoded.config.values import shown
 from znoded.config.zoo_cfg.sources import FLAG_VARIABLES
 from znoded.config.zookeeper_data import find_zookeeper_data

@@ -6,7 +6,7 @@ import os
 from dataclasses import replace
 from functools import partial
 
-from znoded.bootstrap_marks import DEPLOYED_RECORD
+from znoded.common.bootstrap_marks import DEPLOYED_RECORD
 from znoded.config.inherited import INHERITED
 from znoded.daemon.features import Feature
 from znoded.daemon.front_end import FrontEnd

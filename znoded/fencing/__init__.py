@@ -5,10 +5,10 @@ See docs/develop/fencing.md.
 It needs neither Kazoo nor a server: the tokens come with the requests.
 """
 
+from znoded.common.forks import ForkError
 from znoded.fencing.errors import OutsideTransaction, StaleSnapshot, StaleToken
 from znoded.fencing.in_process import InProcessGuard
 from znoded.fencing.sql import AsyncFencingGuard, FencingGuard
-from znoded.forks import ForkError
 
 __all__ = [
     "AsyncFencingGuard",

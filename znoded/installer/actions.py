@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from znoded.bootstrap_marks import BOOTSTRAP, DEPLOYED_RECORD, FIRST_START
+from znoded.common.bootstrap_marks import BOOTSTRAP, DEPLOYED_RECORD, FIRST_START
 from znoded.installer import pem
 from znoded.installer.changes import Changes, Mode
 from znoded.installer.configuration import as_installed

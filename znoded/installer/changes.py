@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum, auto
 
-from znoded.bootstrap_marks import BOOTSTRAP, FIRST_START
+from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 from znoded.installer.facts import Files, InstallError, Machine, members_text
 
 FORCE = "To install it all the same, give --force, or to the playbook -e force=true."

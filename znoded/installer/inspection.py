@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from znoded.addresses import Address, with_port
-from znoded.bootstrap_marks import BOOTSTRAP, DEPLOYED_RECORD, FIRST_START
+from znoded.common.addresses import Address, with_port
+from znoded.common.bootstrap_marks import BOOTSTRAP, DEPLOYED_RECORD, FIRST_START
 from znoded.installer import pem
 from znoded.installer.configuration import as_installed, parse_configuration
 from znoded.installer.facts import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Sequence
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.member.membership import show_membership_command
 from znoded.net.reactor.interface import wall_ms

@@ -12,9 +12,9 @@ from dataclasses import replace
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from znoded.addresses import Address, is_wildcard, with_port
+from znoded.common.addresses import Address, is_wildcard, with_port
+from znoded.common.feature_level import Level
 from znoded.config.dynamic_file import DynamicFile
-from znoded.feature_level import Level
 from znoded.member.membership import configured_membership
 from znoded.member.operator_changes import ChangeFailed, OperatorChanges
 from znoded.net.reactor.interface import Reactor

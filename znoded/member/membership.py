@@ -11,8 +11,8 @@ from dataclasses import asdict
 
 from twisted.logger import Logger
 
+from znoded.common.feature_level import Level
 from znoded.config import Config
-from znoded.feature_level import Level
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import JuteError
 from znoded.net.rate_limited_log import printable

@@ -5,8 +5,8 @@ from __future__ import annotations
 import shutil
 from collections.abc import Iterator
 
+from znoded.common.feature_level import CURRENT
 from znoded.config.schema import BackupConfig
-from znoded.feature_level import CURRENT
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge, info
 from znoded.process.threads import ask_disk
 from znoded.server.metrics import batch_delay, digest_metrics

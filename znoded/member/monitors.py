@@ -9,10 +9,10 @@ from typing import Any
 
 from twisted.internet.threads import deferToThreadPool
 
+from znoded.common.volume import CATCHING_UP_FILE
 from znoded.member.empty_tree_guard import EmptyTreeGuard
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
-from znoded.volume import CATCHING_UP_FILE
 from znoded.zab_raft.errors import FilesChanged
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.directory import DataDirectory

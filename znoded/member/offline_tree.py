@@ -14,7 +14,7 @@ from contextlib import closing
 
 from twisted.logger import Logger
 
-from znoded.feature_level import Level, UpgradeNeeded
+from znoded.common.feature_level import Level, UpgradeNeeded
 from znoded.tree import memory
 from znoded.tree.history.segment import LOOSE_TABLES
 from znoded.tree.migration.apply import apply_unheard

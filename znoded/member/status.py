@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from twisted.internet.address import IPv4Address, IPv6Address
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.jute.primitives import Reader
 from znoded.member.membership import members_report
 from znoded.member.metrics import cluster_metrics, leader_metrics, log_metrics, schedule_metric, upgrade_metrics

@@ -26,7 +26,7 @@ from twisted.internet.tcp import Port, Server
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.net.balancers import Balancers
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings

@@ -10,7 +10,7 @@ from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory
 
 from znoded.access.peer_credentials import peer_tls, proxy_secret
-from znoded.addresses import host_of
+from znoded.common.addresses import host_of
 from znoded.config import Config
 from znoded.jute.primitives import JuteError, Reader
 from znoded.net.reactor.interface import Reactor

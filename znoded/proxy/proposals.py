@@ -11,7 +11,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import NamedTuple
 
-from znoded.fair_queue import FairQueue
+from znoded.common.fair_queue import FairQueue
 from znoded.jute.primitives import LONG
 from znoded.proxy.feed import wire
 from znoded.proxy.feed.wire import Kind

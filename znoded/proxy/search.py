@@ -15,8 +15,8 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.addresses import is_wildcard
-from znoded.backoff import Backoff
+from znoded.common.addresses import is_wildcard
+from znoded.common.backoff import Backoff
 from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.link import Link, LinkFactory, Route

@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 from znoded.config import Config, ConfigError
 from znoded.jute.primitives import LONG, JuteError, Reader
 from znoded.metrics.histogram import Histogram

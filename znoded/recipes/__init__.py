@@ -10,14 +10,14 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError("znoded.recipes needs kazoo: pip install 'znoded[recipes]'", name="kazoo") from error
 
-from znoded.forks import ForkError
+from znoded.common.forks import ForkError
+from znoded.common.tenure import Standing
 from znoded.recipes.cached_config import CachedConfig
 from znoded.recipes.election import FencedElection, Leader
 from znoded.recipes.errors import AcquireCancelled, AcquireTimeout, ConfigUnavailable, LeaseLost, SessionTimeoutUnknown
 from znoded.recipes.guarded import GuardedTransaction
 from znoded.recipes.lease import Lease
 from znoded.recipes.lock import FencedLock, FencedReadLock, FencedWriteLock
-from znoded.tenure import Standing
 
 __all__ = [
     "AcquireCancelled",

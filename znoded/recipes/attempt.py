@@ -16,7 +16,8 @@ from kazoo.exceptions import (
     SessionExpiredError,
 )
 
-from znoded.lock_queue import Contender
+from znoded.common.lock_queue import Contender
+from znoded.common.tenure import Tenure
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, cap_backoff, per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply, Send
@@ -29,7 +30,6 @@ from znoded.recipes.removal import remove_in_background
 from znoded.recipes.session import UNANSWERED, SessionTimeout
 from znoded.recipes.wakeups import Wakeups
 from znoded.recipes.watching import Watching
-from znoded.tenure import Tenure
 
 #: How long a failed attempt waits for its place in the queue to be gone, which goes on behind its back then.
 TIDY_PATIENCE_S = 1.0

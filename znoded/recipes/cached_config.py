@@ -18,7 +18,7 @@ from typing import Any, Generic, Self, TypeVar, cast
 from kazoo.exceptions import ConnectionLoss
 from kazoo.protocol.paths import normpath
 
-from znoded.forks import after_fork
+from znoded.common.forks import after_fork
 from znoded.recipes import config_file
 from znoded.recipes.connection import Connection, check_client, hosts_of, per_client
 from znoded.recipes.errors import ConfigUnavailable

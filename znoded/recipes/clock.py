@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from znoded.platforms import elapsed_s
+from znoded.common.platforms import elapsed_s
 
 
 class Event(Protocol):

@@ -10,8 +10,8 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from znoded.atomic_file import atomic_file
-from znoded.platforms import IS_POSIX
+from znoded.common.atomic_file import atomic_file
+from znoded.common.platforms import IS_POSIX
 from znoded.recipes.subtree import MAX_BYTES
 
 FORMAT = 1

@@ -13,8 +13,8 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.hosts import collect_hosts
 
-from znoded.addresses import Address
-from znoded.forks import Origin
+from znoded.common.addresses import Address
+from znoded.common.forks import Origin
 from znoded.recipes.clock import Event
 from znoded.recipes.inherited import is_inherited, note_use, refuse
 

@@ -18,7 +18,7 @@ from typing import Any
 from kazoo.exceptions import ConnectionLoss
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.forks import Origin
+from znoded.common.forks import Origin
 from znoded.recipes.clock import Event
 
 #: How many requests Kazoo has at a time, besides a confirmation.

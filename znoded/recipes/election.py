@@ -8,13 +8,13 @@ from typing import Any, NamedTuple, TypeVar
 
 from kazoo.exceptions import NoNodeError
 
+from znoded.common.tenure import GRACE_S
 from znoded.recipes.clock import Clock
 from znoded.recipes.connection import connected
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.lock import FencedLock
 from znoded.recipes.names import holder
-from znoded.tenure import GRACE_S
 
 T = TypeVar("T")
 

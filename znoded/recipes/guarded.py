@@ -6,7 +6,7 @@ from typing import Any, Self
 
 from kazoo.exceptions import BadVersionError, NoNodeError, RolledBackError
 
-from znoded.forks import Origin
+from znoded.common.forks import Origin
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher
 from znoded.recipes.errors import LeaseLost

@@ -15,11 +15,11 @@ from kazoo.exceptions import NoNodeError
 from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.states import EventType, KazooState
 
+from znoded.common.tenure import Standing, Tenure
 from znoded.recipes.clock import Clock
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, session_id
 from znoded.recipes.session import ENDED, UNANSWERED
-from znoded.tenure import Standing, Tenure
 
 
 class Confirmation(NamedTuple):

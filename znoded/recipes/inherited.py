@@ -16,7 +16,7 @@ from kazoo.client import KazooClient
 from kazoo.protocol.connection import _CONNECTION_DROP
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.forks import ForkError, Origin, after_fork, disown_sockets
+from znoded.common.forks import ForkError, Origin, after_fork, disown_sockets
 
 _used: WeakSet[Any] = WeakSet()
 _inherited: WeakSet[Any] = WeakSet()

@@ -9,7 +9,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from znoded.forks import Origin
+from znoded.common.forks import Origin
+from znoded.common.tenure import Standing
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply
@@ -17,7 +18,6 @@ from znoded.recipes.errors import SessionTimeoutUnknown
 from znoded.recipes.failover import Failover
 from znoded.recipes.holding import Confirmation, Holding
 from znoded.recipes.session import SessionTimeout
-from znoded.tenure import Standing
 
 #: How often within a session timeout the holder makes sure that it holds the lock.
 CONFIRMATIONS = 4

@@ -8,7 +8,8 @@ import threading
 from collections.abc import Callable
 from typing import Any, Self
 
-from znoded.forks import Origin
+from znoded.common.forks import Origin
+from znoded.common.tenure import Standing, Tenure
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import Connection, per_client
 from znoded.recipes.errors import LeaseLost
@@ -18,7 +19,6 @@ from znoded.recipes.keeper import Keeper
 from znoded.recipes.lock_delay import LockDelay
 from znoded.recipes.removal import remove_in_background
 from znoded.recipes.workers import Workers
-from znoded.tenure import Standing, Tenure
 
 RELEASE_PATIENCE_S = 5.0
 #: The default of arguments that are required, but follow one that has two names.

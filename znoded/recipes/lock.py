@@ -7,14 +7,14 @@ from typing import Any
 
 from kazoo.exceptions import NoNodeError
 
-from znoded.forks import Origin
+from znoded.common.forks import Origin
+from znoded.common.tenure import GRACE_S
 from znoded.recipes.attempt import Attempt, Wanted
 from znoded.recipes.clock import SYSTEM_CLOCK, Clock
 from znoded.recipes.connection import Connection, check_client, connected
 from znoded.recipes.errors import AcquireCancelled
 from znoded.recipes.lease import Lease, OnStanding
 from znoded.recipes.names import queue
-from znoded.tenure import GRACE_S
 
 TRY_PATIENCE_S = 10.0
 

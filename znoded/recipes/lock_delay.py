@@ -16,7 +16,7 @@ from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.serialization import GetData
 from kazoo.protocol.states import KazooState
 
-from znoded.lock_queue import DELAY_ROOT, KEPT, MAX_DELAY_MS, parse_delay_ms
+from znoded.common.lock_queue import DELAY_ROOT, KEPT, MAX_DELAY_MS, parse_delay_ms
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import per_client, send_request
 from znoded.recipes.dispatcher import Dispatcher, Reply, Steps

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from znoded.lock_queue import Contender, LockQueue, parse
+from znoded.common.lock_queue import Contender, LockQueue, parse
 
 #: What stands in a name in front of the sequence number, as in Kazoo's recipes.
 EXCLUSIVE, SHARED = "__lock__", "__rlock__"

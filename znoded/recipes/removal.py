@@ -10,7 +10,7 @@ from typing import Any
 
 from kazoo.exceptions import NoNodeError
 
-from znoded.lock_queue import KEPT
+from znoded.common.lock_queue import KEPT
 from znoded.recipes.clock import Event
 from znoded.recipes.connection import Removals, per_client
 from znoded.recipes.dispatcher import Dispatcher, Priority, Reply, Send, Steps

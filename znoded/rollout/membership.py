@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from znoded.addresses import host_of
+from znoded.common.addresses import host_of
 from znoded.installer.facts import InstallError, Member
 from znoded.rollout.state import LiveMember, Membership, Server, State, is_quorum, voters_of
 from znoded.rollout.steps import Action, Step

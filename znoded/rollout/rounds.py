@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from znoded.addresses import host_of
+from znoded.common.addresses import host_of
 from znoded.installer.facts import SECRET_IN_FILE, InstallError
 from znoded.rollout.state import Membership, Server, is_quorum, voters_of
 

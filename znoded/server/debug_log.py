@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from twisted.logger import Logger
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MultiReply
 from znoded.jute.op_traits import Trait, ops_with

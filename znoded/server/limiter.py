@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 
 from twisted.logger import Logger
 
+from znoded.common.write_window import WriteWindow
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend
 from znoded.server.client_memory import ClientMemory, login_bytes
@@ -15,7 +16,6 @@ from znoded.server.state import ServerState
 from znoded.tree import memory
 from znoded.tree.acl import Identities
 from znoded.watches.table import WATCH_BYTES
-from znoded.write_window import WriteWindow
 
 log = Logger()
 

@@ -11,9 +11,9 @@ from typing import Any
 
 from znoded.access import logins
 from znoded.access.viewer import Viewer, needs_certificate
+from znoded.common.login_schemes import IP
 from znoded.config import Limits
 from znoded.config.fields import OnProxy, declared_as
-from znoded.login_schemes import IP
 from znoded.metrics.metric import PARENT, SUM, Metric, counter, durations, gauge
 from znoded.net.reactor.batch_policy import BatchPolicy
 from znoded.server.admission import Admission

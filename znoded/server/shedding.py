@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from twisted.logger import Logger
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 from znoded.net.reactor.interface import Reactor
 from znoded.server.availability import DRAINING, Availability
 from znoded.server.backend import Backend

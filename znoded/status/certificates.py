@@ -17,8 +17,8 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.hashes import SHA256
 
 from znoded.access.tls import settings_of
+from znoded.common.input_files import read_pem_or_der
 from znoded.config import Config
-from znoded.input_files import read_pem_or_der
 from znoded.metrics.metric import PARENT, Metric, gauge
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.deadlines import NOTICE_S, Deadline, deadline, is_znoded_ca

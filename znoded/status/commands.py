@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.metrics.metric import monitor_values
 from znoded.net.reactor.interface import wall_ms
 from znoded.status import reports

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from twisted.internet.defer import Deferred
 
-from znoded.addresses import Address, host_of
+from znoded.common.addresses import Address, host_of
 from znoded.config.values import place_of
 from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.server_status import ServerStatus

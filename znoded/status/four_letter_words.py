@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
+from znoded.common.word_client import ASK_IDENTITY, ASK_MEMBERS
 from znoded.config.values import EVERY_WORD
 from znoded.jute.op_traits import OPS
 from znoded.metrics.metric import monitor_values
@@ -19,7 +20,6 @@ from znoded.status.process import environment
 from znoded.status.reports import long_hex
 from znoded.status.server_status import READ_ONLY, ServerStatus
 from znoded.status.server_view import ConnectionView
-from znoded.word_client import ASK_IDENTITY, ASK_MEMBERS
 
 TRACE_MASK_BYTES = 8
 #: No word reads more of what follows it.

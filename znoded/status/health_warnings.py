@@ -11,7 +11,7 @@ from urllib.parse import unquote
 
 from rich.filesize import decimal
 
-from znoded.units import counted, rough_duration
+from znoded.common.units import counted, rough_duration
 
 DAY_S = 86_400
 #: The share of its memory or of its keyspace limit from which the tree gets a warning.

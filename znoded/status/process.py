@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from functools import cache
 
 import znoded
-from znoded.feature_level import BUILD_ID
+from znoded.common.feature_level import BUILD_ID
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, Metric, counter, durations, gauge
 from znoded.net.reactor.interface import Reactor

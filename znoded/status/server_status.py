@@ -8,7 +8,7 @@ from typing import Any
 
 from twisted.internet.address import IPv4Address, IPv6Address
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.config import Config
 from znoded.metrics.metric import PARENT, Metric, MetricSource, gauge, info
 from znoded.status.clients import Clients

@@ -13,9 +13,9 @@ import base64
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
+from znoded.common.units import counted
 from znoded.tree.moves.copy import ITEM_BYTES_MOST
 from znoded.tree.moves.state import Phase, Placement
-from znoded.units import counted
 
 _RESUME = "run the same command without --abort to finish it"
 _FORCE = "if that cluster is gone for good, or was replaced by a restore, use --abort --force"

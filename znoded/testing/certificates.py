@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from znoded.certificates import (
+from znoded.common.certificates import (
     BACKDATED,
     CA_CONSTRAINTS,
     END_CONSTRAINTS,

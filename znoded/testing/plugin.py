@@ -41,7 +41,7 @@ def znoded_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 
 def _check_platform(request: pytest.FixtureRequest) -> None:
-    from znoded.platforms import UnsupportedPlatform, require_posix
+    from znoded.common.platforms import UnsupportedPlatform, require_posix
 
     try:
         require_posix(f"the fixture {request.fixturename}")

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable
 from functools import cache
 
-from znoded.platforms import IS_POSIX, lock_byte, needs_posix
+from znoded.common.platforms import IS_POSIX, lock_byte, needs_posix
 
 HOST = "127.0.0.1"
 #: Below those that the system gives to connections: one of these would be taken again before a server listens on it.

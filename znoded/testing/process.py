@@ -17,12 +17,12 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import NoReturn, Self
 
-from znoded.forks import Origin
+from znoded.common.forks import Origin
+from znoded.common.word_client import ask_word, mode_in
 from znoded.testing.control import module_command, send_command
 from znoded.testing.ports import HOST, endpoint, free_port
 from znoded.testing.reaper import spawn
 from znoded.testing.settings import ApiAddress, api_address
-from znoded.word_client import ask_word, mode_in
 
 START_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 30.0

@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from znoded.forks import after_fork
-from znoded.platforms import IS_POSIX, needs_posix
+from znoded.common.forks import after_fork
+from znoded.common.platforms import IS_POSIX, needs_posix
 
 #: The kill would include the helper, so a child of it leaves the group first. It removes a directory only after a
 #: moment, in which a killed process finishes its last system call.

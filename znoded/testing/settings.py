@@ -7,7 +7,7 @@ import tomllib
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from znoded.addresses import Address, host_of
+from znoded.common.addresses import Address, host_of
 from znoded.testing.ports import HOST, endpoint
 
 #: TOML text, or its tables.

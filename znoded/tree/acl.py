@@ -10,12 +10,22 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import TypeAlias
 
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
+from znoded.common.login_schemes import (
+    AUTH,
+    IP,
+    SCHEMES,
+    SUPERUSER,
+    WORLD,
+    Match,
+    parse_address,
+    parse_network,
+    scheme_of,
+)
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Perm
 from znoded.jute.primitives import JuteError, readable
 from znoded.jute.records import ACL_VECTOR, Acl
-from znoded.login_schemes import AUTH, IP, SCHEMES, SUPERUSER, WORLD, Match, parse_address, parse_network, scheme_of
 from znoded.tree.options import TreeOptions
 
 #: A scheme and an id in it, as a connection has gained them: ("ip", its address), ("digest", "user:hash").

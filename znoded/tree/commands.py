@@ -18,7 +18,7 @@ from enum import IntEnum, unique
 from functools import lru_cache
 from typing import TypeVar
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.primitives import LONG, Reader, encode_ustring, encode_vector
 from znoded.tree.acl import Identity, indexed_identities
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from znoded.common.lock_queue import Contender, LockQueue, is_shared, parse
+from znoded.common.path_index import PathIndex
 from znoded.jute.primitives import INT
-from znoded.lock_queue import Contender, LockQueue, is_shared, parse
-from znoded.path_index import PathIndex
 from znoded.tree.acl import size_bytes
 from znoded.tree.keyspace import acl_bytes
 from znoded.tree.paths import parent_of

@@ -15,9 +15,9 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
+from znoded.common.lock_queue import DELAY_ROOT as ROOT
+from znoded.common.lock_queue import KEPT, distance, is_shared, parse_delay_ms, sequence_of
 from znoded.jute.ops import EventType
-from znoded.lock_queue import DELAY_ROOT as ROOT
-from znoded.lock_queue import KEPT, distance, is_shared, parse_delay_ms, sequence_of
 from znoded.tree import quota
 from znoded.tree.delete import remove_node
 from znoded.tree.moves.state import Phase

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, fields, replace
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
+from znoded.common.login_schemes import SASL, X509
 from znoded.jute.primitives import Reader
-from znoded.login_schemes import SASL, X509
 from znoded.tree.paths import names_bytes, parent_of
 
 if TYPE_CHECKING:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from znoded import __version__
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader, encode_buffer, encode_int, encode_long, encode_ustring

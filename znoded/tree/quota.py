@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
+from znoded.common.path_index import PathIndex
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import encode_buffer
-from znoded.path_index import PathIndex
 from znoded.tree.znode import data_bytes_of, data_of, with_data_unnoticed
 
 if TYPE_CHECKING:

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from znoded.common.login_schemes import OPERATOR
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import EventType
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.jute.records import ReconfigRequest
-from znoded.login_schemes import OPERATOR
 from znoded.tree import quota
 from znoded.tree.acl import WRITE, Identity, allowed
 from znoded.tree.commands import HEAD, HEAD_BYTES, Command, cached_identities

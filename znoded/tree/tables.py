@@ -23,7 +23,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, TypeAlias
 
-from znoded.feature_level import CURRENT, Level, UpgradeNeeded
+from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.primitives import INT, LONG, JuteError, Reader, encode_buffer
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree import alarms, keyspace, memory, quota, receipts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from znoded.feature_level import CURRENT, Level, UpgradeNeeded
+from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import Reader
 from znoded.tree import keyspace

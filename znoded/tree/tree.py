@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from znoded import __version__
-from znoded.feature_level import Level, UpgradeNeeded
+from znoded.common.feature_level import Level, UpgradeNeeded
+from znoded.common.path_index import PathIndex
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT, LONG, JuteError, encode_buffer
 from znoded.jute.stat import STAT
-from znoded.path_index import PathIndex
 from znoded.tree import alarms, keyspace, memory, tables
 from znoded.tree.acl import (
     ADMIN,

@@ -9,7 +9,7 @@ import operator
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import CreateFlags
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Iterable
 from typing import NamedTuple, Protocol, TypeAlias, TypeVar
 
+from znoded.common.path_index import PathIndex
 from znoded.jute.ops import EventType
-from znoded.path_index import PathIndex
 from znoded.watches.table import Watches
 
 W = TypeVar("W", bound=Hashable)

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from typing import Any, Generic, TypeVar
 
+from znoded.common.path_index import PathIndex
 from znoded.jute.ops import EventType, WatcherType
-from znoded.path_index import PathIndex
 
 W = TypeVar("W", bound=Hashable)
 

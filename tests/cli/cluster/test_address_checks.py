@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 from znoded.cli.cluster import address_checks
 from znoded.cli.cluster.address_checks import Published, fitted_lines, probed, published_at_hosts
 from znoded.cli.connection.zk_client import Connection
-from znoded.word_client import ask_word
+from znoded.common.word_client import ask_word
 from znoded.zab_raft.membership.server_lines import parse_operator_line
 
 PORTS = {

@@ -6,12 +6,12 @@ from functools import partial
 import pytest
 
 from tests.cli.running import connected
-from znoded.addresses import Address
 from znoded.cli.connection.admin_listener import Listener
 from znoded.cli.connection.old_releases import check_by_probe, is_vouched_for, knows_session
 from znoded.cli.connection.options import connection_of
 from znoded.cli.connection.servers import OtherCluster, Server
 from znoded.cli.connection.zk_client import Connection
+from znoded.common.addresses import Address
 
 HOST = Address("127.0.0.1", 1)
 

@@ -5,7 +5,7 @@ import socket
 from tests.support.server_process import ServerProcess
 from znoded.cli.connection.old_releases import FIRST_WITH_PROBE
 from znoded.cli.connection.servers import ask_server
-from znoded.feature_level import build_id, release_in
+from znoded.common.feature_level import build_id, release_in
 
 
 def test_releases_are_compared_as_numbers():

@@ -5,9 +5,9 @@ from dataclasses import asdict, replace
 from types import SimpleNamespace
 
 from tests.cli.running import Znoded
-from znoded.addresses import Address
 from znoded.cli.connection.servers import Server
 from znoded.cli.rollout.targets import Target
+from znoded.common.addresses import Address
 from znoded.installer.facts import Member
 
 ID, OTHER_ID = "aa11", "bb22"

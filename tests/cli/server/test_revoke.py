@@ -11,8 +11,8 @@ from tests.support.bundles import Operator
 from tests.support.pki import Pki as OtherCa
 from znoded.cli.server.pki import Pki
 from znoded.command import main
+from znoded.common.platforms import lock_file
 from znoded.net.tls.revocation import read_lists
-from znoded.platforms import lock_file
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ from tests.support.naming import Naming
 from tests.support.proxy_process import ProxyProcess
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import wait_until
-from znoded.feature_level import build_id
+from znoded.common.feature_level import build_id
 from znoded.migrate.checks.probe import PROBE_S, UNREACHABLE, Found, Prober
 from znoded.migrate.live import wiring
 from znoded.net.tls.contexts import ReloadingContext, TlsSettings

@@ -8,7 +8,7 @@ from twisted.internet.error import CannotListenError
 
 from tests.admin.harness import SUPER, Admin
 from tests.migrate.scripted import Migrating
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.migrate.in_place.handover import PORTS_TAKEN, BoardAccess, Handover, InPlace
 from znoded.net.tls.contexts import TlsFilesError
 from znoded.tree.migration.state import Board, Phase

@@ -14,11 +14,11 @@ from tests.migrate import zookeeper_files as files
 from tests.migrate.checks.states import failed_checks
 from tests.migrate.scripted import CLIENT_PORT, LEADER, Migrating
 from tests.tree.following import OLD
+from znoded.common.feature_level import Level
+from znoded.common.lock_queue import MAX_DELAY_MS
 from znoded.config import parse
 from znoded.config.old_ensemble import OldEnsemble, OldServer
-from znoded.feature_level import Level
 from znoded.jute.ops import Op
-from znoded.lock_queue import MAX_DELAY_MS
 from znoded.migrate.checks.behaviour import Behaviour
 from znoded.migrate.checks.named import Check
 from znoded.migrate.checks.old_ports import WATCH_S

@@ -6,7 +6,7 @@ import pytest
 
 from tests.fencing.resources import Violation
 from tests.recipes.simulated.contention import run, run_seeds
-from znoded.tenure import Tenure
+from znoded.common.tenure import Tenure
 
 #: What is replaced, by what, and the check that must fail.
 PLANTED = {

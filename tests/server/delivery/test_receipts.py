@@ -4,7 +4,7 @@ import pytest
 
 from tests.jute.factory import i4, i8, request, string, strings
 from tests.server.harness import House, create, exists, ping, set_data
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.net.reactor.interface import wall_ms
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from twisted.internet.task import Clock
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.net.rate_limited_log import ClientLog
 from znoded.server.backend import Uplink
 from znoded.server.connection import NEW

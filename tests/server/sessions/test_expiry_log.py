@@ -7,7 +7,7 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.server.sessions.process import START_MS, Connection, Process
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.net.log_level import threshold
 from znoded.server.sessions.unconnected import UnconnectedSessions
 from znoded.tree.sessions import AT_A_PROXY, next_attach

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.tenants.moves.cells import MemoryCell, abort, move
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.migrate.files.exporter import requirements, why_not_exportable
 from znoded.tenants import mover
 from znoded.tenants.metrics import tenant_metrics

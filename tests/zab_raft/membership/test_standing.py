@@ -13,7 +13,7 @@ from tests.zab_raft.replica.faults import newest_segment, refusal, waits_to_rejo
 from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command, member
 from tests.zab_raft.replica.recovery.quorum_loss import lose_majority, recover, survivor
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import Heartbeat, LogEnd, Partner, VoteRequest
 from znoded.zab_raft.core.raft import Role
 from znoded.zab_raft.errors import DirectoryError

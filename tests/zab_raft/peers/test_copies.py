@@ -4,7 +4,7 @@ import pytest
 
 from tests.zab_raft.peers.loop import CELL, Member, connect
 from tests.zab_raft.peers.relay import Relay
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.holders import SILENT_S
 from znoded.zab_raft.peers.identity import successor_id

@@ -8,7 +8,7 @@ import pytest
 from twisted.internet.task import Clock
 
 from tests.zab_raft.peers.loop import connect
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, AppendResponse, Heartbeat, ReadRequest, VoteRequest
 from znoded.zab_raft.peers.lanes import CHECK_S, Lanes, Overtaking, is_control
 from znoded.zab_raft.peers.liveness import Requests

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from tests.zab_raft.peers.loop import Loop, Member, connect, introduce, table_of
-from znoded.feature_level import CURRENT, Level, UpgradeNeeded
+from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.zab_raft.peers.identity import NO_CLUSTER
 from znoded.zab_raft.peers.levels import Levels, Versions
 from znoded.zab_raft.peers.wire import Digest, FrameKind

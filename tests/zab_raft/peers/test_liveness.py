@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.zab_raft.peers.relay import Relay
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.peers.connection import SILENCE_S
 from znoded.zab_raft.peers.liveness import Requests
 from znoded.zab_raft.peers.wire import Forward, FrameKind

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import change_command, member, original
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Role
 

@@ -15,7 +15,7 @@ from tests.zab_raft.pump import PumpReactor
 from tests.zab_raft.replica.hand_over import hand_over
 from tests.zab_raft.replica.journal import CellJournal, command, member, membership_command
 from tests.zab_raft.replica.network import Network, SimulatedPeers
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.peers.bootstrap import Table

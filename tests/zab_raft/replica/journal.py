@@ -6,7 +6,7 @@ import struct
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.changes import change
 from znoded.zab_raft.membership.members import Membership

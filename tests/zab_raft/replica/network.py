@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, cast
 import lmdb
 from twisted.internet.defer import Deferred, fail, succeed
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import InstallSnapshot
 from znoded.zab_raft.peers.bootstrap import Answer, Blank, Decision, Denied, Found, Join, Table, decide
 from znoded.zab_raft.peers.identity import Identity

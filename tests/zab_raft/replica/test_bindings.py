@@ -11,7 +11,7 @@ from tests.zab_raft.replica.changes import change, voters, with_learner
 from tests.zab_raft.replica.faults import exclude, flip_in_checkpoint, refusal, wipe
 from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.startup.seeds import Backups, seeded, stop_waiting
-from znoded.feature_level import CURRENT, Level
+from znoded.common.feature_level import CURRENT, Level
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.membership.members import Membership
 

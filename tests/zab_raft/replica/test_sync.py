@@ -3,7 +3,7 @@
 import pytest
 
 from tests.zab_raft.replica.harness import Cell
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 
 
 @pytest.fixture

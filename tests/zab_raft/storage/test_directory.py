@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import DataDirectory, Meta
 from znoded.zab_raft.storage.files import with_checksum

@@ -14,9 +14,9 @@ from znoded.admin.ui.views import containing, tree_view
 from znoded.api.items import session_id_of, text_of
 from znoded.api.locks import Locks
 from znoded.api.queues import Queue
+from znoded.common.lock_queue import DELAYED, HOLDS, Contender, recipe_of
 from znoded.http.reads import SLICE, Reads, first_paths
 from znoded.http.route import Answer, Call
-from znoded.lock_queue import DELAYED, HOLDS, Contender, recipe_of
 from znoded.tree.paths import parent_of
 from znoded.tree.sessions import as_long
 from znoded.tree.znode import data_of, parsed_stat

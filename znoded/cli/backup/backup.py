@@ -12,7 +12,6 @@ from typing import BinaryIO
 
 import click
 
-from znoded.atomic_file import atomic_file
 from znoded.backup.extras import S3
 from znoded.cli.backup.source import BackupSource, source_options
 from znoded.cli.connection.admin_client import AdminClient
@@ -20,7 +19,8 @@ from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option
 from znoded.cli.progress import byte_progress
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.platforms import require_posix
+from znoded.common.atomic_file import atomic_file
+from znoded.common.platforms import require_posix
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader, Header
 
 #: The member stores and verifies its whole checkpoint before the first byte.

@@ -8,7 +8,7 @@ from contextlib import suppress
 from glob import glob
 from typing import NamedTuple
 
-from znoded.volume import paths_in
+from znoded.common.volume import paths_in
 from znoded.zab_raft.errors import FileDamaged
 from znoded.zab_raft.replica.recovery import rejoin, repair
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, INCREMENT_FILE

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from znoded.addresses import Address
-from znoded.word_client import ask_word, mode_in
+from znoded.common.addresses import Address
+from znoded.common.word_client import ask_word, mode_in
 from znoded.zab_raft.membership.server_lines import Member
 
 #: More than the second after which a lost packet of a connection is sent again.

@@ -24,7 +24,7 @@ from znoded.cli.backup.other_members import signs_of, still_there
 from znoded.cli.backup.replacement import Replacement, check_owner, user_name, when_unlocked
 from znoded.cli.backup.usable_data import UsableData, accept_loss_option, age, copy_usable, say, tree_report
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.feature_level import UpgradeNeeded
+from znoded.common.feature_level import UpgradeNeeded
 from znoded.member.offline_tree import OfflineTree, read_copy
 from znoded.tree.commands import HEAD, HEAD_BYTES
 from znoded.zab_raft.errors import CheckpointDamaged, FileDamaged, LogDamaged, StorageError

@@ -20,10 +20,10 @@ from znoded.cli.backup.source import BackupSource, is_data_directory, open_archi
 from znoded.cli.backup.usable_data import accept_loss_option, copy_usable, say, tree_report
 from znoded.cli.output import print_json, printable, warn
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.feature_level import UpgradeNeeded
+from znoded.common.feature_level import UpgradeNeeded
+from znoded.common.units import counted
 from znoded.member.offline_tree import OfflineTree, read_copy
 from znoded.tree.tree import Tree
-from znoded.units import counted
 from znoded.zab_raft.errors import DirectoryError, DirectoryLocked, StorageError
 from znoded.zab_raft.membership.members import MAX_NUMBER
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, Header

@@ -14,9 +14,9 @@ import click
 from znoded.cli.backup.file_sets import FileSet, meta_if_whole
 from znoded.cli.output import printable
 from znoded.cli.progress import byte_progress
+from znoded.common.volume import paths_in
 from znoded.member.offline_tree import drop_history
 from znoded.tree.tree import Tree
-from znoded.volume import paths_in
 from znoded.zab_raft.errors import CheckpointDamaged, DirectoryError, LogDamaged
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.crash_probe import probe

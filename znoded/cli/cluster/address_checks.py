@@ -16,11 +16,11 @@ from urllib.parse import urlsplit
 
 import click
 
-from znoded.addresses import Address, dialled, host_of, is_loopback, with_port
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
+from znoded.common.addresses import Address, dialled, host_of, is_loopback, with_port
+from znoded.common.word_client import ask_word
 from znoded.status.health_warnings import HealthWarning
-from znoded.word_client import ask_word
 from znoded.zab_raft.membership.server_lines import BadServers, Member, Role, parse_members, parse_operator_line
 
 PLAIN, TLS = "plain", "TLS"

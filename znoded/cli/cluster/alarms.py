@@ -10,10 +10,10 @@ from znoded.cli.backup.source import BackupSource, is_data_directory, source_opt
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line, print_table, time_text, warn
-from znoded.platforms import require_posix
+from znoded.common.platforms import require_posix
+from znoded.common.units import counted
 from znoded.tree.differences import State, differences
 from znoded.tree.tables import take_everything
-from znoded.units import counted
 
 
 @click.group()

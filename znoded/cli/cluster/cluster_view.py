@@ -12,7 +12,6 @@ from typing import Any
 
 import click
 
-from znoded.addresses import Address, dialled, host_of
 from znoded.cli.cluster.address_checks import Published
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.diagnosis import NOT_SERVING, diagnosis
@@ -20,6 +19,7 @@ from znoded.cli.connection.kazoo_handler import CLOSED, cause_in
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import printable, warn
+from znoded.common.addresses import Address, dialled, host_of
 from znoded.status.health_warnings import ServerMetrics
 
 #: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.

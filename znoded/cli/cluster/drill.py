@@ -32,7 +32,7 @@ from znoded.cli.output import Coloured, json_option, print_json, print_line, pri
 from znoded.cli.seconds import Seconds
 from znoded.cli.subtree.tree_reader import LiveTree, Walk, child_path
 from znoded.cli.znodes.writing import write_each
-from znoded.units import counted
+from znoded.common.units import counted
 
 WRITE_PAUSE_S = 0.01
 

@@ -8,7 +8,6 @@ from typing import Any
 
 import click
 
-from znoded.addresses import Address
 from znoded.cli.cluster.address_checks import Published, fitted_lines
 from znoded.cli.cluster.cluster_view import is_starting, own_reason, own_row, warn_of_outsiders
 from znoded.cli.cluster.zones import placement_columns
@@ -17,6 +16,7 @@ from znoded.cli.connection.options import admin_options, by_admin, connection_fl
 from znoded.cli.connection.servers import Server
 from znoded.cli.connection.stale_files import with_remedy
 from znoded.cli.output import json_option, print_json, printable, warn
+from znoded.common.addresses import Address
 from znoded.zab_raft.membership.server_lines import BadServers
 
 TIMEOUT_S = 5.0

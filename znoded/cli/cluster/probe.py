@@ -14,11 +14,11 @@ import click
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, NotEmptyError
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, start_http_server
 
-from znoded.addresses import Address
 from znoded.cli.connection.zk_client import Connection, about
 from znoded.cli.output import print_json, print_line, time_text
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.cli.subtree.tree_reader import child_path
+from znoded.common.addresses import Address
 
 LOCK_NAME = "znoded-probe"
 BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)

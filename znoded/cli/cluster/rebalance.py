@@ -16,8 +16,8 @@ from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line, print_table, warn
 from znoded.cli.seconds import Seconds
-from znoded.units import counted
-from znoded.word_client import ask_word
+from znoded.common.units import counted
+from znoded.common.word_client import ask_word
 
 RATE_MOST = 500
 #: Longer than a member waits for a read, for the other members and for the clients to come back.

@@ -15,7 +15,7 @@ from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options, connection_options
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_line, print_table, warn
-from znoded.units import counted
+from znoded.common.units import counted
 
 #: Longer than a member waits for a read and then for the commit.
 EXPIRE_TIMEOUT_S = 20.0

@@ -12,7 +12,6 @@ from typing import NamedTuple
 import click
 from rich.filesize import decimal
 
-from znoded.addresses import Address
 from znoded.cli.cluster.address_checks import probed, published_at_hosts
 from znoded.cli.cluster.cluster_view import (
     CellView,
@@ -34,10 +33,11 @@ from znoded.cli.connection.profile import profile_path
 from znoded.cli.connection.stale_files import remedy
 from znoded.cli.connection.zk_client import WORD_TIMEOUT_S, Connection
 from znoded.cli.output import Coloured, is_terminal, json_option, print_fitted, print_json, print_wrapped, warn
-from znoded.feature_level import first_release
-from znoded.input_files import read_text
+from znoded.common.addresses import Address
+from znoded.common.feature_level import first_release
+from znoded.common.input_files import read_text
+from znoded.common.units import counted, rough_duration
 from znoded.status.health_warnings import ServerMetrics, health_warnings
-from znoded.units import counted, rough_duration
 from znoded.zab_raft.causes import HANDSHAKE_FAILS
 
 

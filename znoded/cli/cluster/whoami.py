@@ -6,13 +6,13 @@ from typing import Any
 
 import click
 
-from znoded.addresses import Address
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.profile import profile_path
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_table
 from znoded.cli.subtree.access_rights import who_am_i
+from znoded.common.addresses import Address
 from znoded.jute.primitives import encode_int
 from znoded.tree.acl import SUPER
 from znoded.tree.tenants.policy import ASK_ROLES, MORE_ROLES, ROLES

@@ -12,7 +12,6 @@ from functools import partial
 
 import click
 
-from znoded.addresses import Address
 from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.discovery import Discovery
@@ -20,6 +19,7 @@ from znoded.cli.connection.old_releases import OpenSession, is_vouched_for, know
 from znoded.cli.connection.servers import OtherCluster, Server, parse_server
 from znoded.cli.connection.trust import Origin, PlainHttp, Proof, Trust, trust
 from znoded.cli.output import warn
+from znoded.common.addresses import Address
 from znoded.process.threads import in_background
 
 

@@ -16,13 +16,13 @@ from urllib.parse import urlsplit
 
 import click
 
-from znoded.addresses import Address
 from znoded.cli.connection.credentials import NEGOTIATE
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.connection.servers import Server, parse_server
 from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.connection.tls_settings import TlsSettings
 from znoded.cli.output import printable
+from znoded.common.addresses import Address
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 MAX_ANSWER_BYTES = 1 << 24

@@ -10,8 +10,8 @@ from contextlib import suppress
 import click
 
 from znoded.cli.connection.servers import Server
-from znoded.input_files import read_text
-from znoded.login_schemes import DIGEST, SASL
+from znoded.common.input_files import read_text
+from znoded.common.login_schemes import DIGEST, SASL
 
 #: In place of a header: each request gets a new Kerberos token.
 NEGOTIATE = "Negotiate"

@@ -7,11 +7,11 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-from znoded.addresses import Address
 from znoded.cli.connection.kazoo_handler import CLOSED, Problems, cause_in
 from znoded.cli.connection.servers import parse_server
 from znoded.cli.output import printable
-from znoded.word_client import ASK_MEMBERS, ask_word
+from znoded.common.addresses import Address
+from znoded.common.word_client import ASK_MEMBERS, ask_word
 
 DIAGNOSIS_TIMEOUT_S = 2.0
 NEEDS_TLS = "this port requires TLS; give --tls or --tls-ca"

@@ -9,13 +9,13 @@ from concurrent.futures import Future, as_completed, wait
 from contextlib import suppress
 from functools import partial
 
-from znoded.addresses import Address
 from znoded.cli.connection.old_releases import check_by_probe
 from znoded.cli.connection.servers import Dial, OtherCluster, Server, ask_server
 from znoded.cli.connection.trust import Origin, Proof, Trust, trust
 from znoded.cli.output import warn
+from znoded.common.addresses import Address
+from znoded.common.word_client import ASK_IDENTITY, ASK_MEMBERS, connect
 from znoded.process.threads import in_background
-from znoded.word_client import ASK_IDENTITY, ASK_MEMBERS, connect
 
 #: How long the other hosts are waited for after the first has answered.
 STRAGGLER_WAIT_S = 0.5

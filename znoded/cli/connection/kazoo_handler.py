@@ -17,11 +17,11 @@ from weakref import WeakSet
 from kazoo.exceptions import ConnectionClosedError, KazooException, SASLException, SessionClosedRequireSaslError
 from kazoo.handlers.threading import AsyncResult, KazooTimeoutError, SequentialThreadingHandler
 
-from znoded.addresses import Address
 from znoded.cli.connection.servers import Dial
 from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.output import printable
 from znoded.cli.signals import SIGNAL_CHECK_S
+from znoded.common.addresses import Address
 
 #: For the first TCP connect to an address, and for the first handshake. It doubles with each timeout.
 FIRST_CONNECT_TIMEOUT_S = 1.0

@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 import click
 
-from znoded.addresses import Address, is_loopback
 from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.servers import Dial, OtherCluster, Server, ask_port
 from znoded.cli.output import session_text
+from znoded.common.addresses import Address, is_loopback
 
 OpenSession = Callable[[], AbstractContextManager[Any]]
 FIRST_WITH_PROBE = (0, 4, 0)

@@ -12,11 +12,11 @@ from typing import Any
 
 import click
 
-from znoded.addresses import Address, host_of
 from znoded.cli.connection.admin_listener import DEFAULT_URL, AdminError, Listener
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S
 from znoded.cli.output import printable
-from znoded.input_files import read_tables
+from znoded.common.addresses import Address, host_of
+from znoded.common.input_files import read_tables
 
 INSTALLED = "/etc/znoded/znoded.toml"
 _PATHS = ("FILE", "DIRECTORY")

@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 
 import click
 
-from znoded.addresses import Address, is_ip_address
 from znoded.cli.output import printable
-from znoded.feature_level import release_in
-from znoded.word_client import answer_parts
+from znoded.common.addresses import Address, is_ip_address
+from znoded.common.feature_level import release_in
+from znoded.common.word_client import answer_parts
 
 #: Opens a connection to one client port. Raises OSError.
 Dial = Callable[[], socket.socket]

@@ -14,7 +14,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
 from cryptography.x509 import Certificate
 
-from znoded.input_files import MAX_STORE_BYTES, read_text
+from znoded.common.input_files import MAX_STORE_BYTES, read_text
 from znoded.net.tls.key_stores import (
     AS_CLIENT,
     PasswordError,

@@ -22,7 +22,6 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.hosts import collect_hosts
 from kazoo.protocol.states import KazooState
 
-from znoded.addresses import Address, is_loopback
 from znoded.cli.connection.admin_client import AdminClient, AdminError
 from znoded.cli.connection.admin_discovery import AdminDiscovery, NamedBy
 from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listener
@@ -36,11 +35,12 @@ from znoded.cli.connection.tls_settings import Store, TlsSettings
 from znoded.cli.connection.trust import PlainHttp
 from znoded.cli.output import printable, warn
 from znoded.cli.signals import interrupted_by_sigterm
-from znoded.login_schemes import DIGEST, OPERATOR, SASL
+from znoded.common.addresses import Address, is_loopback
+from znoded.common.login_schemes import DIGEST, OPERATOR, SASL
+from znoded.common.word_client import ask_word
 from znoded.process.threads import in_background
 from znoded.tree.moves.state import NOTICES, Phase
 from znoded.tree.paths import check_path
-from znoded.word_client import ask_word
 
 T = TypeVar("T")
 Command = Callable[..., int | None]

@@ -28,7 +28,7 @@ from znoded.cli.output import (
     warn,
 )
 from znoded.cli.subtree.tree_reader import PastTree, is_missing, server_path, stat_fields, znode_of
-from znoded.units import counted
+from znoded.common.units import counted
 
 _COLOURS = {"created": "green", "deleted": "red"}
 #: What made a change, where that was no request of a client.

@@ -47,8 +47,8 @@ from znoded.cli.subtree.tree_reader import (
 )
 from znoded.cli.subtree.undo_command import UndoNotice, present_revision, print_command, revert_command
 from znoded.cli.subtree.undo_plan import undo_difference
-from znoded.platforms import require_posix
-from znoded.units import counted
+from znoded.common.platforms import require_posix
+from znoded.common.units import counted
 
 #: Of the paths in one request for counters. The admin listener takes a body of 64 KiB.
 PATHS_BYTES = 60_000

@@ -12,7 +12,7 @@ from znoded.cli.connection.options import connection_options, path_argument
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.seconds import Seconds
 from znoded.cli.subtree.limits import require_target
-from znoded.platforms import has_linux_processes, needs_linux
+from znoded.common.platforms import has_linux_processes, needs_linux
 
 
 @click.command()

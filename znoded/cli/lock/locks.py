@@ -19,7 +19,7 @@ from znoded.cli.output import (
     value_fields,
 )
 from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, child_path, reader_options
-from znoded.lock_queue import DELAYED, HOLDS, WAITS, recipe_of
+from znoded.common.lock_queue import DELAYED, HOLDS, WAITS, recipe_of
 from znoded.recipes.names import Queue
 
 _COLOURS = {HOLDS: "green", WAITS: "", DELAYED: "yellow"}

@@ -8,7 +8,7 @@ import click
 
 from znoded.cli.migrate.client import waive_option
 from znoded.cli.seconds import Seconds
-from znoded.platforms import require_linux
+from znoded.common.platforms import require_linux
 
 
 @click.command()

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import click
 
-from znoded.addresses import with_port
 from znoded.cli.rollout.decoding import decode
 from znoded.cli.rollout.local_steps import LocalStep
 from znoded.cli.rollout.survey import Survey
 from znoded.cli.rollout.targets import Target, Targets
 from znoded.cli.server.pki import Pki
+from znoded.common.addresses import with_port
 from znoded.installer.changes import shown_settings
 from znoded.installer.facts import InstallError, Machine
 from znoded.installer.inspection import read_deployment

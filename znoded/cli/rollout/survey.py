@@ -9,15 +9,15 @@ from typing import Any
 
 import click
 
-from znoded.addresses import Address
 from znoded.cli.connection.options import connection_of
 from znoded.cli.connection.servers import Server, ask_server
 from znoded.cli.connection.zk_client import WORD_TIMEOUT_S
 from znoded.cli.rollout.targets import Target
+from znoded.common.addresses import Address
+from znoded.common.word_client import ASK_IDENTITY, connect
 from znoded.installer.facts import Member
 from znoded.process.threads import in_background
 from znoded.rollout.state import LiveMember, Membership
-from znoded.word_client import ASK_IDENTITY, connect
 
 
 class Survey:

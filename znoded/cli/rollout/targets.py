@@ -10,11 +10,11 @@ from pathlib import Path
 
 import click
 
-from znoded.addresses import Address
 from znoded.cli.server import bundles
 from znoded.cli.server.bundles import ADMIN, CONFIG_FILE, INSTALLER
 from znoded.cli.server.cluster_directory import deleted_servers, read_cluster
 from znoded.cli.server.pki import Pki
+from znoded.common.addresses import Address
 from znoded.installer.configuration import parse_configuration
 from znoded.installer.facts import Member
 from znoded.installer.system import read

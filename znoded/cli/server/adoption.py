@@ -10,7 +10,6 @@ from typing import Any
 import click
 import tomli_w
 
-from znoded.addresses import host_of
 from znoded.cli.output import warn
 from znoded.cli.server import bundles
 from znoded.cli.server.bundles import CONFIG_FILE, PROMETHEUS, SUPERUSERS, Keys, flat, nested
@@ -25,7 +24,8 @@ from znoded.cli.server.cluster_file import (
     with_added,
 )
 from znoded.cli.server.pki import ANY_PROXY, Pki
-from znoded.input_files import read_tables
+from znoded.common.addresses import host_of
+from znoded.common.input_files import read_tables
 
 
 def read_configs(folders: list[Path]) -> dict[str, Table]:

@@ -12,9 +12,9 @@ from typing import Any
 import click
 import tomlkit
 
-from znoded.addresses import Address, is_ip_address, is_loopback
 from znoded.cli.server.cluster_file import GROUPS, Cluster, Server, Table
 from znoded.cli.server.pki import ANY_PROXY, CA, METRICS_CA
+from znoded.common.addresses import Address, is_ip_address, is_loopback
 from znoded.config import Config
 from znoded.config.fields import OnProxy, declared_as
 from znoded.config.values import places_of
@@ -231,7 +231,8 @@ def installer(name: str, template: Callable[[str], str]) -> str:
 def _installer_modules() -> str:
     """Return shell commands that write the installer's source into the directory $code."""
     package, text = Path(__file__).parents[2], ""
-    for path in package / "addresses.py", package / "bootstrap_marks.py", *sorted(package.glob("installer/*.py")):
+    common = package / "common"
+    for path in common / "addresses.py", common / "bootstrap_marks.py", *sorted(package.glob("installer/*.py")):
         name = path.name if path.stem == "__main__" else path.relative_to(package.parent).as_posix()
         text += f"\ncat >\"$code/{name}\" <<'END_OF_MODULE'\n{path.read_text(encoding='utf-8')}END_OF_MODULE\n"
     return text

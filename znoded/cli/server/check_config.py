@@ -10,11 +10,13 @@ from znoded.access import viewer
 from znoded.access.certificate_warnings import certificate_warnings
 from znoded.access.revocation_files import read_list_files
 from znoded.access.tls import settings_of
-from znoded.addresses import Address
 from znoded.backup.schedule import check_backup_config
 from znoded.backup.store import BackupError
 from znoded.cli.cluster.zones import Voter, zone_summary
 from znoded.cli.server.machine_checks import machine_findings
+from znoded.common.addresses import Address
+from znoded.common.login_schemes import VERIFIED
+from znoded.common.units import counted
 from znoded.config import Config, ConfigError, data_warnings, load_zoo_cfg, parse
 from znoded.config.cell_tables import ANY_TENANT, RouteConfig
 from znoded.config.checks import listeners
@@ -26,11 +28,9 @@ from znoded.config.several_cells import cell_config, default_cell
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import Problem, place_of
 from znoded.config.znoded_data import holds_its_log
-from znoded.login_schemes import VERIFIED
 from znoded.net.listen import endpoint_tls
 from znoded.net.tls.contexts import TlsFilesError, make_contexts
 from znoded.process.journal import with_priority
-from znoded.units import counted
 
 
 @click.command("check-config")

@@ -22,8 +22,8 @@ from znoded.cli.server.cluster_file import CLUSTER_FILE, Cluster, Server, parse_
 from znoded.cli.server.generated_files import GeneratedFiles, checksum
 from znoded.cli.server.git_repository import IGNORE_FILE, committed_lines, warn_of_exposed_secrets, with_ignore_rules
 from znoded.cli.server.pki import ANY_PROXY, CA, HOW_TO_GET_KEYS, METRICS_CA, Pki, write_file
+from znoded.common.input_files import read_tables, read_text
 from znoded.config import ConfigError, parse
-from znoded.input_files import read_tables, read_text
 from znoded.installer.configuration import parse_configuration
 from znoded.installer.facts import DEPLOYED, HISTORY
 from znoded.installer.system import read

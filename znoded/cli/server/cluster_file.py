@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 import click
 import tomlkit
 
-from znoded.addresses import Address, is_loopback, is_wildcard
 from znoded.cli.server.pki import client_names, names_of_server
+from znoded.common.addresses import Address, is_loopback, is_wildcard
 from znoded.config import values
 from znoded.config.fields import key, read_section
 from znoded.config.schema import MemberConfig

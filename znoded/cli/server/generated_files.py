@@ -13,11 +13,11 @@ from pathlib import Path
 
 import click
 
-from znoded.addresses import host_of
 from znoded.cli.output import warn
 from znoded.cli.server.bundles import CONFIG_FILE, INSTALLER, installer, packaged
 from znoded.cli.server.pki import PUBLIC, write_file
-from znoded.input_files import read_text
+from znoded.common.addresses import host_of
+from znoded.common.input_files import read_text
 
 RECORD = "generated.json"
 #: The SHA-256 of the installer, the alert rules and the dashboard of 0.6.0, which kept no record.

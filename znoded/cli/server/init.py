@@ -9,7 +9,6 @@ from pathlib import Path
 
 import click
 
-from znoded.addresses import Address, host_of, is_loopback
 from znoded.cli.cluster.zones import Voter, zone_summary
 from znoded.cli.server import bundles, cluster_directory
 from znoded.cli.server.adoption import listed_servers, read_configs
@@ -29,8 +28,9 @@ from znoded.cli.server.generated_files import GeneratedFiles
 from znoded.cli.server.git_repository import IGNORE_FILE, warn_of_exposed_secrets, with_ignore_rules
 from znoded.cli.server.pki import CA, METRICS_CA, Pki
 from znoded.cli.server.program_archive import packed_program
+from znoded.common.addresses import Address, host_of, is_loopback
+from znoded.common.units import counted
 from znoded.config import values
-from znoded.units import counted
 
 FIRST_CLIENT = "app"
 PROFILE = f"{ADMIN}.toml"

@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from znoded.certificates import BACKDATED, Pair
+from znoded.common.certificates import BACKDATED, Pair
 from znoded.net.tls.revocation import RevocationList, key_id
 
 

@@ -15,19 +15,19 @@ from typing import Any
 
 import click
 
-from znoded.addresses import PORT_MOST, Address
 from znoded.cli.output import print_line, printable, warn
 from znoded.cli.signals import SIGNAL_CHECK_S, interrupted_by_sigterm, raise_if_terminated
+from znoded.common.addresses import PORT_MOST, Address
+from znoded.common.platforms import lock_file
+from znoded.common.units import counted
 from znoded.config import Config
 from znoded.config.loading import read_toml
 from znoded.config.toml_writing import to_toml
 from znoded.config.values import place_of
 from znoded.config.znoded_data import MEMBER_FILES, is_znoded_directory
-from znoded.platforms import lock_file
 from znoded.testing.local_cluster import LocalCluster, Ports
 from znoded.testing.ports import HOST, free_port
 from znoded.testing.process import Process
-from znoded.units import counted
 
 #: So many lines of its log are shown for a member that does not start.
 LOG_LINES = 8

@@ -15,12 +15,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from znoded.common.volume import KEEP_LOG_FILE, contents_of
 from znoded.config import Config
 from znoded.config.checks import listeners
 from znoded.config.loopback import loopback_warning
 from znoded.config.values import Place, place_of
 from znoded.config.znoded_data import holds_its_log, is_znoded_directory
-from znoded.volume import KEEP_LOG_FILE, contents_of
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import find_meta
 

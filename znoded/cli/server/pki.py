@@ -24,13 +24,13 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from znoded.addresses import is_ip_address
-from znoded.atomic_file import atomic_file
-from znoded.certificates import CA_CONSTRAINTS, END_CONSTRAINTS, Pair, certificate_pem, issue, key_pem, renewed
 from znoded.cli.server.list_file import lists_pem, with_revoked
-from znoded.input_files import read_pem_or_der, read_text
+from znoded.common.addresses import is_ip_address
+from znoded.common.atomic_file import atomic_file
+from znoded.common.certificates import CA_CONSTRAINTS, END_CONSTRAINTS, Pair, certificate_pem, issue, key_pem, renewed
+from znoded.common.input_files import read_pem_or_der, read_text
+from znoded.common.platforms import IS_POSIX, lock_file
 from znoded.net.tls.revocation import LIST_FILE, RevocationList, read_lists
-from znoded.platforms import IS_POSIX, lock_file
 
 CA = "ca"
 #: Signs Prometheus' certificate. Only the metrics ports trust it, so a monitoring host cannot read or change znodes.

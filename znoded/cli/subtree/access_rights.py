@@ -9,10 +9,10 @@ from kazoo.exceptions import UnimplementedError
 from kazoo.security import ACL, Id
 
 from znoded.cli.connection.zk_client import Connection
+from znoded.common.login_schemes import AUTH, DIGEST, IP, WORLD, scheme_of
 from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import Reader
 from znoded.jute.records import Acl, WhoAmIReply
-from znoded.login_schemes import AUTH, DIGEST, IP, WORLD, scheme_of
 from znoded.recipes.connection import send_request
 from znoded.tree.acl import READ, SUPER, Acls, Identity, allowed, digest_id, shown_id
 

@@ -12,7 +12,7 @@ import click
 from kazoo.security import ACL, Id
 
 from znoded.cli.output import printable
-from znoded.login_schemes import AUTH, SCHEMES, scheme_of
+from znoded.common.login_schemes import AUTH, SCHEMES, scheme_of
 
 _BITS = {"c": 4, "d": 8, "r": 1, "w": 2, "a": 16}
 SHA1_BYTES = 20

@@ -10,7 +10,7 @@ from typing import Any, BinaryIO, NamedTuple
 from znoded.cli.subtree.acl_text import lacks_hash, parse_entries
 from znoded.cli.subtree.limits import Expansion, require_depth
 from znoded.cli.subtree.tree_reader import tree_order
-from znoded.input_files import decode
+from znoded.common.input_files import decode
 from znoded.tree.paths import check_path
 
 FORMAT = "znoded-dump"

@@ -13,7 +13,7 @@ import click
 
 from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.output import time_text, warn
-from znoded.units import duration_ms
+from znoded.common.units import duration_ms
 
 FORMS = "a revision (1234, 0x4d2), a time (14:05, '2026-03-01 14:05:30', 2026-03-01T13:05:30Z) or an age (90s, 10m)"
 _MAX_LONG = (1 << 63) - 1

@@ -14,9 +14,9 @@ from znoded.cli.subtree.access_rights import Rights, grants_more, is_open
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.plan import BLANK_STAT, Refusal
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, parent_path, with_ancestors
+from znoded.common.units import counted
 from znoded.jute.ops import Perm
 from znoded.tree.acl import CREATE, DELETE, READ
-from znoded.units import counted
 
 
 def new_parent(path: str, above: Znode | None, rights: Rights) -> Znode:

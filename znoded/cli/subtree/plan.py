@@ -13,8 +13,8 @@ from znoded.cli.subtree.access_rights import Rights, has_no_other_readers, inter
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.conditional_writes import Action, Write, steps
 from znoded.cli.subtree.tree_reader import Znode, parent_path, tree_order
+from znoded.common.lock_queue import sequence_of
 from znoded.jute.stat import Stat
-from znoded.lock_queue import sequence_of
 from znoded.tree.acl import ADMIN, CREATE, DELETE, WRITE
 from znoded.tree.create import CONTAINER
 from znoded.tree.znode import created_count

@@ -22,7 +22,7 @@ from znoded.cli.subtree.acl_text import entry_text
 from znoded.cli.subtree.conditional_writes import Action
 from znoded.cli.subtree.plan import Difference, Plan
 from znoded.cli.subtree.tree_reader import Znode
-from znoded.units import counted
+from znoded.common.units import counted
 
 #: Of each kind of change, on a terminal.
 SHOWN_ROWS = 12

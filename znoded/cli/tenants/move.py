@@ -22,10 +22,10 @@ from znoded.cli.output import failing_on, json_option, print_json, print_line, s
 from znoded.cli.progress import count_progress
 from znoded.cli.seconds import Seconds
 from znoded.cli.signals import interrupted_by_sigterm
+from znoded.common.units import counted
 from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreachable, take_step, view_of
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
-from znoded.units import counted
 
 #: Longer than a member waits for a read and then for the commit.
 RESPONSE_TIMEOUT_S = 20.0

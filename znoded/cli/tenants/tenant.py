@@ -16,11 +16,11 @@ from znoded.cli.connection.zk_client import NOTICES_ROOT, Command, Connection, a
 from znoded.cli.output import failing_on, json_option, print_json, print_line, print_table, printable, warn
 from znoded.cli.subtree.tree_reader import LiveTree, about_typed, is_missing, similar_path
 from znoded.cli.tenants.move import forget, move, name_argument
-from znoded.input_files import decode as decode_text
+from znoded.common.input_files import decode as decode_text
+from znoded.common.units import SIZE_FORM, size_bytes
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants import state
 from znoded.tree.tenants.policy import POLICY_BYTES, RATES, ROLES, SECRETS, SIZES, InvalidPolicy, decode, parse_policy
-from znoded.units import SIZE_FORM, size_bytes
 
 ROOT = state.ROOT.decode()
 #: For a new tenant whose policy does not mention `max_value_bytes`.

@@ -35,8 +35,8 @@ from znoded.cli.znodes.load import sequence_steps_option
 from znoded.cli.znodes.source import Entries, Source, exposing_links, scope_of
 from znoded.cli.znodes.source_checkout import GIT
 from znoded.cli.znodes.source_directory import MOUNT_LINK, read_directory
-from znoded.login_schemes import scheme_of
-from znoded.units import counted
+from znoded.common.login_schemes import scheme_of
+from znoded.common.units import counted
 
 T = TypeVar("T")
 #: In one warning.

@@ -18,7 +18,7 @@ from znoded.cli.subtree.plan_text import print_difference
 from znoded.cli.subtree.present import Present, named_denied
 from znoded.cli.subtree.tree_reader import Znode, about_typed, is_within, require_outside_system
 from znoded.cli.znodes.load import sequence_steps_option
-from znoded.units import counted
+from znoded.common.units import counted
 
 _BY_COPY = "`znoded cp -r` and then `znoded rm -r` move it in several steps"
 

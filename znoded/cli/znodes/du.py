@@ -12,8 +12,8 @@ from znoded.cli.progress import count_progress
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.subtree.sizes import Query, Report, measured_by_server
 from znoded.cli.subtree.tree_reader import LiveTree, PastTree, TreeReader, Walk, about_typed
+from znoded.common.units import counted
 from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
-from znoded.units import counted
 
 TERMINAL_ROWS = 40
 

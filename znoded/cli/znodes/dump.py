@@ -12,7 +12,6 @@ from typing import TextIO
 import click
 from kazoo.exceptions import NoAuthError
 
-from znoded.atomic_file import atomic_file
 from znoded.cli.connection.options import path_argument
 from znoded.cli.connection.zk_client import RequestFailed
 from znoded.cli.output import json_option, printable, warn
@@ -20,6 +19,7 @@ from znoded.cli.progress import count_progress
 from znoded.cli.subtree.acl_text import lacks_hash
 from znoded.cli.subtree.dump_writer import write_dump
 from znoded.cli.subtree.tree_reader import TreeReader, Walk, Znode, reader_options
+from znoded.common.atomic_file import atomic_file
 
 
 @click.command()

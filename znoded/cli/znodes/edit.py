@@ -22,8 +22,8 @@ from znoded.cli.subtree.conditional_writes import Action, Write, Writer
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, about_typed, stat_fields
 from znoded.cli.znodes.edited_value import broken_json, without_added_newline
 from znoded.cli.znodes.writing import VALUE_BYTES_MOST
+from znoded.common.platforms import IS_POSIX
 from znoded.jute.stat import Stat
-from znoded.platforms import IS_POSIX
 
 
 @click.command()

@@ -24,9 +24,9 @@ from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, about_typed, requir
 from znoded.cli.subtree.undo_command import present_revision
 from znoded.cli.znodes.older_than import OlderThan
 from znoded.cli.znodes.scan import Scan
+from znoded.common.units import DURATION_FORM, counted, duration_ms
 from znoded.jute.records import GetDataReply
 from znoded.jute.stat import Stat
-from znoded.units import DURATION_FORM, counted, duration_ms
 
 Test = Callable[[GetDataReply], object]
 INCLUDE = "--include-unproved"

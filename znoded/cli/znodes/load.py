@@ -26,9 +26,9 @@ from znoded.cli.subtree.limits import require_target
 from znoded.cli.subtree.new_acls import open_acl_warning, warn_of_wider_acls
 from znoded.cli.subtree.tree_reader import SYSTEM, LiveTree, parent_path, read_one, server_path
 from znoded.cli.znodes.writing import create_path, write_each
-from znoded.login_schemes import AUTH, DIGEST
+from znoded.common.login_schemes import AUTH, DIGEST
+from znoded.common.units import counted
 from znoded.tree.znode import created_count
-from znoded.units import counted
 
 #: The name of the random identity that may write below a guarded parent.
 USER = "znoded-load"

@@ -16,11 +16,11 @@ from kazoo.protocol.serialization import Watch
 from znoded.cli.connection.servers import ask_server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.tree_reader import server_path
+from znoded.common.word_client import ASK_IDENTITY, connect
 from znoded.jute.ops import AddWatchMode, EventType, Op
 from znoded.jute.records import AddWatchRequest, SetWatches2Request
 from znoded.recipes.connection import send_request
 from znoded.watches.catch_up import NO_ZXID
-from znoded.word_client import ASK_IDENTITY, connect
 
 #: Further notifications are dropped, as when nobody reads the output.
 MAX_PENDING = 500_000

@@ -27,8 +27,8 @@ from znoded.cli.subtree.tree_reader import (
     server_path,
 )
 from znoded.cli.znodes.writing import version_option, write_each
+from znoded.common.units import counted
 from znoded.tree.acl import DELETE
-from znoded.units import counted
 
 #: The most that `rm -r` deletes in one transaction.
 BATCH_CHILDREN = 250

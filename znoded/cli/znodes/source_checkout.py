@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from znoded.cli.subtree.plan import Refusal
-from znoded.input_files import read_text
-from znoded.units import counted
+from znoded.common.input_files import read_text
+from znoded.common.units import counted
 
 GIT = ".git"
 GITMODULES = ".gitmodules"

@@ -19,7 +19,6 @@ from kazoo.exceptions import ConnectionClosedError, ConnectionLoss, NoAuthError,
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import KazooState, KeeperState
 
-from znoded.backoff import Backoff
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import path_argument, session_options
 from znoded.cli.connection.repeats import repeated_result
@@ -29,6 +28,7 @@ from znoded.cli.signals import SIGNAL_CHECK_S, raise_if_terminated
 from znoded.cli.subtree.tree_reader import LiveTree, child_path, parent_path, path_hint
 from znoded.cli.znodes.past_values import PastValues
 from znoded.cli.znodes.recursive_watch import Notification, RecursiveWatch
+from znoded.common.backoff import Backoff
 from znoded.watches.catch_up import NO_ZXID
 
 _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 
+from znoded.common.login_schemes import REQUIRABLE, SASL, VERIFIED, X509
 from znoded.config.zoo_cfg.translation import Translation, is_on, names
-from znoded.login_schemes import REQUIRABLE, SASL, VERIFIED, X509
 
 REQUIRE_SASL = "sessionRequireClientSASLAuth"
 X509_SUPERUSER = "X509AuthenticationProvider.superUser"

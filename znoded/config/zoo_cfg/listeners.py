@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from znoded.addresses import HOST, is_ip_address
+from znoded.common.addresses import HOST, is_ip_address
 from znoded.config.zoo_cfg import tls
 from znoded.config.zoo_cfg.servers import WILDCARDS, bound_at, own_line
 from znoded.config.zoo_cfg.translation import Translation, integer, is_on, port

@@ -7,10 +7,10 @@ import re
 from collections.abc import Mapping
 from urllib.parse import unquote, urlsplit
 
+from znoded.common.input_files import read_text
 from znoded.config.zoo_cfg import jaas, kerberos
 from znoded.config.zoo_cfg.sources import JAAS_FILE, collect, reason
 from znoded.config.zoo_cfg.translation import Translation
-from znoded.input_files import read_text
 
 
 def put_users(result: Translation) -> None:

@@ -8,12 +8,12 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from znoded.addresses import EVERY_INTERFACE, endpoint_at, listener_key
+from znoded.common.addresses import EVERY_INTERFACE, endpoint_at, listener_key
+from znoded.common.input_files import read_text
 from znoded.config.values import shown
 from znoded.config.znoded_data import is_cluster_directory
 from znoded.config.zoo_cfg.translation import Translation, boolean, integer
 from znoded.config.zoo_cfg.weights import check_quorum_is_a_majority
-from znoded.input_files import read_text
 
 LINE_FORM = "HOST:PEER_PORT:ELECTION_PORT[:participant|:observer][;[[HOST:]CLIENT_PORT][;[HOST:]TLS_PORT]]"
 #: On each of these Java listens on every interface, for IPv4 and IPv6.

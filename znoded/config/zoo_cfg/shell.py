@@ -10,7 +10,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 
-from znoded.input_files import read_text
+from znoded.common.input_files import read_text
 
 #: Stands in a value for text that only running the script would give.
 UNKNOWN = "\0"

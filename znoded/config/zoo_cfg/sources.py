@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import javaproperties
 
+from znoded.common.input_files import read_text
 from znoded.config.zoo_cfg.shell import UNKNOWN, Script
 from znoded.config.zoo_cfg.translation import Setting, Translation
-from znoded.input_files import read_text
 
 PREFIX = "zookeeper."
 JAAS_FILE = "java.security.auth.login.config"

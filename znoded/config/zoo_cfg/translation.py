@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from znoded.addresses import PORT_MOST
+from znoded.common.addresses import PORT_MOST
 from znoded.config.values import Problem, shown
 from znoded.config.zoo_cfg.shell import UNKNOWN
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
+from znoded.common.login_schemes import IP
 from znoded.config import Config
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
 from znoded.config.schema import CELL_COMMAND_BYTES_MOST
@@ -19,7 +20,6 @@ from znoded.jute.frames import frame
 from znoded.jute.ops import Op
 from znoded.jute.primitives import INT
 from znoded.jute.records import ConnectRequest
-from znoded.login_schemes import IP
 from znoded.migrate.checks.named import Check, Problem
 from znoded.migrate.checks.probe import Prober
 

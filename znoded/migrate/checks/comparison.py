@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 from znoded.config import Config
 from znoded.config.old_ensemble import OldServer
 from znoded.jute.primitives import JuteError

@@ -17,8 +17,8 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from znoded.addresses import Address
-from znoded.feature_level import release_in
+from znoded.common.addresses import Address
+from znoded.common.feature_level import release_in
 from znoded.migrate.live.follower import Connect
 from znoded.net.reactor.interface import Reactor
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from znoded.common.login_schemes import scheme_of
 from znoded.config import Config
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.ops import Op
 from znoded.jute.primitives import JuteError
 from znoded.jute.txns import Change, Check, Create, CreateSession, Delete, SetAcl, SetData
-from znoded.login_schemes import scheme_of
 from znoded.server.state import tree_options
 from znoded.tree import keyspace, quota
 from znoded.tree.acl import OPEN_ACL, Acls, fix_acl

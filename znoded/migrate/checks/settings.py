@@ -16,7 +16,7 @@ from enum import Enum, auto
 from typing import Any, NamedTuple
 
 from znoded.access.peer_credentials import is_unprotected
-from znoded.addresses import is_loopback
+from znoded.common.addresses import is_loopback
 from znoded.config import Config
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
 from znoded.config.schema import CELL_COMMAND_BYTES_MOST

@@ -14,7 +14,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from znoded.addresses import host_of
+from znoded.common.addresses import host_of
 from znoded.config.old_ensemble import OldServer
 from znoded.migrate.checks.old_ports import OldPorts, Sight
 from znoded.migrate.checks.probe import PROBE_S

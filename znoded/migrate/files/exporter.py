@@ -10,16 +10,16 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from znoded.atomic_file import atomic_file
+from znoded.common.atomic_file import atomic_file
+from znoded.common.lock_queue import DELAY_ROOT as LOCK_DELAY
+from znoded.common.volume import contents_of
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES
-from znoded.lock_queue import DELAY_ROOT as LOCK_DELAY
 from znoded.migrate.errors import MigrationError, shown
 from znoded.migrate.files.data_dir import FOLDER
 from znoded.tree.create import CONTAINER
 from znoded.tree.sessions import Session, split_id, zookeeper_password
 from znoded.tree.tree import Tree
 from znoded.tree.znode import data_bytes_of
-from znoded.volume import contents_of
 from znoded.zab_raft.storage.files import Files
 
 #: The top byte of its session ids is what marks a TTL node.

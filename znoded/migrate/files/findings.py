@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from znoded.common.login_schemes import X509, scheme_of
 from znoded.config import Config
-from znoded.login_schemes import X509, scheme_of
 from znoded.migrate.checks.named import Check, Problem
 from znoded.migrate.errors import shown
 from znoded.tree import memory

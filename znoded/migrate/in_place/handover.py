@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.http.errors import bad_request, conflict
 from znoded.http.route import Answer, Call
 from znoded.jute.primitives import JuteError, Reader

@@ -9,8 +9,8 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
+from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes
 from znoded.config.zookeeper_data import ASIDE, DATA_FILE, FENCE
-from znoded.input_files import MAX_TEXT_BYTES, read_bytes
 from znoded.jute.primitives import encode_buffer
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.data_dir import FOLDER

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes
 from znoded.config.zoo_cfg import NO_JVM, Jvm
-from znoded.input_files import MAX_TEXT_BYTES, read_bytes
 
 #: The options of `java` whose value is the next argument.
 _WITH_VALUE = re.compile(

@@ -14,20 +14,20 @@ from typing import Any
 
 import javaproperties
 
-from znoded.addresses import PORT_MOST, Address, endpoint_at
+from znoded.common.addresses import PORT_MOST, Address, endpoint_at
+from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes, read_text
+from znoded.common.volume import contents_of
 from znoded.config import Config, load_zoo_cfg, parse, zoo_cfg
 from znoded.config.values import place_of
 from znoded.config.zoo_cfg import sources
 from znoded.config.zoo_cfg.sasl import jaas_path
 from znoded.config.zoo_cfg.servers import OWN_KEYS, WILDCARDS, server_line
 from znoded.config.zoo_cfg.translation import NO_JVM, Jvm, Translation
-from znoded.input_files import MAX_TEXT_BYTES, read_bytes, read_text
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.old_process import find_jvm
 from znoded.migrate.in_place.ports import LOOPBACK, Ports, candidates, first_free, port_count
 from znoded.migrate.in_place.rendezvous import Offer
 from znoded.status.process import release_text
-from znoded.volume import contents_of
 
 #: In ZooKeeper's data directory, which is sure to be on a disk that lasts.
 WORK_DIR = "znoded"

@@ -9,14 +9,14 @@ from contextlib import suppress
 from OpenSSL import SSL
 
 from znoded.access.tls import settings_of
-from znoded.addresses import Address
+from znoded.common.addresses import Address
+from znoded.common.word_client import answer_parts, mode_in
 from znoded.config import parse
 from znoded.migrate.in_place.plan import Plan, address_of
 from znoded.migrate.in_place.ports import LOOPBACK
 from znoded.migrate.in_place.steps import Listens
 from znoded.net.tls.contexts import make_contexts
 from znoded.status.process import release_text
-from znoded.word_client import answer_parts, mode_in
 
 TIMEOUT_S = 3
 #: ZooKeeper listens, and is not in the quorum or does not answer.

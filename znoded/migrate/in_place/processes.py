@@ -12,7 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from znoded.input_files import MAX_TEXT_BYTES, read_bytes
+from znoded.common.input_files import MAX_TEXT_BYTES, read_bytes
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place import log_writer
 from znoded.migrate.in_place.work_dir import open_to_append

@@ -13,7 +13,7 @@ from enum import Enum
 from pathlib import Path
 from typing import BinaryIO
 
-from znoded.atomic_file import atomic_file
+from znoded.common.atomic_file import atomic_file
 from znoded.config.toml_writing import to_toml
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.in_place.plan import Edit, Plan, ensemble_files, member_config

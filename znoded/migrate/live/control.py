@@ -11,10 +11,10 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from znoded.access.viewer import Viewer
-from znoded.addresses import host_of
-from znoded.feature_level import Level
+from znoded.common.addresses import host_of
+from znoded.common.feature_level import Level
+from znoded.common.lock_queue import MAX_DELAY_MS
 from znoded.jute.primitives import encode_buffer
-from znoded.lock_queue import MAX_DELAY_MS
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.migrate.checks.behaviour import Behaviour, mismatches, try_port
 from znoded.migrate.checks.comparison import Comparison, Verdict, verify

@@ -17,7 +17,7 @@ from twisted.internet.protocol import Protocol
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 from znoded.config.old_ensemble import MAX_BUFFER_BYTES, OldEnsemble
 from znoded.jute.txns import Change, Txn
 from znoded.migrate.checks.rehearsal import Rehearsal

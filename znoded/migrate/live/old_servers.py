@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import astuple, replace
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.config.old_ensemble import OldServer
 from znoded.config.zoo_cfg.servers import server_line
 

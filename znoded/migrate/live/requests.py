@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from znoded.common.login_schemes import AUTH
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.fields import Record
 from znoded.jute.multi import MULTI_END, MultiRequest
@@ -23,7 +24,6 @@ from znoded.jute.records import (
     SetAclRequest,
     SetDataRequest,
 )
-from znoded.login_schemes import AUTH
 from znoded.tree.commands import ATTACH, Command
 from znoded.tree.create import MAX_TTL_MS
 from znoded.tree.migration.commands import Asked

@@ -11,7 +11,7 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.threads import deferToThread
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
-from znoded.addresses import Address, is_ip_address
+from znoded.common.addresses import Address, is_ip_address
 from znoded.config.old_ensemble import read_ensemble
 from znoded.migrate.checks.probe import Prober
 from znoded.migrate.live.control import Control

@@ -9,7 +9,7 @@ from contextlib import closing
 from enum import Enum, auto
 from typing import NamedTuple
 
-from znoded.addresses import host_of
+from znoded.common.addresses import host_of
 
 REVISION_HEADER = "znoded-revision"
 TIMEOUT_S = 2.0

@@ -23,7 +23,7 @@ from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator
 from zope.interface import implementer
 
-from znoded.input_files import read_pem_or_der
+from znoded.common.input_files import read_pem_or_der
 from znoded.net.reloaded import Reloaded
 from znoded.net.tls.distinguished_name import subject_rfc2253
 from znoded.net.tls.key_derivation import check_pem_keys

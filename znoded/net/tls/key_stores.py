@@ -24,7 +24,7 @@ from cryptography.x509 import Certificate, InvalidVersion, load_der_x509_certifi
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from twisted.logger import Logger
 
-from znoded.input_files import read_pem_or_der, read_text
+from znoded.common.input_files import read_pem_or_der, read_text
 from znoded.net.tls import pkcs12_bags
 from znoded.net.tls.der import elements
 from znoded.net.tls.key_derivation import check_iterations

@@ -22,7 +22,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding
 from twisted.logger import Logger
 
-from znoded.input_files import read_pem_or_der
+from znoded.common.input_files import read_pem_or_der
 from znoded.net.tls.distinguished_name import quoted_subject
 from znoded.net.tls.key_stores import TlsFilesError
 

@@ -8,8 +8,8 @@ from typing import Any, Protocol
 
 from twisted.logger import Logger
 
+from znoded.common.feature_level import Level
 from znoded.config import Config
-from znoded.feature_level import Level
 from znoded.jute.primitives import LONG
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.reactor.interface import Reactor, call_soon_of

@@ -23,8 +23,8 @@ from io import BytesIO
 from struct import Struct, pack, unpack_from
 from typing import Any, NamedTuple
 
+from znoded.common.feature_level import Level
 from znoded.config.schema import FRAME_BYTES_MOST, MIB
-from znoded.feature_level import Level
 from znoded.jute.primitives import INT, LONG, JuteError, Reader
 from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.fitness.ranking import FIT

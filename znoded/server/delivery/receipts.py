@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.availability import Availability
 from znoded.server.backend import Backend

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server.backend import Backend
 from znoded.tree import alarms

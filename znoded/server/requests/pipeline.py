@@ -19,12 +19,12 @@ from twisted.logger import Logger
 from znoded.access import auth, logins
 from znoded.access.operator import is_still_operator_token
 from znoded.access.sasl import SaslFailure
+from znoded.common.login_schemes import OPERATOR, SASL
 from znoded.jute.errors import ErrorCode
 from znoded.jute.op_traits import Trait, ops_with
 from znoded.jute.ops import PING_XID, Op
 from znoded.jute.primitives import INT, JuteError, Reader, encode_buffer
 from znoded.jute.records import AuthRequest, SaslRequest
-from znoded.login_schemes import OPERATOR, SASL
 from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.server import debug_log

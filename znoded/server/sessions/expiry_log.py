@@ -11,8 +11,8 @@ from collections.abc import Iterable
 
 from twisted.logger import Logger
 
-from znoded.addresses import Address
-from znoded.feature_level import Level
+from znoded.common.addresses import Address
+from znoded.common.feature_level import Level
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.net.reactor.interface import Reactor
 from znoded.server.backend import Backend

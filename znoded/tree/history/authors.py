@@ -10,8 +10,8 @@ import struct
 from enum import IntEnum
 from typing import NamedTuple
 
+from znoded.common.login_schemes import IP, scheme_of
 from znoded.jute.primitives import JuteError
-from znoded.login_schemes import IP, scheme_of
 from znoded.tree.acl import login_texts, public_id
 from znoded.tree.commands import cached_by_identities, decode_identities, encode_identities
 

@@ -15,7 +15,7 @@ from itertools import chain, groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.ops import Perm
 from znoded.jute.primitives import LONG
 from znoded.tree.acl import Acls, Identities, allowed, size_bytes

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MULTI_END, MULTI_HEADER
 from znoded.jute.op_traits import Trait, ops_with

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.primitives import Reader, encode_buffer
 from znoded.tree import keyspace, memory

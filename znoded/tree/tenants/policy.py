@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
+from znoded.common.login_schemes import SCHEMES, forms_of, scheme_of
 from znoded.jute.records import Acl
-from znoded.login_schemes import SCHEMES, forms_of, scheme_of
 from znoded.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Acls, Identities, allowed, indexed
 from znoded.tree.paths import check_name, check_path
 

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from znoded.login_schemes import IP
+from znoded.common.login_schemes import IP
 from znoded.tree.acl import ADMIN, READ, SUPER, WRITE, Identities, ManyIdentities, allowed
 from znoded.tree.moves.state import is_above_tenants, roots_of, tenant_of
 from znoded.tree.tenants.policy import InvalidPolicy, Policy, Roles, parse_policy

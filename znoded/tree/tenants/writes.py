@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.tree import memory
 from znoded.tree.acl import DELETE, READ, SUPER, WRITE

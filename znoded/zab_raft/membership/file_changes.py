@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from znoded.addresses import Address, is_wildcard, listener_key, with_port
+from znoded.common.addresses import Address, is_wildcard, listener_key, with_port
 from znoded.zab_raft.membership.server_lines import Member
 
 #: Member number -> its line.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from znoded.addresses import Address, host_of, is_ip_address, is_wildcard, listens_at, with_port
+from znoded.common.addresses import Address, host_of, is_ip_address, is_wildcard, listens_at, with_port
 from znoded.zab_raft.membership.file_changes import Members, differences
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import BadServers, Member, parse_members

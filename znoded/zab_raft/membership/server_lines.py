@@ -12,7 +12,7 @@ import re
 from dataclasses import dataclass
 from enum import IntEnum
 
-from znoded.addresses import EVERY_INTERFACE, HOST, PORT_MOST, Address, listener_key, with_port
+from znoded.common.addresses import EVERY_INTERFACE, HOST, PORT_MOST, Address, listener_key, with_port
 
 #: From the port of the peers to the one that is shown for elections, when nobody named one: ZooKeeper's 2888 and 3888.
 ELECTION_PORT_DISTANCE = 1_000

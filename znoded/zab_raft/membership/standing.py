@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd, Partner
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.raft import Role

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IAddress, IOpenSSLClientConnectionCreato
 from twisted.internet.protocol import Factory
 from twisted.python.failure import Failure
 
-from znoded.addresses import Address
+from znoded.common.addresses import Address
 from znoded.jute.frames import frame
 from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.transport import TlsFactory

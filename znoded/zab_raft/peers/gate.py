@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol, SupportsBytes
 
-from znoded.addresses import listens_at
+from znoded.common.addresses import listens_at
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.handshake import Hello, Purpose
 from znoded.zab_raft.peers.holders import Holders

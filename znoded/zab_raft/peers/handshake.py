@@ -19,8 +19,8 @@ from enum import IntEnum
 from struct import Struct
 from typing import NamedTuple
 
-from znoded.feature_level import Level
-from znoded.input_files import secret_text
+from znoded.common.feature_level import Level
+from znoded.common.input_files import secret_text
 from znoded.jute.primitives import JuteError, Reader, encode_buffer
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.identity import Identity

@@ -13,8 +13,8 @@ from typing import Any
 
 import lmdb
 
+from znoded.common.volume import contents_of
 from znoded.jute.primitives import JuteError
-from znoded.volume import contents_of
 from znoded.zab_raft.peers.snapshot_wire import decode_chunk
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, FIRST_MAP_BYTES, CheckpointSource
 from znoded.zab_raft.storage.files import Files

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 from znoded.jute.frames import frame
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.bootstrap import (

@@ -21,7 +21,7 @@ from struct import Struct
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError
 from znoded.net.packet_loss import LossMeter

@@ -16,7 +16,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from znoded import __version__
-from znoded.feature_level import CURRENT, Level, UpgradeNeeded, first_release
+from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded, first_release
 
 PROCESS_BYTES = 6
 #: znoded 0.1 accepts no additional field in a handshake, so the levels take the start of the nonce. The proofs cover

@@ -8,7 +8,7 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 from znoded.net.rate_limited_log import RateLimitedLog
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.peers.connection import DelayedCall

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import ceil
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.zab_raft.core.messages import HeartbeatResponse, ReadResponse, VoteResponse

@@ -16,8 +16,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
-from znoded.addresses import bracketed, is_ip_address, is_wildcard
-from znoded.feature_level import Level
+from znoded.common.addresses import bracketed, is_ip_address, is_wildcard
+from znoded.common.feature_level import Level
 from znoded.jute.frames import frame
 from znoded.jute.primitives import JuteError
 from znoded.net.listen import Listener, listen

@@ -11,7 +11,7 @@ from typing import Any
 
 from twisted.logger import Logger
 
-from znoded.addresses import host_of
+from znoded.common.addresses import host_of
 from znoded.net.rate_limited_log import printable
 from znoded.net.tls.certificate_hosts import host_names, names_host
 from znoded.zab_raft.peers.identity import Identity, is_pinned

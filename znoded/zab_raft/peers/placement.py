@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from znoded.addresses import listens_at
+from znoded.common.addresses import listens_at
 
 
 class Placement:

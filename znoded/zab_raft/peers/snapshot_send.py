@@ -12,8 +12,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
-from znoded.backoff import Backoff
-from znoded.feature_level import Level
+from znoded.common.backoff import Backoff
+from znoded.common.feature_level import Level
 from znoded.jute.primitives import JuteError
 from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.messages import InstallSnapshot

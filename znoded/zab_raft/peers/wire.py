@@ -13,7 +13,7 @@ from io import BytesIO
 from struct import Struct
 from typing import Any, NamedTuple
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.jute.primitives import JuteError, Reader
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.errors import InvariantBroken

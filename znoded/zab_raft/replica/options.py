@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from twisted.python.threadpool import ThreadPool
 
-from znoded.addresses import host_of, is_loopback, is_wildcard, listens_at
+from znoded.common.addresses import host_of, is_loopback, is_wildcard, listens_at
 from znoded.zab_raft.core.options import Options
 from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import parse_members
@@ -62,7 +62,7 @@ class ReplicaOptions:
     hold_level: int = 0
     priority: int = 0
     zone: str = ""
-    #: The installer has left its record: see `znoded.bootstrap_marks`.
+    #: The installer has left its record: see `znoded.common.bootstrap_marks`.
     is_installed: bool = False
 
     @property

@@ -16,9 +16,9 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from znoded import __version__
-from znoded.feature_level import CURRENT, Level
-from znoded.platforms import lock_file
-from znoded.volume import contents_of, paths_in
+from znoded.common.feature_level import CURRENT, Level
+from znoded.common.platforms import lock_file
+from znoded.common.volume import contents_of, paths_in
 from znoded.zab_raft.errors import DirectoryError, DirectoryLocked, FileDamaged
 from znoded.zab_raft.peers.identity import CLUSTER_ID_BYTES, INCARNATION_BYTES, NO_CLUSTER, Identity
 from znoded.zab_raft.storage.files import FILE_MODE, Files, with_checksum, without_checksum

@@ -6,9 +6,9 @@ import errno
 import os
 from collections.abc import Callable, Sequence
 
-from znoded.atomic_file import fsync_directory, replacing
+from znoded.common.atomic_file import fsync_directory, replacing
+from znoded.common.platforms import UNSUPPORTED, fsync
 from znoded.jute.checksum import crc32c
-from znoded.platforms import UNSUPPORTED, fsync
 from znoded.zab_raft.errors import FileDamaged
 
 _CHECKSUM_MARK = b"crc32c "

@@ -20,7 +20,7 @@ from struct import Struct
 from struct import error as StructError
 from typing import NamedTuple
 
-from znoded.atomic_file import replacing
+from znoded.common.atomic_file import replacing
 from znoded.jute.checksum import crc32c
 from znoded.zab_raft.errors import CheckpointDamaged
 from znoded.zab_raft.storage.files import UNFINISHED, Files

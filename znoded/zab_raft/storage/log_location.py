@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from twisted.logger import Logger
 
-from znoded.volume import KEEP_LOG_FILE, contents_of
+from znoded.common.volume import KEEP_LOG_FILE, contents_of
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.storage.files import Files, with_checksum, without_checksum
 

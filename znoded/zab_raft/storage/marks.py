@@ -1,10 +1,10 @@
-"""Reads and removes the installer's marks in a data directory; see `znoded.bootstrap_marks`."""
+"""Reads and removes the installer's marks in a data directory; see `znoded.common.bootstrap_marks`."""
 
 from __future__ import annotations
 
 import os
 
-from znoded.bootstrap_marks import BOOTSTRAP, FIRST_START
+from znoded.common.bootstrap_marks import BOOTSTRAP, FIRST_START
 from znoded.zab_raft.storage.directory import DataDirectory
 
 

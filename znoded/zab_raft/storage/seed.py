@@ -11,7 +11,7 @@ import shutil
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 
-from znoded.volume import contents_of
+from znoded.common.volume import contents_of
 from znoded.zab_raft.errors import BackupExists, DirectoryError
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 from znoded.zab_raft.storage.directory import UNFINISHED_SEED, DataDirectory, Meta, Origin, take_lock

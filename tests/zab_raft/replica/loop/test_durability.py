@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 from tests.zab_raft.members import JournalMember
 from tests.zab_raft.replica.faults import waits_to_rejoin
 from tests.zab_raft.replica.harness import Cell, TestMember
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import AppendResponse, EntryKind, VoteResponse
 from znoded.zab_raft.errors import CheckpointFailed, DirectoryError, LogDamaged
 from znoded.zab_raft.storage.files import Files

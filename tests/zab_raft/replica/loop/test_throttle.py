@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from twisted.internet.task import Clock
 
-from znoded.fair_queue import MAX_TURN_COST, FairQueue
+from znoded.common.fair_queue import MAX_TURN_COST, FairQueue
 from znoded.zab_raft.replica.loop.backpressure import UNLIMITED, write_rate
 from znoded.zab_raft.replica.loop.own_proposals import OwnProposals
 from znoded.zab_raft.replica.loop.throttle import MIN_WINDOW_COST_BYTES, UNQUEUED_SHARE, WINDOW_COST_BYTES, Throttle

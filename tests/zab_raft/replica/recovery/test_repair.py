@@ -15,7 +15,7 @@ from tests.zab_raft.damage import flip_byte, flip_stored_value
 from tests.zab_raft.replica.faults import flip_in_checkpoint, newest_segment, refusal, waits_to_rejoin
 from tests.zab_raft.replica.harness import Cell, TestMember
 from tests.zab_raft.replica.journal import change_command
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.errors import LostTail
 from znoded.zab_raft.errors import StateDiverged
 from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START, Stage, note_repair

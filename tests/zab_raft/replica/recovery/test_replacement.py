@@ -11,7 +11,7 @@ from tests.zab_raft.damage import flip_byte
 from tests.zab_raft.replica.changes import voters, with_learner
 from tests.zab_raft.replica.faults import exclude, wipe
 from tests.zab_raft.replica.harness import Cell
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
 from znoded.zab_raft.peers.identity import NO_CLUSTER, Identity
 from znoded.zab_raft.replica.members.replacement import ABSENT_ELECTIONS, CATCH_UP_ELECTIONS

@@ -9,7 +9,7 @@ from tests.zab_raft.replica.changes import voters, with_learner
 from tests.zab_raft.replica.faults import wipe
 from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.journal import CellJournal
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import AppendRequest, Entry, EntryKind
 from znoded.zab_raft.errors import IsCopy

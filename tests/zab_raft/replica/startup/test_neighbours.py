@@ -11,7 +11,7 @@ from tests.zab_raft.members import JournalMember, commands_in
 from tests.zab_raft.replica.faults import wipe
 from tests.zab_raft.replica.harness import Cell
 from tests.zab_raft.replica.startup.seeds import Backups, stop_waiting
-from znoded.feature_level import CURRENT
+from znoded.common.feature_level import CURRENT
 from znoded.zab_raft.errors import DirectoryError
 
 both_ways = pytest.mark.parametrize(("own", "other"), [("a", "a/data"), ("a/data", "a")])

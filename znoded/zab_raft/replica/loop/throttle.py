@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from math import inf
 
-from znoded.fair_queue import FairQueue
-from znoded.write_window import WriteWindow
+from znoded.common.fair_queue import FairQueue
+from znoded.common.write_window import WriteWindow
 from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES
 from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposals, Proposal
 from znoded.zab_raft.replica.machine import Costs, Flow

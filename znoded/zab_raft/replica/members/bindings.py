@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from struct import Struct
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.conf_change import ChangeKind, ConfChange
 from znoded.zab_raft.core.node import Node

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.net.rate_limited_log import printable
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.errors import Refused

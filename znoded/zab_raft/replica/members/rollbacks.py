@@ -13,7 +13,7 @@ from math import ceil
 
 from twisted.logger import Logger
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY
 from znoded.zab_raft.core.node import Node

@@ -24,7 +24,7 @@ from typing import cast
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.messages import NOBODY, Entry
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.errors import StateDiverged

@@ -14,7 +14,7 @@ from itertools import chain, count
 
 from twisted.logger import Logger
 
-from znoded.volume import paths_in
+from znoded.common.volume import paths_in
 from znoded.zab_raft.membership import standing
 from znoded.zab_raft.peers import incarnations
 from znoded.zab_raft.replica.recovery import records as recovery_records

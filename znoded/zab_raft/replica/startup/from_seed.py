@@ -17,7 +17,7 @@ from itertools import count, groupby
 
 from twisted.logger import Logger
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 from znoded.zab_raft.core.conf_change import ConfChange
 from znoded.zab_raft.core.messages import Entry, EntryKind, HardState
 from znoded.zab_raft.errors import CheckpointDamaged, LogDamaged

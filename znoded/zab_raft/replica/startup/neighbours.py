@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 
-from znoded.volume import contents_of
+from znoded.common.volume import contents_of
 from znoded.zab_raft.errors import DirectoryError, FileDamaged
 from znoded.zab_raft.replica.machine import OfflineMachine
 from znoded.zab_raft.replica.startup.decision import Kind

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 from twisted.internet.defer import Deferred, inlineCallbacks
 from twisted.logger import Logger
 
-from znoded.bootstrap_marks import BOOTSTRAP
-from znoded.feature_level import Level
+from znoded.common.bootstrap_marks import BOOTSTRAP
+from znoded.common.feature_level import Level
 from znoded.zab_raft.causes import Cause
 from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.core.messages import NO_FLOOR, NOBODY, LogEnd

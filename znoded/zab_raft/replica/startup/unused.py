@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from twisted.logger import Logger
 
-from znoded.volume import contents_of
+from znoded.common.volume import contents_of
 from znoded.zab_raft.errors import StorageError
 from znoded.zab_raft.membership import file_record, standing
 from znoded.zab_raft.peers import incarnations

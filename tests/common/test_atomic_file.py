@@ -10,7 +10,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from znoded.atomic_file import atomic_file
+from znoded.common.atomic_file import atomic_file
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from znoded.path_index import PathIndex
+from znoded.common.path_index import PathIndex
 
 NAMES = b"a", b"a", b"ab", b"b", b""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from znoded.backoff import Backoff
+from znoded.common.backoff import Backoff
 
 
 def test_the_delay_doubles_up_to_its_maximum_until_a_reset():

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO, NamedTuple, Protocol
 
-from znoded.platforms import IS_POSIX, UNSUPPORTED, fsync
+from znoded.common.platforms import IS_POSIX, UNSUPPORTED, fsync
 
 
 class FileOperations(Protocol):

@@ -12,7 +12,7 @@ from enum import Enum, auto
 from operator import attrgetter
 from typing import NamedTuple
 
-from znoded.feature_level import Level
+from znoded.common.feature_level import Level
 
 _OCTET = re.compile(rb"[+-]?[0-9]{1,10}")
 _IPV6 = re.compile(rb"[0-9A-Fa-f:]+")  # ZooKeeper takes neither scopes nor dotted ends

@@ -2,8 +2,8 @@
 
 import pytest
 
+from znoded.common.input_files import MAX_TEXT_BYTES
 from znoded.config import ConfigError, load_toml, load_zoo_cfg
-from znoded.input_files import MAX_TEXT_BYTES
 
 LOADERS = [load_toml, lambda path: load_zoo_cfg(path)[0]]
 TEXTS = ['# Zoë\r\ndata_dir = "d"  \r\ntick_ms = 77 \r\n', "# Zoë\r\ndataDir=d\r\nclientPort=2181\r\ntickTime=77 \r\n"]
