@@ -9,7 +9,7 @@ from twisted.logger import LogEvent, capturedLogs
 
 from tests.api.calls import WallClock
 from tests.api.harness import ApiHouse
-from znoded.api import queues
+from znoded.api.locks import queues
 from znoded.http import reads as slices
 from znoded.net.reactor import interface
 from znoded.tree.history import history

@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.api.harness import ApiHouse
 from tests.member.follower import FollowersHouse, FollowingReplica
-from znoded.api.site import ApiSite
+from znoded.api.transport.site import ApiSite
 from znoded.daemon.server import api_backend
 
 

@@ -11,7 +11,7 @@ from twisted.internet.error import ConnectionLost
 from twisted.python.failure import Failure
 
 from tests.server.harness import House, Transport
-from znoded.api.site import ApiSite
+from znoded.api.transport.site import ApiSite
 from znoded.common import multiplex
 from znoded.daemon.server import api_backend
 

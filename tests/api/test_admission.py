@@ -12,10 +12,13 @@ from tests.api.calls import headers, put, result, send, stall_log, start, turns_
 from tests.api.harness import ApiHouse, Connection, Peer
 from tests.api.streams import MIB
 from tests.server.harness import Transport
-from znoded.api import lock_operations, locks, multiplexer, operations, replay, request, subtree_delete
 from znoded.api.allowance import Allowance, LargeCall
 from znoded.api.errors import ApiError
-from znoded.api.reservations import Reservations
+from znoded.api.keys import operations, subtree_delete
+from znoded.api.locks import lock_operations, locks
+from znoded.api.transport import multiplexer, request
+from znoded.api.transport.reservations import Reservations
+from znoded.api.watches import replay
 from znoded.tenants import api_rules
 
 

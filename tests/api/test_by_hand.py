@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.api.harness import ApiHouse, b64
-from znoded.api import subtree_delete
+from znoded.api.keys import subtree_delete
 from znoded.tree.history import history
 
 ALICE = "alice:secret"

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from tests.api.harness import ApiHouse, HttpClient, b64
-from znoded.api import sink
+from znoded.api.transport import sink
 from znoded.net.http import channel as http
 
 

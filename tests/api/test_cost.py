@@ -11,9 +11,9 @@ from tests.api.harness import b64
 from tests.api.metered import MeteredHouse, Socket
 from tests.api.streams import MIB, events, leaders, watch
 from znoded.admin import changes
-from znoded.api import feed, hits, replay
-from znoded.api.dispatch import BY_QUERY
 from znoded.api.schema import DOCUMENT, STREAMS
+from znoded.api.transport.dispatch import BY_QUERY
+from znoded.api.watches import feed, hits, replay
 from znoded.daemon.admin_routes import ROUTES
 from znoded.jute.ops import CreateFlags, Op, Perm
 from znoded.jute.records import Acl, DeleteRequest, SetDataRequest

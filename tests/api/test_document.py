@@ -14,8 +14,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse
-from znoded.api import dispatch, errors, schema
+from znoded.api import errors, schema
 from znoded.api.errors import ApiError
+from znoded.api.transport import dispatch
 from znoded.jute.errors import ErrorCode
 
 Fields = dict[str, Any]

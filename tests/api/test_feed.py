@@ -9,7 +9,8 @@ from tests.api.harness import ApiHouse, b64
 from tests.api.streams import ONLY_CREATOR, block_after_each_write, ending, events, leaders, watch
 from tests.jute import factory as wire
 from tests.server.harness import create
-from znoded.api import errors, feed, groups, hits, replay
+from znoded.api import errors
+from znoded.api.watches import feed, groups, hits, replay
 from znoded.common.path_index import PathIndex
 from znoded.jute.ops import Op
 from znoded.tree.history import history

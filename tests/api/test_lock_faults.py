@@ -6,7 +6,8 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from tests.api.calls import delete, failures, outcome, put, result, send, stall_log, start, unreadable, write
-from znoded.api import errors, locks
+from znoded.api import errors
+from znoded.api.locks import locks
 from znoded.tree.history.log import HistoryLog
 from znoded.tree.moves.state import Phase, Placement
 

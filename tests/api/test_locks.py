@@ -12,9 +12,9 @@ from tests.api.calls import WallClock
 from tests.api.harness import ApiHouse, HttpClient, b64
 from tests.jute.factory import i4, request, string
 from tests.server.harness import OPEN_ACL, Client, create
-from znoded.api import locks
 from znoded.api.backend import Backend
-from znoded.api.locks import WITHDRAW_PATIENCE_S, WITHDRAW_RETRY_S, Locks
+from znoded.api.locks import locks
+from znoded.api.locks.locks import WITHDRAW_PATIENCE_S, WITHDRAW_RETRY_S, Locks
 from znoded.jute.ops import Op
 from znoded.tree.history import history
 

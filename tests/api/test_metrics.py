@@ -12,8 +12,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.api.calls import put, write_together
 from tests.api.harness import ApiHouse, Connection
 from tests.api.streams import MIB, block_after_each_write, watch
-from znoded.api import feed
-from znoded.api.site import ApiSite
+from znoded.api.transport.site import ApiSite
+from znoded.api.watches import feed
 from znoded.daemon.common_features import http_api
 from znoded.status.prometheus import MetricCollector
 

@@ -10,8 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.api.harness import ApiHouse, Connection
-from znoded.api import locks, multiplexer, reservations
 from znoded.api.calls import CALL_BYTES
+from znoded.api.locks import locks
+from znoded.api.transport import multiplexer, reservations
 from znoded.common import multiplex
 from znoded.net.http.channel import REQUEST_TIMEOUT_S
 from znoded.net.reactor.scheduler import scheduler_of

@@ -9,7 +9,7 @@ import pytest
 from tests.api.calls import broken, failures, headers, put, stall_log, start
 from tests.api.harness import Connection
 from tests.api.streams import MIB
-from znoded.api import multiplexer
+from znoded.api.transport import multiplexer
 from znoded.common.multiplex import CANCEL, CREDIT, HEARTBEAT, LINES, PROTOCOL, REQUEST, WINDOW_BYTES, encode
 from znoded.net.reactor.scheduler import scheduler_of
 

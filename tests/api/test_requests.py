@@ -15,9 +15,9 @@ from tests.api.calls import broken, failures, headers, outcome, put, result, sen
 from tests.api.harness import ApiHouse, Connection, b64
 from tests.api.streams import ending, watch
 from tests.support.pki import Pki
-from znoded.api import request
 from znoded.api.errors import ApiError
 from znoded.api.schema import check
+from znoded.api.transport import request
 from znoded.config import parse
 from znoded.net.log_level import threshold
 from znoded.tree.acl import digest_id

@@ -10,7 +10,7 @@ import pytest
 
 from tests.api.harness import ApiHouse, HttpClient, b64
 from tests.api.streams import ALICE, ONLY_CREATOR, events, leaders, watch
-from znoded.api import feed, replay
+from znoded.api.watches import feed, replay
 
 Fields = dict[str, Any]
 
@@ -140,7 +140,7 @@ def test_many_groups_are_served_in_turns(house: ApiHouse, monkeypatch: pytest.Mo
     monkeypatch.setattr(house.site.backend.waiting, "woken", [])
     told = [(house.put("/a"), kind, "/a") for kind in ("created", "changed", "changed")]
     monkeypatch.setattr(house.site.backend.waiting, "woken", wake)
-    monkeypatch.setattr("znoded.api.feed.TURN_S", -1.0)
+    monkeypatch.setattr("znoded.api.watches.feed.TURN_S", -1.0)
     for revision, _, _ in told:
         feed.advance()
         assert feed.position == revision

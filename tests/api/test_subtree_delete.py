@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 
 from tests.api.calls import delete, outcome, put, result, send, stall_log, write
 from tests.api.harness import ApiHouse
-from znoded.api import subtree_delete
+from znoded.api.keys import subtree_delete
 
 DELETE = {"key": "/t", "recursive": True}
 

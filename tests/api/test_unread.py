@@ -6,9 +6,9 @@ import pytest
 
 from tests.api.harness import ApiHouse, HttpClient
 from tests.api.streams import MIB, block_after_each_write, events, watch
-from znoded.api import lines
-from znoded.api import replay as past
-from znoded.api.large_calls import ROOM_TIMEOUT_S
+from znoded.api.transport.large_calls import ROOM_TIMEOUT_S
+from znoded.api.watches import lines
+from znoded.api.watches import replay as past
 from znoded.net.http.backpressure import Unread
 
 

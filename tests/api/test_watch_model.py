@@ -12,7 +12,7 @@ import pytest
 
 from tests.api.calls import delete, failures, put, send, target, write_together
 from tests.api.model import Model
-from znoded.api import feed, groups, hits, replay
+from znoded.api.watches import feed, groups, hits, replay
 from znoded.tree.acl import digest_id
 from znoded.tree.history import history
 

@@ -7,7 +7,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from tests.api.harness import HttpClient
 from tests.server.harness import auth, create, get_data
-from znoded.api.site import ApiSite
+from znoded.api.transport.site import ApiSite
 from znoded.config.schema import MIB
 from znoded.daemon.server import api_backend
 from znoded.jute.errors import ErrorCode

@@ -25,9 +25,9 @@ from znoded.api.allowance import Allowance
 from znoded.api.backend import Backend
 from znoded.api.errors import ApiError
 from znoded.api.items import Fields
-from znoded.api.lock_operations import LockOperations
-from znoded.api.locks import Locks
-from znoded.api.operations import Operations
+from znoded.api.keys.operations import Operations
+from znoded.api.locks.lock_operations import LockOperations
+from znoded.api.locks.locks import Locks
 from znoded.daemon.server import api_backend
 from znoded.tree.acl import SUPER
 

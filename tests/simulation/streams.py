@@ -31,13 +31,13 @@ from tests.simulation.simulation import Simulation
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
 from znoded.api.allowance import Allowance
-from znoded.api.dispatch import Api
 from znoded.api.errors import ApiError
-from znoded.api.feed import Feed
 from znoded.api.items import item_of
-from znoded.api.lines import EVENTS, Form
-from znoded.api.operations import Operations
-from znoded.api.streams import WatchStream
+from znoded.api.keys.operations import Operations
+from znoded.api.transport.dispatch import Api
+from znoded.api.watches.feed import Feed
+from znoded.api.watches.lines import EVENTS, Form
+from znoded.api.watches.streams import WatchStream
 from znoded.config import Config
 from znoded.config.schema import HistoryConfig
 from znoded.net.http.backpressure import Unread

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
-from znoded.api.lines import Form
-from znoded.api.streams import Stream
+from znoded.api.watches.lines import Form
+from znoded.api.watches.streams import Stream
 from znoded.net.http.backpressure import Unread
 
 if TYPE_CHECKING:
-    from znoded.api.connections import ApiChannel
+    from znoded.api.transport.connections import ApiChannel
 
 #: What an open call counts for, in addition to its request.
 CALL_BYTES = 4096

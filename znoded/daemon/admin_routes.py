@@ -28,7 +28,7 @@ from znoded.admin.ui.tenants import TenantViews
 from znoded.admin.ui.tree import TreeViews
 from znoded.admin.ui.views import page_error
 from znoded.admin.znodes import Znodes
-from znoded.api.locks import Locks
+from znoded.api.locks.locks import Locks
 from znoded.backup.routes import Backup
 from znoded.config import Config
 from znoded.daemon.front_end import FrontEnd

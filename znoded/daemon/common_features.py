@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 from znoded.access import kerberos
 from znoded.access.revocation_files import start_revocations
 from znoded.admin.listeners import OperatorListeners
-from znoded.api.site import ApiSite
+from znoded.api.transport.site import ApiSite
 from znoded.config import Config
 from znoded.daemon.features import Feature
 from znoded.daemon.front_end import FrontEnd, stop_all

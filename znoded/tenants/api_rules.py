@@ -12,8 +12,8 @@ from znoded.access.rates import Claim, Flow
 from znoded.api import errors
 from znoded.api.calls import CALL_BYTES, Call
 from znoded.api.items import Fields, text_of
-from znoded.api.multiplexer import ACTIVE_BYTES
 from znoded.api.schema import PATH_FIELDS, WAITS, WRITES
+from znoded.api.transport.multiplexer import ACTIVE_BYTES
 from znoded.tenants.tenancy import Costs, Tenancy
 from znoded.tree.acl import READ, WRITE, Identities
 from znoded.tree.moves.state import Phase

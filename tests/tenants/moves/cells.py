@@ -10,7 +10,7 @@ from twisted.internet.defer import ensureDeferred
 
 from tests.admin.harness import Admin
 from tests.api.harness import ApiHouse, b64
-from znoded.api.site import ApiSite
+from znoded.api.transport.site import ApiSite
 from znoded.daemon.server import api_backend
 from znoded.http.reads import Reads
 from znoded.tenants.mover import Aborter, Mover, StepRefused

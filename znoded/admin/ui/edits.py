@@ -8,12 +8,12 @@ from http import HTTPStatus
 from znoded.access.auth import AuthFailed
 from znoded.api.backend import Backend
 from znoded.api.calls import call_bytes
-from znoded.api.connections import ApiChannel, ApiRequest
 from znoded.api.errors import ApiError
 from znoded.api.items import Fields
-from znoded.api.request import asked_of
 from znoded.api.schema import DOCUMENT
-from znoded.api.site import ApiSite
+from znoded.api.transport.connections import ApiChannel, ApiRequest
+from znoded.api.transport.request import asked_of
+from znoded.api.transport.site import ApiSite
 from znoded.http.errors import RouteError
 from znoded.http.route import Call, Reply
 

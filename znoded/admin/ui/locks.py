@@ -12,8 +12,8 @@ from znoded.admin.client_addresses import ClientAddresses
 from znoded.admin.ui.tree import path_of
 from znoded.admin.ui.views import containing, tree_view
 from znoded.api.items import session_id_of, text_of
-from znoded.api.locks import Locks
-from znoded.api.queues import Queue
+from znoded.api.locks.locks import Locks
+from znoded.api.locks.queues import Queue
 from znoded.common.lock_queue import DELAYED, HOLDS, Contender, recipe_of
 from znoded.http.reads import SLICE, Reads, first_paths
 from znoded.http.route import Answer, Call

@@ -14,12 +14,12 @@ from znoded.access.tls import certificate_identities
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.calls import Call
-from znoded.api.dispatch import Api
 from znoded.api.items import Fields, text_of
-from znoded.api.request import identities_of
 from znoded.api.schema import PATH_FIELDS
 from znoded.api.sessions import has_ended, is_issued, is_open
-from znoded.api.site import ApiSite
+from znoded.api.transport.dispatch import Api
+from znoded.api.transport.request import identities_of
+from znoded.api.transport.site import ApiSite
 from znoded.http.reads import READ_LANE
 from znoded.metrics.metric import Metric
 from znoded.net.reactor.interface import Reactor

@@ -6,12 +6,12 @@ from collections.abc import Generator
 from typing import Any, Protocol
 
 from znoded.api import errors
-from znoded.api.feed import PROGRESS_TICKS, Feed
-from znoded.api.groups import ChangeGroup, Group
-from znoded.api.lines import Form, line
 from znoded.api.load import Caller
-from znoded.api.replay import Portion
 from znoded.api.waiting import RETRY_S
+from znoded.api.watches.feed import PROGRESS_TICKS, Feed
+from znoded.api.watches.groups import ChangeGroup, Group
+from znoded.api.watches.lines import Form, line
+from znoded.api.watches.replay import Portion
 from znoded.common.login_schemes import IP
 from znoded.tree.acl import Identities
 

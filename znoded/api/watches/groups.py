@@ -7,12 +7,12 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from znoded.api import errors
-from znoded.api.lines import EncodedChange, EncodedRevision, Form, line
+from znoded.api.watches.lines import EncodedChange, EncodedRevision, Form, line
 from znoded.tree.acl import Identities
 
 if TYPE_CHECKING:
-    from znoded.api.feed import Feed
-    from znoded.api.streams import Stream
+    from znoded.api.watches.feed import Feed
+    from znoded.api.watches.streams import Stream
 
 #: What is written to a stream at a time, but for a longer line, which is sent alone: so it is not copied.
 SLICE_BYTES = 128 * 1024

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from znoded.api.streams import Stream
+from znoded.api.watches.streams import Stream
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.sender import sender_for

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable
 
-from znoded.api.lines import EncodedChange
+from znoded.api.watches.lines import EncodedChange
 from znoded.common.path_index import PathIndex
 from znoded.tree.history.history import Change
 from znoded.tree.tree import Tree

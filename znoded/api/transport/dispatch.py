@@ -18,25 +18,25 @@ from twisted.web.server import NOT_DONE_YET
 from znoded.access.tls import certificate_identities
 from znoded.api import errors
 from znoded.api.calls import Call
-from znoded.api.connections import ApiRequest
 from znoded.api.items import Fields, with_text
-from znoded.api.large_calls import MAY_BE_LARGE
-from znoded.api.lines import Form, line
+from znoded.api.keys.operations import Operations
 from znoded.api.load import Caller, observe, observe_range
-from znoded.api.lock_operations import LockOperations
-from znoded.api.observers import LeaderStream
-from znoded.api.operations import Operations
-from znoded.api.request import asked_of, form_of, hosts_of, identities_of, last_event_id
+from znoded.api.locks.lock_operations import LockOperations
 from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, STREAMS, WAITS, Schema
-from znoded.api.streams import Stream, WatchStream
+from znoded.api.transport.connections import ApiRequest
+from znoded.api.transport.large_calls import MAY_BE_LARGE
+from znoded.api.transport.request import asked_of, form_of, hosts_of, identities_of, last_event_id
+from znoded.api.watches.lines import Form, line
+from znoded.api.watches.observers import LeaderStream
+from znoded.api.watches.streams import Stream, WatchStream
 from znoded.common import multiplex
 from znoded.net.http.hosts import is_known
 from znoded.tree.acl import Identities
 
 if TYPE_CHECKING:
-    from znoded.api.site import ApiSite
+    from znoded.api.transport.site import ApiSite
 
-log = Logger()
+log = Logger(namespace="znoded.api.dispatch")  # operators filter their logs by this name
 
 #: What is counted as the result of a request beside the names of the errors, and as its operation if it has none.
 SUCCESS, CLIENT_GONE, NO_OPERATION = "ok", "client_gone", "none"

@@ -11,12 +11,12 @@ from twisted.internet.defer import Deferred
 from znoded.access.tls import secured
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.api.connections import ApiChannel, ApiRequest
-from znoded.api.dispatch import NO_OPERATION, Api
-from znoded.api.feed import Feed
-from znoded.api.large_calls import LargeCalls
-from znoded.api.locks import Locks
-from znoded.api.reservations import Reservations
+from znoded.api.locks.locks import Locks
+from znoded.api.transport.connections import ApiChannel, ApiRequest
+from znoded.api.transport.dispatch import NO_OPERATION, Api
+from znoded.api.transport.large_calls import LargeCalls
+from znoded.api.transport.reservations import Reservations
+from znoded.api.watches.feed import Feed
 from znoded.config.memory import client_bytes
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.balancers import Balancers

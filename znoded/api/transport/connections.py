@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred
 
 from znoded.api.calls import call_bytes
-from znoded.api.lines import Form
-from znoded.api.multiplexer import Multiplexer
-from znoded.api.sink import StreamSink
-from znoded.api.streams import Stream
+from znoded.api.transport.multiplexer import Multiplexer
+from znoded.api.transport.sink import StreamSink
+from znoded.api.watches.lines import Form
+from znoded.api.watches.streams import Stream
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedChannel, LimitedRequest, Refusal
 
 if TYPE_CHECKING:
-    from znoded.api.site import ApiSite
+    from znoded.api.transport.site import ApiSite
 
 
 class ApiChannel(LimitedChannel):

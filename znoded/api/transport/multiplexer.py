@@ -15,15 +15,15 @@ from twisted.logger import Logger
 
 from znoded.api import errors
 from znoded.api.calls import call_bytes
-from znoded.api.lines import Form
-from znoded.api.streams import Stream
+from znoded.api.watches.lines import Form
+from znoded.api.watches.streams import Stream
 from znoded.common import multiplex
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
 from znoded.net.reactor.scheduler import scheduler_of
 
 if TYPE_CHECKING:
-    from znoded.api.connections import ApiRequest
+    from znoded.api.transport.connections import ApiRequest
 
 MIB = 1024 * 1024
 #: No call of a connection is started while its active ones count for so much.
@@ -40,7 +40,7 @@ CANCEL_LANE = "API cancels"
 
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n"
 
-log = Logger()
+log = Logger(namespace="znoded.api.multiplexer")  # operators filter their logs by this name
 
 
 class Multiplexer:

@@ -11,8 +11,8 @@ from znoded.api.allowance import ITEM_BYTES, Allowance
 from znoded.api.backend import Backend
 from znoded.api.errors import named, named_errors
 from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, text_of
+from znoded.api.keys.subtree_delete import delete_subtree
 from znoded.api.sessions import Sessions, secret_of
-from znoded.api.subtree_delete import delete_subtree
 from znoded.api.waiting import PATIENCE_S
 from znoded.common.feature_level import Level
 from znoded.common.login_schemes import IP

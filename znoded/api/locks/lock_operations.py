@@ -6,11 +6,11 @@ from itertools import islice
 from operator import attrgetter
 
 from znoded.api.allowance import ITEM_BYTES, Allowance
-from znoded.api.attempts import OnWait, Wish, new_contender
 from znoded.api.backend import Backend
 from znoded.api.items import Fields, acl_of, bytes_of, contender_fields, text_of
-from znoded.api.locks import Locks
-from znoded.api.operations import LINEARIZABLE, after_barrier
+from znoded.api.keys.operations import LINEARIZABLE, after_barrier
+from znoded.api.locks.attempts import OnWait, Wish, new_contender
+from znoded.api.locks.locks import Locks
 from znoded.api.sessions import Sessions
 from znoded.common.lock_queue import Contender
 from znoded.tree.acl import Identities

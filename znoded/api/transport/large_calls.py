@@ -19,7 +19,7 @@ from znoded.config.memory import buffer_bytes
 from znoded.tree.txn import READ_BYTES
 
 if TYPE_CHECKING:
-    from znoded.api.connections import ApiChannel
+    from znoded.api.transport.connections import ApiChannel
 
 #: The operations that take an `Allowance`.
 MAY_BE_LARGE = frozenset(("get", "list", "range", "txn", "delete", "lock_info"))

@@ -23,12 +23,12 @@ from twisted.logger import Logger
 from znoded.access.logins import has_removed_user
 from znoded.api import errors
 from znoded.api.backend import Backend
-from znoded.api.groups import Group
-from znoded.api.hits import HIT_BYTES, Hits, Watched
 from znoded.api.items import text_of
-from znoded.api.lines import EncodedRevision
-from znoded.api.replay import Past
 from znoded.api.waiting import RETRY_S
+from znoded.api.watches.groups import Group
+from znoded.api.watches.hits import HIT_BYTES, Hits, Watched
+from znoded.api.watches.lines import EncodedRevision
+from znoded.api.watches.replay import Past
 from znoded.common.path_index import PathIndex
 from znoded.net.http.backpressure import Unread
 from znoded.net.reactor.interface import wall_ms
@@ -38,9 +38,9 @@ from znoded.tree.history.history import Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 
 if TYPE_CHECKING:
-    from znoded.api.streams import Stream
+    from znoded.api.watches.streams import Stream
 
-log = Logger()
+log = Logger(namespace="znoded.api.feed")  # operators filter their logs by this name
 
 #: What one turn may take before everybody else has theirs.
 TURN_S = 0.005

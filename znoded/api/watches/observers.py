@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from znoded.api import errors
-from znoded.api.feed import Feed
-from znoded.api.groups import Group
-from znoded.api.hits import SMALL_BYTES
 from znoded.api.items import contender_fields
-from znoded.api.lines import EncodedChange, EncodedRevision, Form, line
-from znoded.api.locks import Locks
-from znoded.api.replay import Portion
-from znoded.api.streams import Stream
+from znoded.api.locks.locks import Locks
 from znoded.api.waiting import RETRY_S
+from znoded.api.watches.feed import Feed
+from znoded.api.watches.groups import Group
+from znoded.api.watches.hits import SMALL_BYTES
+from znoded.api.watches.lines import EncodedChange, EncodedRevision, Form, line
+from znoded.api.watches.replay import Portion
+from znoded.api.watches.streams import Stream
 from znoded.common.lock_queue import Contender
 from znoded.http.reads import has_same_value
 from znoded.tree.acl import Identities

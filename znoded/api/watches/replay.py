@@ -11,8 +11,8 @@ from typing import NamedTuple, cast
 from znoded.api import errors
 from znoded.api.backend import Backend
 from znoded.api.errors import named_errors
-from znoded.api.groups import Group
-from znoded.api.lines import EVENTS, EncodedChange, events_line
+from znoded.api.watches.groups import Group
+from znoded.api.watches.lines import EVENTS, EncodedChange, events_line
 from znoded.config.memory import buffer_bytes
 from znoded.http.reads import SLICE
 from znoded.net.http.backpressure import Unread

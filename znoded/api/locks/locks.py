@@ -14,10 +14,10 @@ from itertools import islice
 from twisted.internet.defer import CancelledError
 
 from znoded.api import errors
-from znoded.api.attempts import Attempt, Held, Wish
 from znoded.api.backend import Backend, Committed
 from znoded.api.items import text_of
-from znoded.api.queues import SHORT, Queues, contender_of
+from znoded.api.locks.attempts import Attempt, Held, Wish
+from znoded.api.locks.queues import SHORT, Queues, contender_of
 from znoded.api.waiting import shielded
 from znoded.common.lock_queue import Contender, is_shared
 from znoded.jute.ops import CreateFlags
