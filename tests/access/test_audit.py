@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from tests.jute.factory import i4, request, string
 from tests.server.harness import close, create, get_data, set_data
 from znoded.access import audit
@@ -19,7 +19,7 @@ from znoded.jute.records import Acl, CreateRequest, DeleteRequest, SetAclRequest
 OPEN = (Acl(31, b"world", b"anyone"),)
 
 
-class Audited(ApiHouse):
+class Audited(ApiHarness):
     def __init__(self, path: Path) -> None:
         super().__init__(audit={"enabled": True, "file": str(path)})
         self._path = path
@@ -36,12 +36,12 @@ class Audited(ApiHouse):
 
 
 @pytest.fixture
-def house(tmp_path: Path) -> Audited:
+def api(tmp_path: Path) -> Audited:
     return Audited(tmp_path / "audit.log")
 
 
-def test_each_write_of_a_client_is_logged(house: Audited) -> None:
-    client = house.client()
+def test_each_write_of_a_client_is_logged(api: Audited) -> None:
+    client = api.client()
     good = MultiRequest(((Op.CREATE, CreateRequest(b"/m", b"", OPEN, 2)), (Op.DELETE, DeleteRequest(b"/a", -1))))
     client.send(
         create(1, b"/a"),
@@ -55,8 +55,8 @@ def test_each_write_of_a_client_is_logged(house: Audited) -> None:
         create(9, b"/e", flags=1),
         close(10),
     )
-    sequential = next(path for path in (house.settle() or house.member.tree.nodes) if path.startswith(b"/m"))
-    assert house.operations() == [
+    sequential = next(path for path in (api.settle() or api.member.tree.nodes) if path.startswith(b"/m"))
+    assert api.operations() == [
         "create znode=/a znode_type=persistent result=success",
         "create znode=/a znode_type=persistent result=failure",
         "setData znode=/a result=success",
@@ -70,20 +70,20 @@ def test_each_write_of_a_client_is_logged(house: Audited) -> None:
     ]
 
 
-def test_a_misplaced_password_is_not_logged(house: Audited) -> None:
-    client, acl = house.client(), (Acl(1, b"digest", b"bob:hunter2"), Acl(1, b"digest", b"hunter2"))
+def test_a_misplaced_password_is_not_logged(api: Audited) -> None:
+    client, acl = api.client(), (Acl(1, b"digest", b"bob:hunter2"), Acl(1, b"digest", b"hunter2"))
     client.send(request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"hunter2")))
     client.send(request(1, Op.SET_ACL, SetAclRequest(b"/", acl, -1).encode()))
-    (line,) = house.lines()
+    (line,) = api.lines()
     assert "acl=digest:bob:x:r" in line
     assert "hunter2" not in line
 
 
-def test_a_client_can_neither_forge_a_line_nor_leave_unseen(house: Audited) -> None:
-    client = house.client()
+def test_a_client_can_neither_forge_a_line_nor_leave_unseen(api: Audited) -> None:
+    client = api.client()
     client.send(request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"a\tb\nc:secret")), create(1, b"/a"))
     client.drop()
-    assert house.lines() == [
+    assert api.lines() == [
         (
             f"session={client.session_id:#x}\tuser=127.0.0.1,a\\tb\\nc\tip=127.0.0.1\t"
             "operation=create\tznode=/a\tznode_type=persistent\tresult=success"
@@ -92,47 +92,47 @@ def test_a_client_can_neither_forge_a_line_nor_leave_unseen(house: Audited) -> N
 
 
 @pytest.mark.parametrize("filler", [b"\1", b"\xff"])
-def test_a_huge_path_or_acl_is_cut(house: Audited, filler: bytes) -> None:
+def test_a_huge_path_or_acl_is_cut(api: Audited, filler: bytes) -> None:
     acl = (Acl(1, b"nonsense", filler * 500_000),)
-    house.client().send(request(1, Op.SET_ACL, SetAclRequest(b"/" + filler * 500_000, acl, -1).encode()))
-    (line,) = house.lines()
+    api.client().send(request(1, Op.SET_ACL, SetAclRequest(b"/" + filler * 500_000, acl, -1).encode()))
+    (line,) = api.lines()
     assert len(line.encode()) < 600_000
     assert "...(500001 bytes)\tacl=nonsense:" in line
     assert line.endswith("result=failure")
 
 
 @pytest.mark.parametrize("max_bytes", [audit.MAX_REQUEST_BYTES, audit.FULL_LINES_BYTES + 10_000])
-def test_a_large_multi_with_a_long_login_shares_lines(house: Audited, monkeypatch, max_bytes: int) -> None:
+def test_a_large_multi_with_a_long_login_shares_lines(api: Audited, monkeypatch, max_bytes: int) -> None:
     is_cut = max_bytes < audit.MAX_REQUEST_BYTES
     monkeypatch.setattr(audit, "MAX_REQUEST_BYTES", max_bytes)
-    client, paths = house.client(), [f"/n{number}" for number in range(2_000)]
+    client, paths = api.client(), [f"/n{number}" for number in range(2_000)]
     client.send(request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"u" * 4_000 + b":secret")))
     multi = MultiRequest(tuple((Op.CREATE, CreateRequest(path.encode(), b"", OPEN, 0)) for path in paths))
     client.send(request(1, Op.MULTI, multi.encode()))
-    text = "\n".join(house.lines())
+    text = "\n".join(api.lines())
     logged, omitted = re.findall(r"\tznode=([^\t]*)", text), sum(map(int, re.findall(r"\tomitted=(\d+)", text)))
     assert len(text) < 600_000
     assert (logged, omitted > 0) == (paths[: len(paths) - omitted], is_cut)
 
 
-def test_writes_of_the_native_api_are_logged_with_their_client(house: Audited) -> None:
+def test_writes_of_the_native_api_are_logged_with_their_client(api: Audited) -> None:
     put, delete = {"op": "put", "key": "/a", "value": ""}, {"op": "delete", "key": "/a"}
     for op in put, put, delete, delete | {"version": 3}:
-        house.dial("192.0.2.7").send("txn", {"then": [op]})
-        house.settle()
-    assert house.operations() == [
+        api.dial("192.0.2.7").send("txn", {"then": [op]})
+        api.settle()
+    assert api.operations() == [
         "create znode=/a znode_type=persistent result=success",
         "setData znode=/a result=success",
         "delete znode=/a result=success",
         "delete znode=/a result=failure",
     ]
-    assert all("\tip=192.0.2.7\t" in line for line in house.lines())
+    assert all("\tip=192.0.2.7\t" in line for line in api.lines())
 
 
-def test_a_write_that_the_log_has_twice_is_answered_and_logged_once(house: Audited) -> None:
-    client = house.client()
+def test_a_write_that_the_log_has_twice_is_answered_and_logged_once(api: Audited) -> None:
+    client = api.client()
     client.send(create(1, b"/a"))
-    house.replica.collected *= 2
+    api.replica.collected *= 2
     client.send(set_data(2, b"/a"))
-    assert [line.split()[0] for line in house.operations()] == ["create", "setData"]
+    assert [line.split()[0] for line in api.operations()] == ["create", "setData"]
     assert (client.replies(), client.is_closed) == ([(1, 0), (2, 0)], False)

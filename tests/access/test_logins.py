@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from tests.admin.harness import Admin
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from tests.api.streams import events, watch
 from tests.jute.factory import i4, request, string
-from tests.server.harness import Client, House, create, exists, get_data, ping
+from tests.server.harness import Client, ServerHarness, create, exists, get_data, ping
 from znoded.access.logins import with_superuser
 from znoded.access.operator import OperatorAccess
 from znoded.access.sasl import DIGEST_URI, DigestMd5Client
@@ -36,22 +36,22 @@ def basic(user_password: str) -> str:
 
 
 def test_no_request_is_served_before_the_login() -> None:
-    house = House(**KEYS)
+    server = ServerHarness(**KEYS)
     others = [request(1, op, string(b"/"), b"\0") for op in Op if op not in (Op.AUTH, Op.SASL)]
     for frame in get_data(1, b"/"), exists(1, b"/"), create(1, b"/a"), ping(), *others:
-        client = house.client()
+        client = server.client()
         client.send(request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"app:a")), frame, create(2, b"/b"))
         assert [error for _, error in client.replies()] == [0, REFUSED]
-        assert (client.is_closed, house.replica.collected) == (True, [])
+        assert (client.is_closed, server.replica.collected) == (True, [])
         client.drop()
 
 
 @pytest.mark.parametrize(("user", "password", "is_super"), [("app", "a", False), ("ops", "o", True)])
 def test_what_follows_a_login_in_the_same_packet_is_served(user: str, password: str, is_super: bool) -> None:
-    house = House(**KEYS)
-    client = house.client()
+    server = ServerHarness(**KEYS)
+    client = server.client()
     client.send(sasl_response(client, user, password), get_data(3, b"/"), create(4, b"/a"))
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(2, 0), (3, 0), (4, 0)]
     assert (SUPER in client.connection.identities) == is_super
 
@@ -64,28 +64,28 @@ def test_a_kerberos_principal_named_super_is_no_superuser_by_its_name_alone() ->
 
 
 def test_a_wrong_password_gets_the_error_of_a_required_login() -> None:
-    client = House(**KEYS).client()
+    client = ServerHarness(**KEYS).client()
     client.send(sasl_response(client, "app", "o"), get_data(3, b"/"))
     assert (client.replies(), client.is_closed) == ([(2, REFUSED)], True)
 
 
 def test_skipping_acls_does_not_skip_the_login() -> None:
-    client = House(**KEYS, **{"auth.skip_acl": True}).client()
+    client = ServerHarness(**KEYS, **{"auth.skip_acl": True}).client()
     client.send(get_data(1, b"/"))
     assert client.replies() == [(1, REFUSED)]
 
 
 @pytest.mark.parametrize(("login", "status"), [(None, 401), ("app:o", 401), ("eve:x", 401), ("app:a", 200)])
 def test_the_native_api_is_no_way_around(login: str | None, status: int) -> None:
-    house, headers = ApiHouse(**KEYS), {"Authorization": basic(login)} if login else {}
-    assert house.ask("txn", {"then": [{"op": "put", "key": "/a", "value": ""}]}, headers=headers)[0] == status
-    assert house.ask("get", {"key": "/"}, headers=headers)[0] == status
-    assert (b"/a" in house.member.tree.nodes) == (status == 200)
+    api, headers = ApiHarness(**KEYS), {"Authorization": basic(login)} if login else {}
+    assert api.ask("txn", {"then": [{"op": "put", "key": "/a", "value": ""}]}, headers=headers)[0] == status
+    assert api.ask("get", {"key": "/"}, headers=headers)[0] == status
+    assert (b"/a" in api.member.tree.nodes) == (status == 200)
 
 
 def test_the_admin_listener_is_no_way_around(tmp_path: Path) -> None:
-    house = ApiHouse(**KEYS)
-    admin, operators = Admin.of(house), OperatorAccess(str(tmp_path), house.member.config.auth)
+    api = ApiHarness(**KEYS)
+    admin, operators = Admin.of(api), OperatorAccess(str(tmp_path), api.member.config.auth)
     for login in "", "app:o":
         assert "is required" in admin.json("/znode?path=/", user=login)[1]["error"]
     assert admin.ask("/znode?path=/", user="app:a").status == 200
@@ -93,33 +93,33 @@ def test_the_admin_listener_is_no_way_around(tmp_path: Path) -> None:
 
 
 def test_the_digest_superuser_needs_the_right_password() -> None:
-    house = House()
+    server = ServerHarness()
     for login, is_super in (b"super:test", True), (b"super:wrong", False), (b"super:", False), (b"app:test", False):
-        client = house.client()
+        client = server.client()
         client.send(request(-4, Op.AUTH, i4(0), string(b"digest"), string(login)))
         assert (SUPER in client.connection.identities) == is_super, login
 
 
 def test_a_removed_user_loses_its_streams_and_a_removed_superuser_its_connections_too() -> None:
-    house = ApiHouse(**KEYS)
-    users = house.member.state.config.auth.sasl_users
-    streams = [watch(house, "prefix=/", user=f"{user}:{password}") for user, password in users.items()]
-    app, ops = house.client(), house.client()
+    api = ApiHarness(**KEYS)
+    users = api.member.state.config.auth.sasl_users
+    streams = [watch(api, "prefix=/", user=f"{user}:{password}") for user, password in users.items()]
+    app, ops = api.client(), api.client()
     app.send(sasl_response(app, "app", "a"))
     ops.send(sasl_response(ops, "ops", "o"))
     users.update(app="new", ops="new", other="pw")
-    house.pass_time(2)
+    api.pass_time(2)
     assert not any("error" in stream.text() for stream in streams)
     assert (app.is_closed, ops.is_closed) == (False, False)
     del users["app"], users["ops"]
-    house.pass_time(2)
+    api.pass_time(2)
     assert all("access settings have changed" in stream.text() for stream in streams)
     assert (app.is_closed, ops.is_closed) == (False, True)
 
 
 def test_no_event_follows_a_change_of_the_inherited_settings() -> None:
-    house = ApiHouse()
-    stream = watch(house, "prefix=/")
-    house.member.state.access_changes += 1
-    house.put("/a")
+    api = ApiHarness()
+    stream = watch(api, "prefix=/")
+    api.member.state.access_changes += 1
+    api.put("/a")
     assert events(stream) == []

@@ -10,7 +10,7 @@ from twisted.logger import capturedLogs
 from tests.access.callers import HOST, Request, basic
 from tests.admin.harness import SUPER_DIGEST
 from tests.jute.factory import request
-from tests.server.harness import House
+from tests.server.harness import ServerHarness
 from tests.support.pki import Pki
 from znoded.access.auth import AuthFailed
 from znoded.access.operator import TOKEN_FILE, OperatorAccess
@@ -149,7 +149,7 @@ def test_a_certificate_that_cannot_be_checked_is_refused(files):
 
 
 def test_a_path_is_named_only_if_all_its_ancestors_may_be_read():
-    server, paths = House(), [b"/a", b"/a/secret", b"/a/secret/b", b"/a/secret/b/c"]
+    server, paths = ServerHarness(), [b"/a", b"/a/secret", b"/a/secret/b", b"/a/secret/b/c"]
     for path in paths:
         acl = Acl(Perm.CREATE if path.endswith(b"secret") else 31, b"world", b"anyone"), Acl(1, *digest(b"bob:b"))
         server.client().send(request(1, Op.CREATE, CreateRequest(path, b"", acl, 0).encode()))

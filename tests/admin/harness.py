@@ -35,11 +35,11 @@ class Admin:
         self._settle = settle or (lambda: None)
 
     @classmethod
-    def of(cls, house, *handlers):
+    def of(cls, server, *handlers):
         """The routes that every process has, and those of `handlers`, on an in-memory member."""
-        member = house.member
-        common = front_end_handlers(house.parts, MetricCollector(), member.role.readiness)
-        return cls(*common, *handlers, config=member.config, clock=house.clock, settle=house.settle)
+        member = server.member
+        common = front_end_handlers(server.parts, MetricCollector(), member.role.readiness)
+        return cls(*common, *handlers, config=member.config, clock=server.clock, settle=server.settle)
 
     def send(self, path, to="127.0.0.1", headers=None, **options):
         """The connection on which a request was sent."""

@@ -3,13 +3,13 @@
 from tests.admin.harness import Admin
 from tests.jute.factory import acl, i4, request, string, vector
 from tests.server.harness import create
-from tests.tenants.harness import house_with, identity
+from tests.tenants.harness import identity, server_with
 from znoded.jute.ops import Op
 from znoded.tree.acl import ADMIN, READ
 
 
 def test_without_a_role_no_route_tells_whether_a_znode_exists_or_existed():
-    server = house_with()
+    server = server_with()
     past, admin = server.member.tree.zxid, Admin.of(server)
     server.write(create(1, b"/t/q"), create(1, b"/t/q/a"), create(1, b"/t/held", flags=1))
     server.done("delete", {"key": "/t/q", "recursive": True})
@@ -27,7 +27,7 @@ def test_without_a_role_no_route_tells_whether_a_znode_exists_or_existed():
 
 
 def test_past_hashes_need_admin_both_then_and_now_except_the_callers_own():
-    server, users = house_with(), ["ann", "bob", "cat"]
+    server, users = server_with(), ["ann", "bob", "cat"]
     admin, ids = Admin.of(server), {user: identity(user).removeprefix("digest:") for user in users}
 
     def appoint(*admins):

@@ -5,14 +5,14 @@ from unittest.mock import ANY
 import pytest
 
 from tests.admin.harness import SUPER, Admin
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from znoded.http.reads import LEADER_TIMEOUT_S
 
 ALARMS = [{"subject": "member 3", "log_index": 77, "time_ms": ANY}]
 
 
 def alarmed(is_stored):
-    server = ApiHouse()
+    server = ApiHarness()
     server.replica.reaches_leader = is_stored
     server.member.alarms.found("member 3", 77)
     server.settle()

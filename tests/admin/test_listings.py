@@ -3,7 +3,7 @@
 import pytest
 
 from tests.admin.harness import SUPER, Admin
-from tests.api.harness import ApiHouse, b64
+from tests.api.harness import ApiHarness, b64
 from tests.jute.factory import i4, request, string
 from tests.server.harness import create
 from znoded.admin import subtree, znodes
@@ -23,7 +23,7 @@ def make_private(path):
 def server(monkeypatch):
     for module, name in (subtree, "SLICE_ZNODES"), (reads, "SLICE_ZNODES"), (views, "SLICE"):
         monkeypatch.setattr(module, name, 2)
-    server = ApiHouse()
+    server = ApiHarness()
     server.client().send(*(create(1, path.encode()) for path in ("/r", *PATHS)), make_private(b"/r/b"))
     server.settle()
     server.admin = Admin.of(server)

@@ -2,14 +2,14 @@
 
 from tests.admin.harness import Admin
 from tests.server.harness import create, get_children, get_data
-from tests.tenants.harness import TenantHouse
+from tests.tenants.harness import TenantHarness
 from znoded.admin.ui import locks, tenants
 
 
 def test_a_filtered_list_is_cut_and_says_how_many_more_there_are(monkeypatch):
     monkeypatch.setattr(tenants, "TENANTS_SHOWN", 2)
     monkeypatch.setattr(locks, "LOCKS_SHOWN", 2)
-    server = TenantHouse()
+    server = TenantHarness()
     for count, name in enumerate([b"a", b"fx", b"ex", b"dx", b"cx", b"bX"], 1):
         server.policy(name, max_znodes=50 + count)
         server.write(create(1, b"/" + name), *(create(1, b"/%s/%d__lock__" % (name, n), flags=3) for n in range(count)))
@@ -30,7 +30,7 @@ def test_a_filtered_list_is_cut_and_says_how_many_more_there_are(monkeypatch):
 
 
 def test_the_cluster_view_has_counts_only_while_the_server_serves():
-    server = TenantHouse(**{"admin.edit": True, "limits.frame_bytes": 70_000, "limits.keyspace_bytes": 9_000_000})
+    server = TenantHarness(**{"admin.edit": True, "limits.frame_bytes": 70_000, "limits.keyspace_bytes": 9_000_000})
     server.write(get_data(1, b"/", True), get_data(1, b"/zookeeper", True), get_children(1, b"/", True))
     server.client().drop()
     admin, tree = Admin.of(server), server.member.tree

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.admin.harness import SUPER, Admin
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from tests.server.harness import auth, create
 from znoded.admin import sessions
 from znoded.http.reads import LEADER_TIMEOUT_S
@@ -12,7 +12,7 @@ from znoded.tree.migration.state import Migration, Phase
 
 @pytest.fixture
 def server():
-    server = ApiHouse()
+    server = ApiHarness()
     server.admin, server.ids = Admin.of(server), []
     for number, user in enumerate([b"ann", b"bob", b"c" * 300]):
         client = server.client(5000 + number)

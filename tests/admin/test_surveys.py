@@ -6,14 +6,14 @@ import pytest
 from twisted.internet.defer import succeed
 
 from tests.admin.harness import SUPER, Admin
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from znoded.admin import client_addresses, cluster_report, sessions
 from znoded.admin.cluster_report import ClusterReport
 from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Reply
 
 
 def test_only_the_member_of_a_session_tells_its_address_and_logins(monkeypatch):
-    server = ApiHouse()
+    server = ApiHarness()
     client = server.client()
     client.drop()
 

@@ -18,20 +18,20 @@ def delete(key, **options):
     return {"op": "delete", "key": key, **options}
 
 
-def write(house, *ops, user=SUPER, **fields):
+def write(api, *ops, user=SUPER, **fields):
     """Run a transaction that must succeed. Returns its revision."""
-    return house.done("txn", {"then": ops, **fields}, user=user)["revision"]
+    return api.done("txn", {"then": ops, **fields}, user=user)["revision"]
 
 
-def write_together(house, *transactions):
+def write_together(api, *transactions):
     """Apply transactions in one batch, of which the API has not heard yet. Returns their revisions."""
-    before = house.member.tree.zxid
+    before = api.member.tree.zxid
     for ops in transactions:
-        send(house, "txn", {"then": ops}, user=SUPER)
-    while len(house.replica.collected) < len(transactions):
-        house.turn()
-    house.commit()
-    return list(range(before + 1, house.member.tree.zxid + 1))
+        send(api, "txn", {"then": ops}, user=SUPER)
+    while len(api.replica.collected) < len(transactions):
+        api.turn()
+    api.commit()
+    return list(range(before + 1, api.member.tree.zxid + 1))
 
 
 def target(path, fields):
@@ -40,17 +40,17 @@ def target(path, fields):
     return f"{path}?{urlencode(query)}"
 
 
-def send(house, path, fields=None, host="127.0.0.1", **options):
+def send(api, path, fields=None, host="127.0.0.1", **options):
     """Send a request on a new connection, and commit nothing."""
-    client = house.dial(host)
+    client = api.dial(host)
     client.send(path, fields, **options)
     return client
 
 
-def start(house, path, fields=None, **options):
+def start(api, path, fields=None, **options):
     """Send a request on a new connection, and let it get as far as it can."""
-    client = send(house, path, fields, **options)
-    house.settle()
+    client = send(api, path, fields, **options)
+    api.settle()
     return client
 
 
@@ -78,17 +78,17 @@ def headers(client):
     return {name.lower(): value for name, value in (line.split(": ", 1) for line in lines)}
 
 
-def stall_log(house, time_s):
+def stall_log(api, time_s):
     """Let time pass in which nothing is committed."""
-    house.clock.pump([0] + [0.25] * int(time_s * 4))
+    api.clock.pump([0] + [0.25] * int(time_s * 4))
 
 
-def turns_until_answered(house, client):
+def turns_until_answered(api, client):
     """Return how many turns of the reactor a read takes."""
     for count in range(1000):
         if client.is_answered:
             return count
-        house.turn()
+        api.turn()
     raise AssertionError("there is no answer")
 
 

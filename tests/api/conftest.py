@@ -8,7 +8,7 @@ import pytest
 from twisted.logger import LogEvent, capturedLogs
 
 from tests.api.calls import WallClock
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from znoded.api.locks import queues
 from znoded.http import reads as slices
 from znoded.net.reactor import interface
@@ -16,8 +16,8 @@ from znoded.tree.history import history
 
 
 @pytest.fixture
-def house() -> ApiHouse:
-    return ApiHouse()
+def api() -> ApiHarness:
+    return ApiHarness()
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from tests.api.harness import ApiHouse
-from tests.member.follower import FollowersHouse, FollowingReplica
+from tests.api.harness import ApiHarness
+from tests.member.follower import FollowerHarness, FollowingReplica
 from znoded.api.transport.site import ApiSite
 from znoded.daemon.server import api_backend
 
@@ -27,13 +27,13 @@ class SlowReplica(FollowingReplica):
             then(self.answers)
 
 
-class FollowersApi(FollowersHouse, ApiHouse):
+class FollowersApi(FollowerHarness, ApiHarness):
     """A follower with its API."""
 
     replica: SlowReplica
 
     def __init__(self) -> None:
-        FollowersHouse.__init__(self, SlowReplica)
+        FollowerHarness.__init__(self, SlowReplica)
         self.site = ApiSite(api_backend(self.parts))
         self.site.start()
         self.settle()

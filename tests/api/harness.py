@@ -10,7 +10,7 @@ from unittest.mock import patch
 from twisted.internet.error import ConnectionLost
 from twisted.python.failure import Failure
 
-from tests.server.harness import House, Transport
+from tests.server.harness import ServerHarness, Transport
 from znoded.api.transport.site import ApiSite
 from znoded.common import multiplex
 from znoded.daemon.server import api_backend
@@ -23,7 +23,7 @@ def b64(value: bytes) -> str:
     return base64.b64encode(value).decode()
 
 
-class ApiHouse(House):
+class ApiHarness(ServerHarness):
     """Commits what is proposed as time passes."""
 
     site: ApiSite
@@ -102,10 +102,10 @@ class ApiHouse(House):
 class HttpClient:
     """One connection to the API."""
 
-    def __init__(self, house: ApiHouse, host: str, to: str) -> None:
-        self.house = house
+    def __init__(self, api: ApiHarness, host: str, to: str) -> None:
+        self.api = api
         self.transport = Transport(hostAddress=Peer(to), peerAddress=Peer(host))  # type: ignore[arg-type]
-        self.channel: Any = house.site.buildProtocol(None)
+        self.channel: Any = api.site.buildProtocol(None)
         self.channel.makeConnection(self.transport)
 
     def send(
@@ -168,11 +168,11 @@ class HttpClient:
 class Connection:
     """A multiplexed connection to the API."""
 
-    def __init__(self, house: ApiHouse, host: str = "127.0.0.1", user: str = "") -> None:
-        self.house = house
-        self.http = house.dial(host)
+    def __init__(self, api: ApiHarness, host: str = "127.0.0.1", user: str = "") -> None:
+        self.api = api
+        self.http = api.dial(host)
         self.http.send("multiplex", headers={"Connection": "Upgrade", "Upgrade": multiplex.PROTOCOL}, user=user)
-        house.settle()
+        api.settle()
         assert self.http.answer() == (101, {})
         self._count = 0
 
@@ -186,7 +186,7 @@ class Connection:
         self.http.channel.dataReceived(multiplex.encode(call, kind, payload))
 
     def frames(self) -> list[multiplex.Frame]:
-        self.house.settle()
+        self.api.settle()
         data = self.http.transport.value()
         self.http.transport.clear()
         return list(multiplex.Decoder().feed(data))

@@ -6,7 +6,7 @@ import json
 import tracemalloc
 from itertools import count
 
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from tests.api.streams import MIB
 from tests.support.cost import Cost, measure, traced_memory
 from znoded.common import multiplex
@@ -21,7 +21,7 @@ from znoded.tree.acl import OPEN_ACL
 SOCKET_BYTES = 64 * 1024
 
 
-class MeteredHouse(ApiHouse):
+class MeteredHarness(ApiHarness):
     """Each piece of client work uses up its turn, so a turn shows the work between two yields."""
 
     def __init__(self, **keys):
@@ -74,18 +74,18 @@ class MeteredHouse(ApiHouse):
 class Socket:
     """Keeps the statuses of a connection's answers. The answers take memory until they are read."""
 
-    def __init__(self, house, client, reads=True):
+    def __init__(self, api, client, reads=True):
         self.client, self.reads = client, reads
         self.statuses, self.received_bytes, self._unread = [], 0, []
         self._calls = None
         client.transport.write = self._write
         client.transport.writeSequence = lambda parts: self._write(b"".join(parts))
         client.transport.abortConnection = self._abort
-        house.sockets.append(self)
+        api.sockets.append(self)
 
     def multiplexed(self, user=""):
         self.client.send("multiplex", headers={"Connection": "Upgrade", "Upgrade": multiplex.PROTOCOL}, user=user)
-        self.client.house.settle()
+        self.client.api.settle()
         assert self.statuses.pop() == 101
         self._calls = count(1)
         return self

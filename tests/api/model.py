@@ -22,9 +22,9 @@ def shown(fields, with_text, with_value=True):
 class Model:
     """Knows the ops put and delete. `items` and `events` are by revision."""
 
-    def __init__(self, house, wall):
-        self.house, self.wall = house, wall
-        self.revision = house.member.tree.zxid
+    def __init__(self, api, wall):
+        self.api, self.wall = api, wall
+        self.revision = api.member.tree.zxid
         self.items, self.events = {self.revision: {}}, {}
 
     @property
@@ -33,7 +33,7 @@ class Model:
 
     def write(self, *ops):
         time_ms = self.wall.step()
-        self.record(write(self.house, *ops), time_ms, ops)
+        self.record(write(self.api, *ops), time_ms, ops)
         return self.revision
 
     def record(self, revision, time_ms, ops):

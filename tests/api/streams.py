@@ -5,17 +5,17 @@ from __future__ import annotations
 from typing import Any
 
 from tests.api.calls import details
-from tests.api.harness import ApiHouse, HttpClient
+from tests.api.harness import ApiHarness, HttpClient
 
 ALICE = "alice:secret"
 ONLY_CREATOR = [{"perms": ["read", "write", "create", "delete", "admin"], "scheme": "auth", "id": ""}]
 MIB = 1024 * 1024
 
 
-def watch(house: ApiHouse, query: str, **options: Any) -> HttpClient:
-    client = house.dial()
+def watch(api: ApiHarness, query: str, **options: Any) -> HttpClient:
+    client = api.dial()
     client.send(f"watch?{query}", **options)
-    house.settle()
+    api.settle()
     return client
 
 

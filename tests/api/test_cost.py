@@ -8,7 +8,7 @@ import pytest
 
 from tests.admin.harness import Admin
 from tests.api.harness import b64
-from tests.api.metered import MeteredHouse, Socket
+from tests.api.metered import MeteredHarness, Socket
 from tests.api.streams import MIB, events, leaders, watch
 from znoded.admin import changes
 from znoded.api.schema import DOCUMENT, STREAMS
@@ -92,28 +92,28 @@ def _one_stream_a_turn(monkeypatch):
 
 def filled(shape, count=ZNODES, **keys):
     """A member, a parent and its ephemeral children, which queue for a lock."""
-    house, (top, name, value, acl) = MeteredHouse(**keys), SHAPES[shape]
-    house.put(top, value)
+    api, (top, name, value, acl) = MeteredHarness(**keys), SHAPES[shape]
+    api.put(top, value)
     paths = [f"{top}/{name * bool(number)}a__lock__{number:010}" for number in range(count)]
-    house.create(paths, value, acl, CreateFlags.EPHEMERAL)
-    return house, top, paths
+    api.create(paths, value, acl, CreateFlags.EPHEMERAL)
+    return api, top, paths
 
 
 @pytest.fixture(scope="module", params=SHAPES)
 def shaped(request):
-    house, top, paths = filled(request.param)
-    return house, top, paths[0], SHAPES[request.param][2]
+    api, top, paths = filled(request.param)
+    return api, top, paths[0], SHAPES[request.param][2]
 
 
 @pytest.fixture
 def scene(shaped):
-    house, top, key, value = shaped
-    past = house.member.tree.zxid
-    house.write(Op.SET_DATA, SetDataRequest(key.encode(), value, -1).encode())
-    house.settle()
-    yield house, top, key, past
-    while house.sockets:
-        house.sockets.pop().client.drop()
+    api, top, key, value = shaped
+    past = api.member.tree.zxid
+    api.write(Op.SET_DATA, SetDataRequest(key.encode(), value, -1).encode())
+    api.settle()
+    yield api, top, key, past
+    while api.sockets:
+        api.sockets.pop().client.drop()
 
 
 def assert_bounded(cost):
@@ -132,10 +132,10 @@ def test_every_call_has_a_case():
 
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_a_call_alone(scene, operation):
-    house, top, key, past = scene
-    for request in calls(top, key, house.session(), past)[operation]:
-        socket = Socket(house, house.dial())
-        assert_bounded(house.cost(partial(socket.send, *request, LOGIN % 0)))
+    api, top, key, past = scene
+    for request in calls(top, key, api.session(), past)[operation]:
+        socket = Socket(api, api.dial())
+        assert_bounded(api.cost(partial(socket.send, *request, LOGIN % 0)))
         assert socket.statuses[0] in (200, 403, 404, 408, 409)
 
 
@@ -143,12 +143,12 @@ def test_a_call_alone(scene, operation):
 @pytest.mark.parametrize("way", ["pipelined", "multiplexed"])
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_many_calls_on_one_connection(scene, operation, way):
-    house, top, key, past = scene
-    for request in calls(top, key, house.session(), past)[operation]:
-        socket = Socket(house, house.dial())
+    api, top, key, past = scene
+    for request in calls(top, key, api.session(), past)[operation]:
+        socket = Socket(api, api.dial())
         if way == "multiplexed":
             socket.multiplexed(LOGIN % 0)
-        assert_bounded(house.cost(*[partial(socket.send, *request)] * CALLS))
+        assert_bounded(api.cost(*[partial(socket.send, *request)] * CALLS))
         assert socket.received_bytes > len(VALUE) if operation in STREAMS else len(socket.statuses) == CALLS
         assert not {400, 429, 500} & set(socket.statuses)
         assert not socket.client.transport.aborted
@@ -156,28 +156,28 @@ def test_many_calls_on_one_connection(scene, operation, way):
 
 @pytest.mark.parametrize("route", ADMIN_ROUTES)
 def test_an_admin_route(scene, route):
-    house, top, key, past = scene
-    socket = admin_socket(house, Admin.of(house))
-    assert_bounded(house.cost(partial(socket.send, f"{route}?{admin_calls(top, key, past)[route]}", None, LOGIN % 0)))
+    api, top, key, past = scene
+    socket = admin_socket(api, Admin.of(api))
+    assert_bounded(api.cost(partial(socket.send, f"{route}?{admin_calls(top, key, past)[route]}", None, LOGIN % 0)))
     assert socket.statuses[0] in (200, 403)
 
 
-def admin_socket(house, admin, reads=True):
+def admin_socket(api, admin, reads=True):
     client = admin.send("/healthz")
-    house.settle()
-    return Socket(house, client, reads)
+    api.settle()
+    return Socket(api, client, reads)
 
 
 def test_checking_a_value_takes_a_few_copies():
-    house, request = MeteredHouse(), {"then": [{"op": "put", "key": "/a", "value": b64(3 * VALUE)}]}
-    assert house.cost(partial(house.dial().send, "txn", request)).peak_bytes < 16 * MIB
+    api, request = MeteredHarness(), {"then": [{"op": "put", "key": "/a", "value": b64(3 * VALUE)}]}
+    assert api.cost(partial(api.dial().send, "txn", request)).peak_bytes < 16 * MIB
 
 
 @pytest.mark.parametrize("shape", ["large values", "long names", "deep paths"])
 def test_a_recursive_delete(shape):
-    house, top, _ = filled(shape, 40)
-    assert_bounded(house.cost(partial(house.dial().send, "delete", {"key": top, "recursive": True})))
-    assert top.encode() not in house.member.tree.nodes
+    api, top, _ = filled(shape, 40)
+    assert_bounded(api.cost(partial(api.dial().send, "delete", {"key": top, "recursive": True})))
+    assert top.encode() not in api.member.tree.nodes
 
 
 # ---- many clients
@@ -185,106 +185,106 @@ def test_a_recursive_delete(shape):
 
 @pytest.mark.parametrize("operation", ["get", "range", "list", "txn", "lock_info"])
 def test_a_small_write_passes_the_large_calls_of_other_connections(operation):
-    house, top, paths = filled("large values", 5)
-    sockets = [Socket(house, house.dial()) for _ in range(16)]
-    scheduler_of(house.clock).clock = lambda: sum(socket.received_bytes for socket in sockets) / MIB
+    api, top, paths = filled("large values", 5)
+    sockets = [Socket(api, api.dial()) for _ in range(16)]
+    scheduler_of(api.clock).clock = lambda: sum(socket.received_bytes for socket in sockets) / MIB
     for socket in sockets:
         socket.send(*calls(top, paths[0], "", 0)[operation][0])
-    bystander = house.dial()
+    bystander = api.dial()
     bystander.send("txn", {"then": [{"op": "put", "key": "/small", "text": ""}]})
     while not bystander.is_answered:
-        house.turn()
-        house.commit()
+        api.turn()
+        api.commit()
     assert sum(len(socket.statuses) for socket in sockets) < 12
-    house.pass_time(3)
+    api.pass_time(3)
     assert [socket.statuses for socket in sockets] == [[200]] * len(sockets)
 
 
 def test_gets_of_a_value_that_grows_before_they_are_applied():
-    house = MeteredHouse()
-    socket = Socket(house, house.dial()).multiplexed()
+    api = MeteredHarness()
+    socket = Socket(api, api.dial()).multiplexed()
     socket.send("txn", {"then": [{"op": "put", "key": "/a", "value": b64(VALUE)}]})
     gets = partial(socket.send, "txn", {"then": [{"op": "get", "key": "/a"}] * 3})
-    assert house.peak_bytes(*[gets] * 20) < 16 * MIB
+    assert api.peak_bytes(*[gets] * 20) < 16 * MIB
     assert socket.statuses == [200] * 21
 
 
 def test_the_writes_of_a_multiplexed_connection_keep_their_order():
-    house, top, _ = filled("large values", 1)
-    socket = Socket(house, house.dial()).multiplexed()
+    api, top, _ = filled("large values", 1)
+    socket = Socket(api, api.dial()).multiplexed()
     socket.send("txn", {"then": [{"op": "get", "key": top}, {"op": "put", "key": "/a", "text": "first"}]})
     socket.send("txn", {"then": [{"op": "put", "key": "/a", "text": "last"}]})
-    house.cost()
-    assert house.done("get?key=/a")["item"]["text"] == "last"
+    api.cost()
+    assert api.done("get?key=/a")["item"]["text"] == "last"
 
 
 def test_a_large_call_whose_client_does_not_read_ends_with_busy():
-    house, top, _ = filled("large values", 1)
-    socket = Socket(house, house.dial()).multiplexed()
+    api, top, _ = filled("large values", 1)
+    socket = Socket(api, api.dial()).multiplexed()
     for _ in range(2):
         socket.send("txn", {"then": [{"op": "get", "key": top}]})
-    house.settle()
+    api.settle()
     assert socket.statuses == [200]
-    assert house.done("get", {"key": top})
-    house.pass_time(11)
+    assert api.done("get", {"key": top})
+    api.pass_time(11)
     assert socket.statuses == [200, 429]
-    assert house.site.bodies_bytes == 0
+    assert api.site.bodies_bytes == 0
 
 
 def test_calls_in_progress_count_until_they_are_answered():
-    house = MeteredHouse()
-    house.site.bodies_limit_bytes = 3 * MIB // 2
+    api = MeteredHarness()
+    api.site.bodies_limit_bytes = 3 * MIB // 2
     put = {"then": [{"op": "put", "key": "/a", "value": b64(VALUE)}]}
-    sockets = [Socket(house, house.dial()) for _ in range(3)]
-    house.cost(*(partial(socket.send, "txn", put) for socket in sockets))
+    sockets = [Socket(api, api.dial()) for _ in range(3)]
+    api.cost(*(partial(socket.send, "txn", put) for socket in sockets))
     assert [socket.statuses for socket in sockets] == [[200], [200], [429]]
 
 
 @pytest.mark.parametrize("is_multiplexed", [False, True])
 def test_streams_and_their_logins_count_towards_the_memory(is_multiplexed):
-    house = MeteredHouse(**{"limits.memory_bytes": 32 * MIB})
-    shared = Socket(house, house.dial()).multiplexed(LOGIN % 0)
-    sockets = [shared if is_multiplexed else Socket(house, house.dial()) for _ in range(150)]
+    api = MeteredHarness(**{"limits.memory_bytes": 32 * MIB})
+    shared = Socket(api, api.dial()).multiplexed(LOGIN % 0)
+    sockets = [shared if is_multiplexed else Socket(api, api.dial()) for _ in range(150)]
     for number, socket in enumerate(sockets):
         socket.send(f"watch?key=/{number}", None, LOGIN % number)
-    house.settle()
-    assert 0 < len(house.site.feed) * len(LOGIN) < MIB
+    api.settle()
+    assert 0 < len(api.site.feed) * len(LOGIN) < MIB
     assert sockets[-1].statuses[-1] == 429
-    other = Socket(house, house.dial("127.0.0.2"))
-    house.cost(partial(other.send, "watch?key=/a"))
+    other = Socket(api, api.dial("127.0.0.2"))
+    api.cost(partial(other.send, "watch?key=/a"))
     assert other.statuses == [200]
 
 
 def test_observers_with_different_logins_share_a_large_value():
-    house, top, paths = filled("large values", 2)
-    sockets = [Socket(house, house.dial()) for _ in range(40)]
+    api, top, paths = filled("large values", 2)
+    sockets = [Socket(api, api.dial()) for _ in range(40)]
     path = f"election/observe?election={top}"
-    cost = house.cost(*(partial(socket.send, path, None, f"{number}:x") for number, socket in enumerate(sockets)))
+    cost = api.cost(*(partial(socket.send, path, None, f"{number}:x") for number, socket in enumerate(sockets)))
     assert cost.peak_bytes < 12 * MIB
-    observer = house.dial()
-    house.cost(partial(observer.send, path))
-    house.write(Op.DELETE, DeleteRequest(paths[0].encode(), -1).encode())
-    assert house.cost().copied_bytes < 8 * MIB
+    observer = api.dial()
+    api.cost(partial(observer.send, path))
+    api.write(Op.DELETE, DeleteRequest(paths[0].encode(), -1).encode())
+    assert api.cost().copied_bytes < 8 * MIB
     assert leaders(observer) == [b64(VALUE)] * 2
 
 
 def test_watchers_whose_lines_all_differ(monkeypatch):
     monkeypatch.setattr(hits, "REVISION_BYTES", MIB)
-    house = MeteredHouse()
+    api = MeteredHarness()
     tops = ["/d" * depth for depth in range(1, 31)]
-    house.put(tops[-1])
-    clients = [watch(house, f"prefix={top}") for top in tops]
+    api.put(tops[-1])
+    clients = [watch(api, f"prefix={top}") for top in tops]
     ops = [{"op": "put", "key": top, "value": b64(VALUE * (top == tops[-1]))} for top in tops]
-    assert house.cost(partial(house.dial().send, "txn", {"then": ops})).copied_bytes < 8 * MIB
+    assert api.cost(partial(api.dial().send, "txn", {"then": ops})).copied_bytes < 8 * MIB
     assert [len(events(client)) for client in clients] == list(range(30, 0, -1))
 
 
 def test_admin_pages_that_nobody_reads():
-    house, top, _ = filled("large values", 20)
-    admin = Admin.of(house)
-    sockets = [admin_socket(house, admin, reads=False) for _ in range(10)]
+    api, top, _ = filled("large values", 20)
+    admin = Admin.of(api)
+    sockets = [admin_socket(api, admin, reads=False) for _ in range(10)]
     reads = [partial(socket.send, f"/znode/changes?path={top}") for socket in sockets]
-    assert house.peak_bytes(*reads) < MAX_PEAK_BYTES
+    assert api.peak_bytes(*reads) < MAX_PEAK_BYTES
     assert sockets[0].client.transport.aborted
     assert not sockets[-1].client.transport.aborted
 
@@ -294,41 +294,41 @@ def test_admin_pages_that_nobody_reads():
 
 def test_a_page_of_history_keeps_the_first_change_of_a_revision_that_it_cannot_hold(monkeypatch):
     monkeypatch.setattr(changes, "MAX_LISTED", 3)
-    house = MeteredHouse()
-    house.done("txn", {"then": [{"op": "put", "key": "/a", "text": ""}] * 10})
-    _, page = Admin.of(house).json("/znode/history?path=/a")
+    api = MeteredHarness()
+    api.done("txn", {"then": [{"op": "put", "key": "/a", "text": ""}] * 10})
+    _, page = Admin.of(api).json("/znode/history?path=/a")
     assert [change["current"]["stat"]["version"] for change in page["changes"]] == [9, 8, 0]
     assert page["omitted"] == 7
 
 
-def end_session(house):
+def end_session(api):
     """Delete all ephemerals. Returns their revision, of which the API has not heard yet."""
-    house.write(Op.CLOSE_SESSION, b"")
-    house.commit()
-    return house.member.tree.zxid
+    api.write(Op.CLOSE_SESSION, b"")
+    api.commit()
+    return api.member.tree.zxid
 
 
 @pytest.mark.parametrize("is_packed", [False, True])
 def test_readers_of_a_revision_that_deleted_large_values(is_packed):
-    house, top, paths = MeteredHouse(), "/a", [f"/a/{number:02}" for number in range(40)]
-    house.member.tree.history.log.memory_bytes = 256 * MIB
-    house.put(top)
-    house.create(paths, 3 * VALUE, flags=CreateFlags.EPHEMERAL)
-    house.member.tree.history.log.drop_all(house.member.tree.zxid)
-    live, admin = watch(house, f"prefix={top}"), Admin.of(house)
-    revision = end_session(house)
+    api, top, paths = MeteredHarness(), "/a", [f"/a/{number:02}" for number in range(40)]
+    api.member.tree.history.log.memory_bytes = 256 * MIB
+    api.put(top)
+    api.create(paths, 3 * VALUE, flags=CreateFlags.EPHEMERAL)
+    api.member.tree.history.log.drop_all(api.member.tree.zxid)
+    live, admin = watch(api, f"prefix={top}"), Admin.of(api)
+    revision = end_session(api)
     if is_packed:
-        house.member.tree.history.log.pack_ahead()
-    peaks = [house.peak_bytes()]
-    late = house.dial()
-    peaks.append(house.peak_bytes(partial(late.send, f"watch?prefix={top}&after={revision - 1}")))
+        api.member.tree.history.log.pack_ahead()
+    peaks = [api.peak_bytes()]
+    late = api.dial()
+    peaks.append(api.peak_bytes(partial(late.send, f"watch?prefix={top}&after={revision - 1}")))
     assert events(live) == events(late) == [(revision, "deleted", path) for path in paths]
     past = f"limit=1000&revision={revision - 1}"
     queries = f"range?prefix={top}&{past}&with_text=false", f"list?key={top}&{past}&keys_only=true"
-    peaks += [house.peak_bytes(partial(Socket(house, house.dial()).send, query)) for query in queries]
+    peaks += [api.peak_bytes(partial(Socket(api, api.dial()).send, query)) for query in queries]
     routes = [f"/znode/{route}?path={top}&{past}" for route in ("children", "subtree", "changes")]
-    peaks += [house.peak_bytes(partial(admin_socket(house, admin).send, route)) for route in routes]
-    assert [socket.statuses for socket in house.sockets] == [[200]] * 5
+    peaks += [api.peak_bytes(partial(admin_socket(api, admin).send, route)) for route in routes]
+    assert [socket.statuses for socket in api.sockets] == [[200]] * 5
     assert max(peaks) < 24 * MIB
 
 
@@ -337,36 +337,36 @@ def many(monkeypatch):
     """A member, and the paths of more ephemerals than the feed and a portion of changes hold."""
     monkeypatch.setattr(history, "EXTRA_CHANGES", 0)
     monkeypatch.setattr(hits, "REVISION_BYTES", MIB // 8)
-    house, paths = MeteredHouse(), [f"/{number:04}" for number in range(2_500)]
-    house.create(paths, flags=CreateFlags.EPHEMERAL)
-    return house, paths
+    api, paths = MeteredHarness(), [f"/{number:04}" for number in range(2_500)]
+    api.create(paths, flags=CreateFlags.EPHEMERAL)
+    return api, paths
 
 
 def test_a_revision_of_many_changes_is_one_line_that_is_made_in_steps(many):
-    house, paths = many
-    clients = [watch(house, query) for query in ("prefix=/", f"key={paths[0]}", "key=/other")]
-    revision = end_session(house)
-    assert house.cost().steps < 50 * len(paths)
+    api, paths = many
+    clients = [watch(api, query) for query in ("prefix=/", f"key={paths[0]}", "key=/other")]
+    revision = end_session(api)
+    assert api.cost().steps < 50 * len(paths)
     (line,) = (line for line in clients[0].lines() if line["type"] == "events")
     assert [event["key"] for event in line["events"]] == paths
     assert events(clients[1]) == [(revision, "deleted", paths[0])]
-    created = [(house.put("/other"), "created", "/other")]
+    created = [(api.put("/other"), "created", "/other")]
     assert events(clients[0]) == events(clients[2]) == created
 
 
 @pytest.mark.parametrize("cause", ["dropped meanwhile", "too long"])
 def test_a_line_that_cannot_be_made_ends_its_stream_with_compacted(many, monkeypatch, cause):
-    house, _ = many
-    client, other = watch(house, "prefix=/"), watch(house, "key=/other")
-    revision = end_session(house)
-    log = house.member.tree.history.log
+    api, _ = many
+    client, other = watch(api, "prefix=/"), watch(api, "key=/other")
+    revision = end_session(api)
+    log = api.member.tree.history.log
     log.pack_ahead()
     if cause == "too long":
-        house.site.feed.past._line_limit_bytes = 1000
+        api.site.feed.past._line_limit_bytes = 1000
     else:
         encoded = replay.EncodedChange
         monkeypatch.setattr(replay, "EncodedChange", lambda *each: log.drop_all(revision) or encoded(*each))
-    house.settle()
+    api.settle()
     _, last = client.lines()
     assert (last["error"]["code"], last["error"]["oldest"]) == ("compacted", revision)
-    assert [(house.put("/other"), "created", "/other")] == events(other)
+    assert [(api.put("/other"), "created", "/other")] == events(other)

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from znoded.api import errors, schema
 from znoded.api.errors import ApiError
 from znoded.api.transport import dispatch
@@ -94,23 +94,23 @@ def test_every_refusal_of_the_tree_has_a_name() -> None:
         assert errors.of_refusal(error, "/a").body["action"]
 
 
-def test_it_is_served(house: ApiHouse) -> None:
-    assert house.done("openapi.json") == json.loads(schema.DOCUMENT_BYTES)
+def test_it_is_served(api: ApiHarness) -> None:
+    assert api.done("openapi.json") == json.loads(schema.DOCUMENT_BYTES)
 
 
 def test_an_operation_that_nothing_carries_out_is_found_at_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dispatch, "DOCUMENT", {"paths": {"/v1/new": {"get": {"operationId": "brand_new"}}}})
     with pytest.raises(LookupError, match="no handler for the OpenAPI operation brand_new"):
-        ApiHouse()
+        ApiHarness()
 
 
-def test_what_it_does_not_have_is_not_answered(house: ApiHouse) -> None:
-    assert house.refused("nothing") == "no_such_page"
-    assert house.refused("get/", {}) == "no_such_page"
-    assert house.refused("/") == house.refused("/healthz") == "no_such_page"
-    client = house.dial()
+def test_what_it_does_not_have_is_not_answered(api: ApiHarness) -> None:
+    assert api.refused("nothing") == "no_such_page"
+    assert api.refused("get/", {}) == "no_such_page"
+    assert api.refused("/") == api.refused("/healthz") == "no_such_page"
+    client = api.dial()
     client.send("get", {"key": "/"}, method="PUT")
-    house.settle()
+    api.settle()
     assert b"\r\nAllow: POST, GET\r\n" in client.transport.value()
     assert client.answer()[1]["error"]["code"] == "no_such_method"
 
@@ -133,8 +133,8 @@ def test_what_it_does_not_have_is_not_answered(house: ApiHouse) -> None:
         ({"key": "/", "other": 1}, ""),
     ],
 )
-def test_a_field_that_is_wrong_is_named(house: ApiHouse, fields: Fields, at: str) -> None:
-    status, content = house.ask("get", fields)
+def test_a_field_that_is_wrong_is_named(api: ApiHarness, fields: Fields, at: str) -> None:
+    status, content = api.ask("get", fields)
     assert (status, content["error"]["code"], content["error"]["field"]) == (400, "bad_request", at)
 
 
@@ -152,8 +152,8 @@ def test_a_field_that_is_wrong_is_named(house: ApiHouse, fields: Fields, at: str
         ({"session": "x" * 31}, "session"),
     ],
 )  # fmt: skip
-def test_a_field_deep_inside_is_named(house: ApiHouse, fields: Fields, at: str) -> None:
-    content = house.ask("txn", fields)[1]
+def test_a_field_deep_inside_is_named(api: ApiHarness, fields: Fields, at: str) -> None:
+    content = api.ask("txn", fields)[1]
     assert content["error"]["field"] == at
 
 
@@ -164,17 +164,17 @@ def test_a_field_deep_inside_is_named(house: ApiHouse, fields: Fields, at: str) 
         b'{"key": "/", "revision": 1' + b"0" * 5_000 + b"}",
     ],
 )  # fmt: skip
-def test_a_body_that_is_no_request_is_refused(house: ApiHouse, body: bytes) -> None:
-    assert house.refused("get", body=body) == "bad_request"
+def test_a_body_that_is_no_request_is_refused(api: ApiHarness, body: bytes) -> None:
+    assert api.refused("get", body=body) == "bad_request"
 
 
-def test_a_body_of_very_many_parts_is_not_read(house: ApiHouse) -> None:
-    status, content = house.ask("get", body=b"[" + b"[]," * 100_001 + b"[]]")
+def test_a_body_of_very_many_parts_is_not_read(api: ApiHarness) -> None:
+    status, content = api.ask("get", body=b"[" + b"[]," * 100_001 + b"[]]")
     assert (status, content["error"]["message"]) == (400, "the body has too many parts")
 
 
-def test_a_body_of_another_type_is_refused(house: ApiHouse) -> None:
-    assert house.refused("get", body=b'{"key": "/"}', headers={"Content-Type": "text/plain"}) == "bad_request"
+def test_a_body_of_another_type_is_refused(api: ApiHarness) -> None:
+    assert api.refused("get", body=b'{"key": "/"}', headers={"Content-Type": "text/plain"}) == "bad_request"
 
 
 @given(

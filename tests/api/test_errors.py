@@ -90,9 +90,9 @@ def test_the_table_has_every_code_of_the_document():
     assert {row[2] for row in table()} == set(codes)
 
 
-def test_a_wrong_target_gets_advice_that_fits(house):
-    actions = [house.ask(path)[1]["error"]["action"] for path in ("/v1/get/", "/", "/v1/got")]
+def test_a_wrong_target_gets_advice_that_fits(api):
+    actions = [api.ask(path)[1]["error"]["action"] for path in ("/v1/get/", "/", "/v1/got")]
     assert ["slash" in action for action in actions] == [True, False, False]
-    assert "/v1/got" in house.ask("got")[1]["error"]["message"]
-    error = house.ask("get", method="PUT")[1]["error"]
+    assert "/v1/got" in api.ask("got")[1]["error"]["message"]
+    error = api.ask("get", method="PUT")[1]["error"]
     assert ("PUT" in error["message"], "POST, GET" in error["action"]) == (True, True)

@@ -13,260 +13,260 @@ from znoded.tree.moves.state import Phase, Placement
 
 
 @pytest.fixture
-def wish(house):
-    return {"lock": "/l", "session": house.session(40_000), "contender": "a" * 32}
+def wish(api):
+    return {"lock": "/l", "session": api.session(40_000), "contender": "a" * 32}
 
 
-def hold(house):
+def hold(api):
     """Take the lock in another session. Returns the fields of its release."""
-    own = {"lock": "/l", "session": house.session(40_000)}
-    return own | {"token": house.done("lock/acquire", own)["token"]}
+    own = {"lock": "/l", "session": api.session(40_000)}
+    return own | {"token": api.done("lock/acquire", own)["token"]}
 
 
-def queued(house):
-    return [path.decode() for path in house.member.tree.children.get(b"/l", ())]
+def queued(api):
+    return [path.decode() for path in api.member.tree.children.get(b"/l", ())]
 
 
-def interrupt(house, client):
+def interrupt(api, client):
     client.channel.close_when_answered()
-    house.settle()
+    api.settle()
     return outcome(client.answer())
 
 
 @pytest.mark.parametrize(("fields", "timeout_s"), [({"timeout_ms": 3000}, 3), ({}, 30)])
-def test_the_timeout_counts_from_the_request_however_the_queue_moves(house, wish, fields, timeout_s):
-    house.pass_time(1)
-    hold(house)
-    start(house, "lock/acquire", wish | {"contender": "b" * 32, "timeout_ms": 1000})
-    client = start(house, "lock/acquire", wish | fields)
-    house.pass_time(timeout_s - 1 / 1024, 1)
+def test_the_timeout_counts_from_the_request_however_the_queue_moves(api, wish, fields, timeout_s):
+    api.pass_time(1)
+    hold(api)
+    start(api, "lock/acquire", wish | {"contender": "b" * 32, "timeout_ms": 1000})
+    client = start(api, "lock/acquire", wish | fields)
+    api.pass_time(timeout_s - 1 / 1024, 1)
     assert not client.is_answered
-    house.pass_time(1 / 1024)
+    api.pass_time(1 / 1024)
     assert outcome(client.answer()) == {"code": "lock_timeout", "lock": "/l"}
 
 
-def test_a_timeout_that_passes_during_the_write_ends_the_wait_at_once(house, wish):
-    hold(house)
-    client = send(house, "lock/acquire", wish | {"timeout_ms": 100})
-    stall_log(house, 1)
-    house.settle()
+def test_a_timeout_that_passes_during_the_write_ends_the_wait_at_once(api, wish):
+    hold(api)
+    client = send(api, "lock/acquire", wish | {"timeout_ms": 100})
+    stall_log(api, 1)
+    api.settle()
     assert result(client) == "lock_timeout"
 
 
 @pytest.mark.parametrize("stall_s", [11, 13, 23])
-def test_a_contender_that_is_committed_after_its_request_failed_is_removed(house, wish, stall_s):
-    client = send(house, "lock/acquire", wish)
-    stall_log(house, stall_s)
+def test_a_contender_that_is_committed_after_its_request_failed_is_removed(api, wish, stall_s):
+    client = send(api, "lock/acquire", wish)
+    stall_log(api, stall_s)
     assert client.is_answered == (stall_s > 12)
-    house.pass_time(2)
-    assert (outcome(client.answer()), queued(house)) == ({"code": "outcome_unknown"}, [])
+    api.pass_time(2)
+    assert (outcome(client.answer()), queued(api)) == ({"code": "outcome_unknown"}, [])
 
 
-def test_a_contender_that_may_not_be_deleted_is_reported(house, wish):
-    house.put("/l", acl=[{"scheme": "world", "id": "anyone", "perms": ["read", "create"]}])
-    hold(house)
-    answer = house.ask("lock/acquire", wish | {"timeout_ms": 0})
+def test_a_contender_that_may_not_be_deleted_is_reported(api, wish):
+    api.put("/l", acl=[{"scheme": "world", "id": "anyone", "perms": ["read", "create"]}])
+    hold(api)
+    answer = api.ask("lock/acquire", wish | {"timeout_ms": 0})
     assert outcome(answer) == {"code": "lock_timeout", "lock": "/l", "withdrawn": False}
     assert "lock/release" in answer[1]["error"]["action"]
-    assert interrupt(house, start(house, "lock/acquire", wish | {"contender": "b" * 32})) == {"code": "stopping"}
-    assert len(queued(house)) == 3
+    assert interrupt(api, start(api, "lock/acquire", wish | {"contender": "b" * 32})) == {"code": "stopping"}
+    assert len(queued(api)) == 3
 
 
-def test_a_waiter_leaves_with_its_own_rights(house, wish):
+def test_a_waiter_leaves_with_its_own_rights(api, wish):
     mine = wish | {"acl": [{"scheme": "auth", "id": "", "perms": ["read", "create", "delete"]}], "timeout_ms": 0}
-    key = house.done("lock/acquire", mine, user="ann:pw")["key"]
-    assert house.refused("lock/acquire", mine | {"contender": "b" * 32}, user="ann:pw") == "lock_timeout"
-    assert queued(house) == [key]
+    key = api.done("lock/acquire", mine, user="ann:pw")["key"]
+    assert api.refused("lock/acquire", mine | {"contender": "b" * 32}, user="ann:pw") == "lock_timeout"
+    assert queued(api) == [key]
 
 
-def test_an_interrupted_acquire_claims_a_withdrawal_only_if_nothing_is_left(house, wish):
-    assert interrupt(house, send(house, "lock/acquire", wish)) == {"code": "stopping", "withdrawn": True}
-    assert queued(house) == []
-    key = house.done("lock/acquire", wish)["key"]
-    assert interrupt(house, send(house, "lock/acquire", wish)) == {"code": "stopping"}
-    assert queued(house) == [key]
+def test_an_interrupted_acquire_claims_a_withdrawal_only_if_nothing_is_left(api, wish):
+    assert interrupt(api, send(api, "lock/acquire", wish)) == {"code": "stopping", "withdrawn": True}
+    assert queued(api) == []
+    key = api.done("lock/acquire", wish)["key"]
+    assert interrupt(api, send(api, "lock/acquire", wish)) == {"code": "stopping"}
+    assert queued(api) == [key]
 
 
 @pytest.mark.usefixtures("_all_wide")
-def test_a_takeover_that_is_interrupted_during_its_look_at_the_queue_is_withdrawn(house, wish):
-    hold(house)
-    start(house, "lock/acquire", wish)
-    house.member.state.disown_answers()  # so that no queue is kept
-    house.pass_time(1)
-    send(house, "lock/acquire", wish).drop()
-    house.pass_time(2)
-    assert len(queued(house)) == 1
+def test_a_takeover_that_is_interrupted_during_its_look_at_the_queue_is_withdrawn(api, wish):
+    hold(api)
+    start(api, "lock/acquire", wish)
+    api.member.state.disown_answers()  # so that no queue is kept
+    api.pass_time(1)
+    send(api, "lock/acquire", wish).drop()
+    api.pass_time(2)
+    assert len(queued(api)) == 1
 
 
-def test_a_withdrawal_spares_a_contender_that_a_retry_has_just_taken_over(house, wish):
-    held = hold(house)
-    first, retry = start(house, "lock/acquire", wish), send(house, "lock/acquire", wish)
+def test_a_withdrawal_spares_a_contender_that_a_retry_has_just_taken_over(api, wish):
+    held = hold(api)
+    first, retry = start(api, "lock/acquire", wish), send(api, "lock/acquire", wish)
     first.drop()
-    house.done("lock/release", held)
-    assert [retry.answer()[1]["key"]] == queued(house)
+    api.done("lock/release", held)
+    assert [retry.answer()[1]["key"]] == queued(api)
 
 
-def test_of_retries_that_race_one_gets_the_lock(house, wish):
-    held = hold(house)
-    clients = [start(house, "lock/acquire", wish), *(send(house, "lock/acquire", wish) for _ in range(2))]
-    house.settle()
-    house.done("lock/release", held)
+def test_of_retries_that_race_one_gets_the_lock(api, wish):
+    held = hold(api)
+    clients = [start(api, "lock/acquire", wish), *(send(api, "lock/acquire", wish) for _ in range(2))]
+    api.settle()
+    api.done("lock/release", held)
     *others, last = (outcome(client.answer()) for client in clients)
-    assert (others, [last["key"]]) == ([{"code": "superseded", "lock": "/l"}] * 2, queued(house))
+    assert (others, [last["key"]]) == ([{"code": "superseded", "lock": "/l"}] * 2, queued(api))
 
 
-def test_a_retry_keeps_the_first_of_several_contenders_and_a_withdrawal_removes_all(house, wish):
+def test_a_retry_keeps_the_first_of_several_contenders_and_a_withdrawal_removes_all(api, wish):
     keys = [f"/l/{'a' * 32}-{9 - number}-lock-{number:010}" for number in range(3)]
     for _ in range(2):
-        house.done("lock/release", wish)
-        assert queued(house) == []
-        tokens = [write(house, put(key, ephemeral=True, parents=True), session=wish["session"]) for key in keys]
-    assert (house.done("lock/acquire", wish)["token"], queued(house)) == (tokens[0], keys[:1])
+        api.done("lock/release", wish)
+        assert queued(api) == []
+        tokens = [write(api, put(key, ephemeral=True, parents=True), session=wish["session"]) for key in keys]
+    assert (api.done("lock/acquire", wish)["token"], queued(api)) == (tokens[0], keys[:1])
 
 
-def test_only_a_deletion_of_its_own_name_after_its_arrival_supersedes_an_acquire(house, wish):
+def test_only_a_deletion_of_its_own_name_after_its_arrival_supersedes_an_acquire(api, wish):
     own, other = f"/l/{'a' * 32}-x", f"/l/{'b' * 32}-x"
     for ops, expected in (([other], "ok"), ([own], "superseded"), ([other, own], "superseded")):
-        write(house, put("/l"), put(other), put(own), put(own + "y"), delete(own + "y"))
-        send(house, "txn", {"then": list(map(delete, ops))})
-        answer = outcome(house.ask("lock/acquire", wish))
+        write(api, put("/l"), put(other), put(own), put(own + "y"), delete(own + "y"))
+        send(api, "txn", {"then": list(map(delete, ops))})
+        answer = outcome(api.ask("lock/acquire", wish))
         assert (answer.get("code", "ok"), answer.get("lock", "/l")) == (expected, "/l")
-        house.done("lock/release", wish)
+        api.done("lock/release", wish)
 
 
 @pytest.mark.parametrize("search", [unreadable, lambda *_arguments: None], ids=["unreadable", "too long"])
-def test_a_history_that_cannot_be_searched_stops_neither_an_acquire_nor_info(house, wish, monkeypatch, search):
+def test_a_history_that_cannot_be_searched_stops_neither_an_acquire_nor_info(api, wish, monkeypatch, search):
     monkeypatch.setattr(HistoryLog, "blocks_about", search)
-    token = house.done("lock/acquire", wish)["token"]
-    house.put("/l/other")
-    info = house.done("lock/info?lock=/l")
+    token = api.done("lock/acquire", wish)["token"]
+    api.put("/l/other")
+    info = api.done("lock/info?lock=/l")
     assert (info["holder"]["token"], info["held_since_ms"]) == (token, None)
 
 
 @pytest.mark.parametrize("perm", ["read", "write"])
-def test_of_two_releases_at_a_time_one_succeeds(house, wish, perm):
-    house.put("/l")
+def test_of_two_releases_at_a_time_one_succeeds(api, wish, perm):
+    api.put("/l")
     for field in ("token", "contender"):
-        held = house.done("lock/acquire", wish | {"acl": [{"scheme": "ip", "id": "127.0.0.1", "perms": [perm]}]})
+        held = api.done("lock/acquire", wish | {"acl": [{"scheme": "ip", "id": "127.0.0.1", "perms": [perm]}]})
         release = {"lock": "/l", "session": wish["session"], field: held[field]}
-        clients = [send(house, "lock/release", release), start(house, "lock/release", release)]
+        clients = [send(api, "lock/release", release), start(api, "lock/release", release)]
         assert [client.answer()[1]["released"] for client in clients] == [True, False]
 
 
-def test_a_release_deletes_nothing_but_its_contender(house, wish):
+def test_a_release_deletes_nothing_but_its_contender(api, wish):
     own = {"lock": "/l", "session": wish["session"]}
-    held = house.done("lock/acquire", wish)
+    held = api.done("lock/acquire", wish)
     plain = write(
-        house, put("/l/plain", ephemeral=True), *(put(f"/m/{n}", parents=True) for n in "abc"), session=own["session"]
+        api, put("/l/plain", ephemeral=True), *(put(f"/m/{n}", parents=True) for n in "abc"), session=own["session"]
     )
     for wrong in ({"token": plain}, {"token": held["token"], "lock": "/m"}):
-        assert not house.done("lock/release", own | wrong)["released"]
-    send(house, "txn", {"then": [delete(held["key"]), put(held["key"])]})
-    assert not house.done("lock/release", own | {"token": held["token"]})["released"]
-    assert set(queued(house)) == {held["key"], "/l/plain"}
+        assert not api.done("lock/release", own | wrong)["released"]
+    send(api, "txn", {"then": [delete(held["key"]), put(held["key"])]})
+    assert not api.done("lock/release", own | {"token": held["token"]})["released"]
+    assert set(queued(api)) == {held["key"], "/l/plain"}
 
 
-def test_a_withdrawal_is_recorded_although_the_lock_comes_or_goes_meanwhile(house, wish):
-    watcher = start(house, "watch?prefix=/l")
+def test_a_withdrawal_is_recorded_although_the_lock_comes_or_goes_meanwhile(api, wish):
+    watcher = start(api, "watch?prefix=/l")
     for op in (put("/l"), delete("/l")):
-        send(house, "txn", {"then": [op]})
-        assert not house.done("lock/release", wish)["released"]
+        send(api, "txn", {"then": [op]})
+        assert not api.done("lock/release", wish)["released"]
         events = watcher.lines()[-1]["events"]
         assert [each["event"] for each in events if wish["contender"] in each["key"]] == ["created", "deleted"]
 
 
-def test_a_withdrawal_of_a_queued_contender_is_one_write(house, wish):
-    assert house.done("lock/acquire", wish)["revision"] + 1 == house.done("lock/release", wish)["revision"]
+def test_a_withdrawal_of_a_queued_contender_is_one_write(api, wish):
+    assert api.done("lock/acquire", wish)["revision"] + 1 == api.done("lock/release", wish)["revision"]
 
 
-def test_a_withdrawal_is_not_confirmed_while_the_tenant_is_frozen(house, wish):
-    write(house, put("/l"), put("/zookeeper/tenants/l", "{}", parents=True))
-    house.member.tree.moves.put(b"l", Placement(Phase.FROZEN))
-    assert house.refused("lock/release", wish) == "tenant_moving"
+def test_a_withdrawal_is_not_confirmed_while_the_tenant_is_frozen(api, wish):
+    write(api, put("/l"), put("/zookeeper/tenants/l", "{}", parents=True))
+    api.member.tree.moves.put(b"l", Placement(Phase.FROZEN))
+    assert api.refused("lock/release", wish) == "tenant_moving"
 
 
-def test_the_root_can_be_a_lock(house, wish):
-    assert house.done("lock/acquire", wish | {"lock": "/"})["key"].startswith(f"/{wish['contender']}-")
+def test_the_root_can_be_a_lock(api, wish):
+    assert api.done("lock/acquire", wish | {"lock": "/"})["key"].startswith(f"/{wish['contender']}-")
 
 
-def test_a_lost_waiter_names_its_lock(house, wish):
-    hold(house)
-    client = start(house, "lock/acquire", wish)
-    write(house, *map(delete, queued(house)))
+def test_a_lost_waiter_names_its_lock(api, wish):
+    hold(api)
+    client = start(api, "lock/acquire", wish)
+    write(api, *map(delete, queued(api)))
     assert outcome(client.answer()) == {"code": "lock_lost", "lock": "/l"}
 
 
 @pytest.mark.parametrize(("stall_s", "waits"), [(2.75, True), (3, False)])
-def test_a_stop_waits_three_seconds_for_waiters_to_leave(house, wish, stall_s, waits):
-    hold(house)
-    house.pass_time(1)
-    client, stream = start(house, "lock/acquire", wish), start(house, "watch?key=/a")
-    stopped = Deferred.fromCoroutine(house.site.stop())
-    stall_log(house, stall_s)
+def test_a_stop_waits_three_seconds_for_waiters_to_leave(api, wish, stall_s, waits):
+    hold(api)
+    api.pass_time(1)
+    client, stream = start(api, "lock/acquire", wish), start(api, "watch?key=/a")
+    stopped = Deferred.fromCoroutine(api.site.stop())
+    stall_log(api, stall_s)
     assert (stopped.called, outcome(client.answer())) == (not waits, {"code": "stopping"})
-    house.settle()
-    house.pass_time(0.1)
+    api.settle()
+    api.pass_time(0.1)
     assert (stopped.called, stream.transport.disconnecting) == (True, True)
-    assert house.site.backend.waiting not in house.member.observers
-    assert not any(live.connection for live in map(house.member.sessions.get, house.member.tree.sessions))
+    assert api.site.backend.waiting not in api.member.observers
+    assert not any(live.connection for live in map(api.member.sessions.get, api.member.tree.sessions))
 
 
 @pytest.mark.parametrize("end", ["session", "member"])
-def test_a_withdrawal_ends_with_its_session_or_its_member(house, wish, end):
-    hold(house)
-    client = start(house, "lock/acquire", wish | {"timeout_ms": 1000})
+def test_a_withdrawal_ends_with_its_session_or_its_member(api, wish, end):
+    hold(api)
+    client = start(api, "lock/acquire", wish | {"timeout_ms": 1000})
     if end == "session":
-        send(house, "session/close", {"session": wish["session"]})
-    house.member.availability.serving = end == "session"
-    house.replica.writable = False
-    house.pass_time(1)
+        send(api, "session/close", {"session": wish["session"]})
+    api.member.availability.serving = end == "session"
+    api.replica.writable = False
+    api.pass_time(1)
     assert result(client) == {"session": "session_expired", "member": "lock_timeout"}[end]
 
 
-def test_only_a_bug_in_background_work_is_logged(house, logged):
+def test_only_a_bug_in_background_work_is_logged(api, logged):
     async def work(error):
         raise error
 
-    waiting = house.site.backend.waiting
+    waiting = api.site.backend.waiting
     waiting.spawn(waiting.sleep(1)).cancel()
     for error in (errors.busy(), ZeroDivisionError()):
         waiting.spawn(work(error))
     assert failures(logged) == [ZeroDivisionError]
 
 
-def test_a_session_with_many_keys_neither_takes_nor_releases_the_contender_of_another(house, wish):
-    held, other = house.done("lock/acquire", wish), {"session": house.session()}
-    write(house, *(put(f"/{number}", ephemeral=True) for number in range(5)), **other)
-    assert house.refused("lock/acquire", wish | other | {"timeout_ms": 0}) == "lock_timeout"
+def test_a_session_with_many_keys_neither_takes_nor_releases_the_contender_of_another(api, wish):
+    held, other = api.done("lock/acquire", wish), {"session": api.session()}
+    write(api, *(put(f"/{number}", ephemeral=True) for number in range(5)), **other)
+    assert api.refused("lock/acquire", wish | other | {"timeout_ms": 0}) == "lock_timeout"
     for field in ("token", "contender"):
-        assert not house.done("lock/release", other | {"lock": "/l", field: held[field]})["released"]
-    assert queued(house) == [held["key"]]
+        assert not api.done("lock/release", other | {"lock": "/l", field: held[field]})["released"]
+    assert queued(api) == [held["key"]]
 
 
-def test_a_retry_copes_with_a_contender_that_goes_while_it_takes_another_over(house, wish):
+def test_a_retry_copes_with_a_contender_that_goes_while_it_takes_another_over(api, wish):
     first, second = (f"/l/{'a' * 32}-x-lock-{number:010}" for number in range(2))
-    write(house, *(put(key, ephemeral=True, parents=True) for key in (first, second)), session=wish["session"])
-    send(house, "txn", {"then": [delete(second)]})
-    assert house.done("lock/acquire", wish)["key"] == first
+    write(api, *(put(key, ephemeral=True, parents=True) for key in (first, second)), session=wish["session"])
+    send(api, "txn", {"then": [delete(second)]})
+    assert api.done("lock/acquire", wish)["key"] == first
 
 
-def test_a_waiter_whose_session_is_ending_does_not_wait_again(house, wish):
-    session_id = max(house.member.tree.sessions)
-    hold(house)
-    ahead, client = (start(house, "lock/acquire", wish | {"contender": name * 32}) for name in "ab")
-    house.member.tree.moves.ending.add(session_id)
+def test_a_waiter_whose_session_is_ending_does_not_wait_again(api, wish):
+    session_id = max(api.member.tree.sessions)
+    hold(api)
+    ahead, client = (start(api, "lock/acquire", wish | {"contender": name * 32}) for name in "ab")
+    api.member.tree.moves.ending.add(session_id)
     ahead.drop()
-    house.settle()
-    assert (result(client), len(queued(house)), house.site.locks.waiting_count) == ("session_expired", 1, 0)
+    api.settle()
+    assert (result(client), len(queued(api)), api.site.locks.waiting_count) == ("session_expired", 1, 0)
 
 
-def test_only_a_withdrawal_that_waits_for_its_turn_gets_more_than_two_seconds(house, wish, monkeypatch):
+def test_only_a_withdrawal_that_waits_for_its_turn_gets_more_than_two_seconds(api, wish, monkeypatch):
     monkeypatch.setattr(locks, "WITHDRAWALS", 1)
-    hold(house)
-    clients = [start(house, "lock/acquire", wish | {"contender": name * 32, "timeout_ms": 1000}) for name in "abc"]
-    stall_log(house, 2)
-    house.replica.commit()
-    stall_log(house, 2.75)
+    hold(api)
+    clients = [start(api, "lock/acquire", wish | {"contender": name * 32, "timeout_ms": 1000}) for name in "abc"]
+    stall_log(api, 2)
+    api.replica.commit()
+    stall_log(api, 2.75)
     assert list(map(result, clients)) == ["lock_timeout", None, None]
-    stall_log(house, 0.25)
+    stall_log(api, 0.25)
     assert list(map(result, clients[1:])) == ["outcome_unknown"] * 2

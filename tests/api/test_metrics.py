@@ -10,7 +10,7 @@ from prometheus_client.exposition import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.api.calls import put, write_together
-from tests.api.harness import ApiHouse, Connection
+from tests.api.harness import ApiHarness, Connection
 from tests.api.streams import MIB, block_after_each_write, watch
 from znoded.api.transport.site import ApiSite
 from znoded.api.watches import feed
@@ -31,15 +31,15 @@ def metrics(api: ApiSite) -> dict[tuple[str, ...], float]:
     return told
 
 
-def test_requests_are_counted_by_operation_and_result(house: ApiHouse) -> None:
-    house.put("/a")
-    house.done("get", {"key": "/a"})
-    assert house.refused("get", {"key": "/b"}) == "no_such_key"
-    assert house.refused("get", {}) == "bad_request"
-    assert house.refused("nothing") == "no_such_page"
-    house.done("openapi.json")
-    watch(house, "prefix=/a")
-    told = {key[1:]: value for key, value in metrics(house.site).items() if key[0] == "requests_total"}
+def test_requests_are_counted_by_operation_and_result(api: ApiHarness) -> None:
+    api.put("/a")
+    api.done("get", {"key": "/a"})
+    assert api.refused("get", {"key": "/b"}) == "no_such_key"
+    assert api.refused("get", {}) == "bad_request"
+    assert api.refused("nothing") == "no_such_page"
+    api.done("openapi.json")
+    watch(api, "prefix=/a")
+    told = {key[1:]: value for key, value in metrics(api.site).items() if key[0] == "requests_total"}
     assert told == {
         ("txn", "ok"): 1,
         ("get", "ok"): 1,
@@ -51,87 +51,87 @@ def test_requests_are_counted_by_operation_and_result(house: ApiHouse) -> None:
     }
 
 
-def test_what_was_refused_before_it_was_read_is_counted_too(house: ApiHouse) -> None:
-    house.dial().channel.dataReceived(b"POST /v1/txn HTTP/1.1\r\nContent-Length: 99999999\r\n\r\n")
-    assert metrics(house.site)["requests_total", "none", "value_too_large"] == 1
+def test_what_was_refused_before_it_was_read_is_counted_too(api: ApiHarness) -> None:
+    api.dial().channel.dataReceived(b"POST /v1/txn HTTP/1.1\r\nContent-Length: 99999999\r\n\r\n")
+    assert metrics(api.site)["requests_total", "none", "value_too_large"] == 1
 
 
-def test_a_client_that_goes_away_and_one_that_waits_are_told_apart(house: ApiHouse) -> None:
-    session = house.session(40_000)
+def test_a_client_that_goes_away_and_one_that_waits_are_told_apart(api: ApiHarness) -> None:
+    session = api.session(40_000)
     ask = {"session": session, "lock": "/l"}
-    house.done("lock/acquire", ask)
-    waiting = house.dial()
+    api.done("lock/acquire", ask)
+    waiting = api.dial()
     waiting.send("lock/acquire", ask)
-    house.settle()
-    assert metrics(house.site)["waiting_acquires",] == 1
+    api.settle()
+    assert metrics(api.site)["waiting_acquires",] == 1
     waiting.drop()
-    house.settle()
-    told = metrics(house.site)
+    api.settle()
+    told = metrics(api.site)
     assert told["waiting_acquires",] == 0
     assert told["requests_total", "lock_acquire", "ok"] == 1
     assert told["requests_total", "lock_acquire", "client_gone"] == 1
 
 
-def test_streams_and_connections_are_counted_while_they_are_open(house: ApiHouse) -> None:
-    clients = [watch(house, "prefix=/a") for _ in range(3)]
-    told = metrics(house.site)
+def test_streams_and_connections_are_counted_while_they_are_open(api: ApiHarness) -> None:
+    clients = [watch(api, "prefix=/a") for _ in range(3)]
+    told = metrics(api.site)
     assert (told["streams",], told["connections",]) == (3, 3)
     clients[0].drop()
-    house.settle()
-    told = metrics(house.site)
+    api.settle()
+    told = metrics(api.site)
     assert (told["streams",], told["connections",]) == (2, 2)
 
 
-def test_the_lag_is_that_of_the_stream_furthest_behind(house: ApiHouse) -> None:
-    quick, slow = watch(house, "prefix=/a"), watch(house, "prefix=/a")
-    assert metrics(house.site)["stream_lag",] == 0
+def test_the_lag_is_that_of_the_stream_furthest_behind(api: ApiHarness) -> None:
+    quick, slow = watch(api, "prefix=/a"), watch(api, "prefix=/a")
+    assert metrics(api.site)["stream_lag",] == 0
     block_after_each_write(slow)
     for _ in range(3):
-        house.put("/a")
-    assert metrics(house.site)["stream_lag",] == 3
-    house.put("/other")
+        api.put("/a")
+    assert metrics(api.site)["stream_lag",] == 3
+    api.put("/other")
     slow.drop()
-    house.settle()
-    assert metrics(house.site)["stream_lag",] == 0
+    api.settle()
+    assert metrics(api.site)["stream_lag",] == 0
     assert quick.lines()
 
 
-def test_a_stream_that_catches_up_lags(house: ApiHouse) -> None:
-    after = house.put("/a")
-    house.put("/a")
-    house.dial().send(f"watch?prefix=/a&after={after}")
-    assert metrics(house.site)["stream_lag",] == 1
-    house.settle()
-    assert metrics(house.site)["stream_lag",] == 0
+def test_a_stream_that_catches_up_lags(api: ApiHarness) -> None:
+    after = api.put("/a")
+    api.put("/a")
+    api.dial().send(f"watch?prefix=/a&after={after}")
+    assert metrics(api.site)["stream_lag",] == 1
+    api.settle()
+    assert metrics(api.site)["stream_lag",] == 0
 
 
 @pytest.mark.parametrize("acl", [{}, {"acl": [{"perms": ["read"], "scheme": "ip", "id": "127.0.0.1"}]}])
 @pytest.mark.parametrize("target", ["watch?prefix=/a", "election/observe?election=/a"])
 def test_events_count_in_the_watch_delay_and_a_replay_does_not(
-    house: ApiHouse, monkeypatch: pytest.MonkeyPatch, target: str, acl: dict[str, object]
+    api: ApiHarness, monkeypatch: pytest.MonkeyPatch, target: str, acl: dict[str, object]
 ) -> None:
-    delays, after = house.member.state.stats.watch_delays, house.put("/a")
-    monkeypatch.setattr(feed, "wall_ms", lambda: house.member.tree.time_ms + 2000)
-    house.dial().send(target)
-    Connection(house).send(target)
-    house.done("election/campaign", {"election": "/a", "session": house.session(), **acl})
+    delays, after = api.member.state.stats.watch_delays, api.put("/a")
+    monkeypatch.setattr(feed, "wall_ms", lambda: api.member.tree.time_ms + 2000)
+    api.dial().send(target)
+    Connection(api).send(target)
+    api.done("election/campaign", {"election": "/a", "session": api.session(), **acl})
     assert (sum(delays.counts), delays.sum_s) == (2, 4)
-    assert watch(house, f"prefix=/a&after={after}").lines()[0]["events"]
-    house.dial().send(target)
-    house.pass_time(1)
+    assert watch(api, f"prefix=/a&after={after}").lines()[0]["events"]
+    api.dial().send(target)
+    api.pass_time(1)
     assert sum(delays.counts) == 2
 
 
 def test_what_is_not_read_and_who_is_cut_for_it_are_told() -> None:
-    house = ApiHouse(**{"limits.api_unread_bytes": MIB})
-    client = watch(house, "prefix=/a")
+    api = ApiHarness(**{"limits.api_unread_bytes": MIB})
+    client = watch(api, "prefix=/a")
     block_after_each_write(client)
-    house.put("/a", bytes(500_000))
-    told = metrics(house.site)
+    api.put("/a", bytes(500_000))
+    told = metrics(api.site)
     assert MIB > told["unread_bytes",] > 500_000
     assert told["slow_readers_cut_total",] == 0
-    house.put("/a", bytes(500_000))
-    told = metrics(house.site)
+    api.put("/a", bytes(500_000))
+    told = metrics(api.site)
     assert (told["unread_bytes",], told["slow_readers_cut_total",]) == (0, 1)
 
 
@@ -140,22 +140,22 @@ def test_an_api_that_is_not_served_has_no_metrics() -> None:
     assert [metric for source in feature.metrics for metric in source()] == []
 
 
-def test_a_stream_lags_from_its_last_turn_while_a_line_waits_for_it(house: ApiHouse) -> None:
-    client = watch(house, "key=/a")
+def test_a_stream_lags_from_its_last_turn_while_a_line_waits_for_it(api: ApiHarness) -> None:
+    client = watch(api, "key=/a")
     client.transport.block()
-    write_together(house, [put("/a")], [put("/b")], [put("/b")])
-    house.settle()
+    write_together(api, [put("/a")], [put("/b")], [put("/b")])
+    api.settle()
     client.transport.unblock()
-    assert metrics(house.site)["stream_lag",] == 3
-    house.settle()
-    write_together(house, [put("/a")], [put("/a")])
-    house.site.feed.advance()
-    assert metrics(house.site)["stream_lag",] == 2
+    assert metrics(api.site)["stream_lag",] == 3
+    api.settle()
+    write_together(api, [put("/a")], [put("/a")])
+    api.site.feed.advance()
+    assert metrics(api.site)["stream_lag",] == 2
 
 
-def test_each_metric_has_its_unit(house: ApiHouse) -> None:
-    house.put("/a")
-    assert {metric.name.removeprefix("api_"): metric.unit for metric in house.site.metrics()} == {
+def test_each_metric_has_its_unit(api: ApiHarness) -> None:
+    api.put("/a")
+    assert {metric.name.removeprefix("api_"): metric.unit for metric in api.site.metrics()} == {
         "requests": "requests",
         "slow_readers_cut": "clients",
         "connections": "connections",

@@ -32,8 +32,8 @@ def roles(**users):
     return {"roles": {role: [f"digest:{digest(user)}" for user in each] for role, each in users.items()}}
 
 
-def set_policy(house, policy):
-    write(house, put("/zookeeper/tenants/t", json.dumps(policy), parents=True))
+def set_policy(api, policy):
+    write(api, put("/zookeeper/tenants/t", json.dumps(policy), parents=True))
 
 
 @pytest.fixture(params=[False, True], ids=["acl", "acl-and-role"])
@@ -77,13 +77,13 @@ def variants(required, options):
 class Scene(Model):
     """A key whose name has `private` has an ACL. Only the superuser has a role at /t/a/closed."""
 
-    def __init__(self, house, wall, has_roles):
-        super().__init__(house, wall)
+    def __init__(self, api, wall, has_roles):
+        super().__init__(api, wall)
         self.has_roles = has_roles
         self.users = ["reader", "unlisted", *["stranger", "super"] * has_roles]
         if has_roles:
             prefixes = {"/t/a/closed": roles(reader=[])}
-            set_policy(house, {**roles(reader=["reader"], writer=["unlisted"]), "prefixes": prefixes})
+            set_policy(api, {**roles(reader=["reader"], writer=["unlisted"]), "prefixes": prefixes})
         private = {"acl": acl(reader=["read"], stranger=PERMS, unlisted=PERMS[1:])}
         below_a = ("1-0000000001", "2-private-0000000002", "3-0000000003", "closed", "gone", "private", "private/x")
         others = ("/t/b", "/t/b/private-0000000001", "/t/private", "/t/private/1-0000000001")
@@ -162,24 +162,24 @@ class Scene(Model):
 
 
 @pytest.fixture
-def scene(house, wall, has_roles):
-    return Scene(house, wall, has_roles)
+def scene(api, wall, has_roles):
+    return Scene(api, wall, has_roles)
 
 
 @pytest.mark.parametrize("call", READS)
 def test_a_read_returns_exactly_what_its_caller_may_read(scene, call):
-    client = scene.house.dial()
+    client = scene.api.dial()
     for variant, user, is_get in product(variants(*READS[call]), scene.users, (False, True)):
         fields = scene.filled(variant, other=not is_get)
         client.send(*([target(call, fields)] if is_get else [call, fields]), user=f"{user}:test")
-        scene.house.settle()
+        scene.api.settle()
         answer = client.answer()
         assert outcome(answer) == scene.expected(call, {"with_text": is_get} | fields, user), (fields, user, is_get)
 
 
 def streams(scene, call):
     for fields, user in product(map(scene.filled, variants(*STREAMS[call])), scene.users):
-        yield fields, user, start(scene.house, target(call, fields), user=f"{user}:test")
+        yield fields, user, start(scene.api, target(call, fields), user=f"{user}:test")
 
 
 def test_a_watch_gets_exactly_the_events_that_its_caller_may_read(scene):
@@ -317,24 +317,24 @@ WRITES = {
 }
 
 
-def prepare(house, row, session):
+def prepare(api, row, session):
     """Make the keys anew. The user `allowed` gets only what the row needs. Returns the fields of its request."""
     needs = row.needs.split()
     lacking = {f"no_{perm}": [each for each in PERMS if each != perm] for perm in needs}
     guard = acl(allowed=needs, reader=PERMS, stranger=PERMS, **lacking)
-    gone = [delete(key.decode()) for key in sorted(house.member.tree.nodes, reverse=True) if key.startswith(b"/t")]
+    gone = [delete(key.decode()) for key in sorted(api.member.tree.nodes, reverse=True) if key.startswith(b"/t")]
     full = put(f"{FULL}/x", acl=guard, parents=True), put(f"{FULL}/y")
-    write(house, *gone, *full, put(OLD, acl=guard), put(OLD), put(OLD, "old"))
+    write(api, *gone, *full, put(OLD, acl=guard), put(OLD), put(OLD, "old"))
     values = {"session": session}
     if HELD in row.fields.values():
         held = {"lock": HELD, "session": session, "contender": "a" * 32, "acl": guard}
-        values["token"] = house.done("lock/acquire", held, user=SUPER)["token"]
+        values["token"] = api.done("lock/acquire", held, user=SUPER)["token"]
     return {name: values.get(name, value) for name, value in row.fields.items()}
 
 
-def znodes(house, session_id):
+def znodes(api, session_id):
     """Return the tree, with * and # for the parts of names that the server chooses."""
-    tree = house.member.tree
+    tree = api.member.tree
     return {
         re.sub(r"\d{10}", "#", re.sub("[0-9a-f]{32}-[0-9a-f]{8}", "*", key.decode())): Znode(
             data_of(node).decode(), {0: False, session_id: True}[owner_of(node)], tree.acls.get(key) == STORED
@@ -343,12 +343,12 @@ def znodes(house, session_id):
     }
 
 
-def rest_of_response(house, row, answer):
+def rest_of_response(api, row, answer):
     """Return what a response must have beyond its row. The superuser reads the keys that it names."""
-    rest = {"revision": house.member.tree.zxid, "consistency": "linearizable"}
+    rest = {"revision": api.member.tree.zxid, "consistency": "linearizable"}
 
     def item(key):
-        return house.ask("get", {"key": key, "with_text": "with_text" in row.fields}, user=SUPER)[1].get("item")
+        return api.ask("get", {"key": key, "with_text": "with_text" in row.fields}, user=SUPER)[1].get("item")
 
     if row.call == "txn":
         ops = row.fields.get("then" if answer["succeeded"] else "else", [])
@@ -356,35 +356,33 @@ def rest_of_response(house, row, answer):
         rest["results"] = [{"key": key, "item": item(key)} for key in keys]
     if token := {"lock/acquire": "token", "election/campaign": "epoch"}.get(row.call):
         contender = row.fields.get("contender", answer["contender"])
-        (key,) = (key.decode() for key in house.member.tree.nodes if f"/{contender}-".encode() in key)
+        (key,) = (key.decode() for key in api.member.tree.nodes if f"/{contender}-".encode() in key)
         rest |= {"key": key, "contender": contender, token: item(key)["create_revision"]}
     return rest
 
 
 @pytest.mark.parametrize("group", WRITES)
-def test_a_write_needs_its_role_and_each_of_its_permissions_and_no_more(house, has_roles, group):
-    session = house.done("session/create", {})
+def test_a_write_needs_its_role_and_each_of_its_permissions_and_no_more(api, has_roles, group):
+    session = api.done("session/create", {})
     if has_roles:
-        set_policy(house, roles(reader=["reader"], writer=["allowed", *(f"no_{perm}" for perm in PERMS)]))
+        set_policy(api, roles(reader=["reader"], writer=["allowed", *(f"no_{perm}" for perm in PERMS)]))
     for row in WRITES[group]:
-        fields, refused = prepare(house, row, session["session"]), [f"no_{perm}" for perm in row.needs.split()]
-        before, only_reads = dict(house.member.tree.nodes), row.needs == "read"
+        fields, refused = prepare(api, row, session["session"]), [f"no_{perm}" for perm in row.needs.split()]
+        before, only_reads = dict(api.member.tree.nodes), row.needs == "read"
         if has_roles:
             refused += ["stranger"] if only_reads else ["stranger", "reader"]
         for user in refused:
-            status, content = house.ask(row.call, fields, user=f"{user}:test")
-            assert (status, house.member.tree.nodes) == (403, before), (row, user)
+            status, content = api.ask(row.call, fields, user=f"{user}:test")
+            assert (status, api.member.tree.nodes) == (403, before), (row, user)
             error = content["error"]
             assert (error["code"], error["key"][:3]) == ("no_auth", "/t/"), (row, user)
             assert ("ACL" in error["message"]) == user.startswith("no_"), (row, user)
-        expected = znodes(house, int(session["id"], 16)) | row.changes
-        answer = outcome(
-            house.ask(row.call, fields, user="reader:test" if only_reads and has_roles else "allowed:test")
-        )
+        expected = znodes(api, int(session["id"], 16)) | row.changes
+        answer = outcome(api.ask(row.call, fields, user="reader:test" if only_reads and has_roles else "allowed:test"))
         assert answer.items() >= row.answer.items(), row
-        assert znodes(house, int(session["id"], 16)) == {key: each for key, each in expected.items() if each}, row
+        assert znodes(api, int(session["id"], 16)) == {key: each for key, each in expected.items() if each}, row
         if "code" not in row.answer:
-            assert answer == row.answer | rest_of_response(house, row, answer), row
+            assert answer == row.answer | rest_of_response(api, row, answer), row
 
 
 # ---- the tables are complete

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.admin.harness import Admin, response
-from tests.api.harness import ApiHouse, b64
+from tests.api.harness import ApiHarness, b64
 from znoded.access.auth import AuthFailed
 from znoded.access.operator import OperatorAccess
 from znoded.access.viewer import Viewers
@@ -28,9 +28,9 @@ ONLY_ANN = [{"scheme": "digest", "id": digest_id(b"ann:pw").decode(), "perms": [
 
 @pytest.fixture
 def member():
-    house = ApiHouse()
-    house.admin = Admin.of(house)
-    return house
+    api = ApiHarness()
+    api.admin = Admin.of(api)
+    return api
 
 
 def start(member, view, **query):

@@ -12,7 +12,7 @@ from OpenSSL.crypto import FILETYPE_PEM, load_certificate
 from twisted.logger import formatEvent
 
 from tests.api.calls import broken, failures, headers, outcome, put, result, send, start, write
-from tests.api.harness import ApiHouse, Connection, b64
+from tests.api.harness import ApiHarness, Connection, b64
 from tests.api.streams import ending, watch
 from tests.support.pki import Pki
 from znoded.api.errors import ApiError
@@ -59,8 +59,8 @@ def test_a_value_is_taken_up_to_its_bounds_and_a_refusal_names_them():
     assert type(check(NUMBER, 5.0, "")) is int
 
 
-def test_a_wrong_parameter_is_named_on_both_kinds_of_connection(house):
-    connection = Connection(house)
+def test_a_wrong_parameter_is_named_on_both_kinds_of_connection(api):
+    connection = Connection(api)
     for query, field, pattern in [
         ("get", "key", "key"),
         ("get?key=/a&key=/b", "key", "key"),
@@ -76,33 +76,33 @@ def test_a_wrong_parameter_is_named_on_both_kinds_of_connection(house):
         ("multiplex", "Upgrade", "znoded-multiplex/1"),
         ("get?key=/" + "a" * 16_384, "", "16 KiB"),
     ]:
-        status, content = house.ask(query)
+        status, content = api.ask(query)
         assert outcome((status, content)) == {"code": "bad_request", "field": field}, query
         assert re.search(pattern, content["error"]["message"]), query
         connection.send(query)
         assert [(frame.kind, json.loads(frame.payload)) for frame in connection.frames()] == [(400, content)]
-    assert house.refused(f"get?key=/&revision={2**63 - 1}") == "future_revision"
-    assert "text" not in house.done("get?key=/&with_text=False")["item"]
-    assert "#" in house.ask("get#")[1]["error"]["message"]
+    assert api.refused(f"get?key=/&revision={2**63 - 1}") == "future_revision"
+    assert "text" not in api.done("get?key=/&with_text=False")["item"]
+    assert "#" in api.ask("get#")[1]["error"]["message"]
 
 
-def test_a_body_must_be_json_with_few_enough_commas(house, monkeypatch):
+def test_a_body_must_be_json_with_few_enough_commas(api, monkeypatch):
     monkeypatch.setattr(request, "COMMAS_MOST", 3)
-    assert [house.refused("get", {"key": "/" + "," * count}) for count in (3, 4)] == ["no_such_key", "bad_request"]
-    assert house.done("get", {"key": "/"}, headers={"Content-Type": "Application/JSON ; charset=utf-8"})
-    assert outcome(house.ask("get", method="POST")) == {"code": "bad_request", "field": "Content-Type"}
-    error = house.ask("get", body=b'{"key": NaN}')[1]["error"]
+    assert [api.refused("get", {"key": "/" + "," * count}) for count in (3, 4)] == ["no_such_key", "bad_request"]
+    assert api.done("get", {"key": "/"}, headers={"Content-Type": "Application/JSON ; charset=utf-8"})
+    assert outcome(api.ask("get", method="POST")) == {"code": "bad_request", "field": "Content-Type"}
+    error = api.ask("get", body=b'{"key": NaN}')[1]["error"]
     assert (error["field"], "NaN" in error["message"]) == ("", True)
 
 
-def test_each_relation_compares_each_target(house):
-    created = write(house, *[put("/a")] * 20)
-    numbers = {"create_revision": created, "mod_revision": write(house, put("/a", "5")), "version": 20, "value": 5}
+def test_each_relation_compares_each_target(api):
+    created = write(api, *[put("/a")] * 20)
+    numbers = {"create_revision": created, "mod_revision": write(api, put("/a", "5")), "version": 20, "value": 5}
     relations = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operator.gt}
     for (name, number), relation, offset in product(numbers.items(), relations, (-1, 0, 1)):
         other = {"text": str(number + offset)} if name == "value" else {"number": number + offset}
         compare = {"target": name, "key": "/a", "is": relation, **other}
-        assert house.done("txn", {"compare": [compare]})["succeeded"] == relations[relation](0, offset), compare
+        assert api.done("txn", {"compare": [compare]})["succeeded"] == relations[relation](0, offset), compare
 
 
 def test_identities_come_from_the_address_the_certificate_and_the_header():
@@ -121,21 +121,21 @@ def test_identities_come_from_the_address_the_certificate_and_the_header():
 
 
 def test_a_failed_login_is_challenged_counted_and_logged(logged):
-    house = ApiHouse(**{"auth.require": ["digest"]})
+    api = ApiHarness(**{"auth.require": ["digest"]})
     for path in ("get?key=/", "multiplex"):
-        client = start(house, path, host="10.0.0.7")
+        client = start(api, path, host="10.0.0.7")
         assert (headers(client)["www-authenticate"][:5], result(client)) == ("Basic", "auth_failed")
-    assert house.done("openapi.json")
-    assert house.member.state.stats.auth_failures == 2
+    assert api.done("openapi.json")
+    assert api.member.state.stats.auth_failures == 2
     assert any(re.search("10.0.0.7:50000.*digest", formatEvent(event)) for event in logged)
 
 
 def test_a_removed_user_loses_its_streams_and_its_multiplexed_connection():
-    house = ApiHouse(**{"auth.require": ["sasl"], "auth.sasl_users": {"ann": "pw", "bob": "pw"}})
-    streams = [watch(house, "key=/a", user=user) for user in ("ann:pw", "ann:pw", "bob:pw")]
-    connection = Connection(house, user="ann:pw")
-    del house.member.config.auth.sasl_users["ann"]
-    house.pass_time(1)
+    api = ApiHarness(**{"auth.require": ["sasl"], "auth.sasl_users": {"ann": "pw", "bob": "pw"}})
+    streams = [watch(api, "key=/a", user=user) for user in ("ann:pw", "ann:pw", "bob:pw")]
+    connection = Connection(api, user="ann:pw")
+    del api.member.config.auth.sasl_users["ann"]
+    api.pass_time(1)
     assert list(map(ending, streams)) == [{"code": "not_leader"}] * 2 + [None]
     connection.send("get?key=/")
     assert connection.results() == {1: "auth_failed"}
@@ -143,26 +143,26 @@ def test_a_removed_user_loses_its_streams_and_its_multiplexed_connection():
 
 @pytest.mark.usefixtures("_all_wide")
 def test_a_user_that_is_removed_while_its_stream_is_being_opened_is_refused():
-    house = ApiHouse(**{"auth.require": ["sasl"], "auth.sasl_users": {"ann": "pw", "bob": "pw"}})
-    after = write(house, put("/a/0000000001", parents=True), user="ann:pw")
-    house.member.tree.history.log.drop_all(write(house, put("/b"), user="ann:pw"))
+    api = ApiHarness(**{"auth.require": ["sasl"], "auth.sasl_users": {"ann": "pw", "bob": "pw"}})
+    after = write(api, put("/a/0000000001", parents=True), user="ann:pw")
+    api.member.tree.history.log.drop_all(write(api, put("/b"), user="ann:pw"))
     paths = f"watch?prefix=/a&after={after}", "election/observe?election=/a"
-    clients = [send(house, path, user="ann:pw") for path in paths]
-    del house.member.config.auth.sasl_users["ann"]
-    house.settle()
+    clients = [send(api, path, user="ann:pw") for path in paths]
+    del api.member.config.auth.sasl_users["ann"]
+    api.settle()
     assert list(map(result, clients)) == ["auth_failed"] * 2
 
 
 def test_the_name_of_an_upstream_passes_only_over_http_1_0_and_without_configured_hosts():
     for hosts, version, expected in (([], 0, "ok"), ([], 1, "wrong_host"), (["zk.example"], 0, "wrong_host")):
-        house = ApiHouse(**{"api.hosts": hosts})
-        client = house.dial(to="127.0.0.1")
+        api = ApiHarness(**{"api.hosts": hosts})
+        client = api.dial(to="127.0.0.1")
         client.channel.dataReceived(b"GET /v1/get?key=/ HTTP/1.%d\r\nHost: upstream\r\n\r\n" % version)
         assert result(client) == expected
-        assert house.site.requests == {("get" if expected == "ok" else "none", expected): 1}
+        assert api.site.requests == {("get" if expected == "ok" else "none", expected): 1}
 
 
-def test_answers_and_streams_have_their_headers(house):
+def test_answers_and_streams_have_their_headers(api):
     def sent(client):
         return {name: value for name, value in headers(client).items() if name not in ("server", "date")}
 
@@ -170,58 +170,58 @@ def test_answers_and_streams_have_their_headers(house):
         return {"content-length": str(len(client.transport.value().partition(b"\r\n\r\n")[2]))}
 
     plain = {"content-type": "application/json", "x-content-type-options": "nosniff", "cache-control": "no-store"}
-    for client in (start(house, "get?key=/"), start(house, "get?key=/absent")):
+    for client in (start(api, "get?key=/"), start(api, "get?key=/absent")):
         assert sent(client) == plain | length(client)
         assert client.transport.value().endswith(b"}\n")
     stream = {"cache-control": "no-store", "connection": "close", "x-accel-buffering": "no"}
     for kind in ("application/x-ndjson", "text/event-stream"):
-        client = watch(house, "key=/a", headers={"Accept": f"{kind}, */*"})
+        client = watch(api, "key=/a", headers={"Accept": f"{kind}, */*"})
         assert sent(client) == stream | {"content-type": kind, "transfer-encoding": "chunked"}
-    house.site.feed.stop()
+    api.site.feed.stop()
     assert client.transport.value().endswith(b"}\n\n\r\n0\r\n\r\n")
-    house.member.availability.serving = False
-    client = watch(house, "key=/a", headers={"Accept": kind, "Last-Event-ID": "0"})
+    api.member.availability.serving = False
+    client = watch(api, "key=/a", headers={"Accept": kind, "Last-Event-ID": "0"})
     assert sent(client) == stream | {"content-type": kind} | length(client)
 
 
-def test_only_a_temporary_error_of_a_resuming_browser_becomes_an_event(house):
+def test_only_a_temporary_error_of_a_resuming_browser_becomes_an_event(api):
     def status(last, accept="text/event-stream", path="watch?key=/a"):
-        return int(start(house, path, headers={"Accept": accept, "Last-Event-ID": last}).transport.value().split()[1])
+        return int(start(api, path, headers={"Accept": accept, "Last-Event-ID": last}).transport.value().split()[1])
 
     assert [status(last) for last in ("9" * 19, "9" * 20, "x")] == [400, 200, 200]
-    house.member.availability.serving = False
+    api.member.availability.serving = False
     assert [status("1"), status("x"), status("1", "*/*"), status("1", path="get?key=/")] == [200, 503, 503, 503]
 
 
-def test_refusals_are_logged_at_the_level_debug(house, logged, monkeypatch):
+def test_refusals_are_logged_at_the_level_debug(api, logged, monkeypatch):
     monkeypatch.setattr(threshold, "is_debug", True)
-    house.refused("get?key=/absent")
-    house.refused("get#")
-    send(house, "txn", {}).drop()
+    api.refused("get?key=/absent")
+    api.refused("get#")
+    send(api, "txn", {}).drop()
     refusals = [(each["request"].split()[2:], each["status"], each["code"]) for each in logged if "request" in each]
     assert refusals == [(["/v1/get"], 404, "no_such_key"), ([], 400, "bad_request")]
 
 
-def test_nothing_is_sent_to_a_client_that_has_left_and_its_memory_is_freed(house):
-    client = send(house, "txn", {})
+def test_nothing_is_sent_to_a_client_that_has_left_and_its_memory_is_freed(api):
+    client = send(api, "txn", {})
     client.drop()
-    house.settle()
-    assert (client.is_answered, house.site.bodies_bytes, house.site.answering) == (False, 0, {})
+    api.settle()
+    assert (client.is_answered, api.site.bodies_bytes, api.site.answering) == (False, 0, {})
 
 
-def test_an_internal_error_is_logged(house, logged, monkeypatch):
-    monkeypatch.setattr(house.site.backend, "fresh", broken)
-    assert (house.refused("get?key=/"), failures(logged)) == ("internal", [ZeroDivisionError])
+def test_an_internal_error_is_logged(api, logged, monkeypatch):
+    monkeypatch.setattr(api.site.backend, "fresh", broken)
+    assert (api.refused("get?key=/"), failures(logged)) == ("internal", [ZeroDivisionError])
 
 
 def test_a_certificate_and_an_address_are_identities_on_both_kinds_of_connection(pem_files, tmp_path):
-    house = ApiHouse(**{f"api.tls.{name}": path for name, path in pem_files.items()})
+    api = ApiHarness(**{f"api.tls.{name}": path for name, path in pem_files.items()})
     certificate = load_certificate(FILETYPE_PEM, Pki(tmp_path).issue("ann").pem.read_bytes())
     for scheme, name in (("x509", "CN=ann"), ("ip", "10.0.0.7")):
-        house.put(f"/{scheme}", acl=[{"scheme": scheme, "id": name, "perms": ["read"]}])
-        plain, multiplexed = house.dial("10.0.0.7"), Connection(house, "10.0.0.7")
+        api.put(f"/{scheme}", acl=[{"scheme": scheme, "id": name, "perms": ["read"]}])
+        plain, multiplexed = api.dial("10.0.0.7"), Connection(api, "10.0.0.7")
         plain.transport.getPeerCertificate = multiplexed.http.transport.getPeerCertificate = lambda: certificate
         for client in (plain, multiplexed):
             client.send(f"get?key=/{scheme}")
         assert (result(plain), multiplexed.results()) == ("ok", {1: "ok"})
-        assert house.refused(f"get?key=/{scheme}") == "no_auth"
+        assert api.refused(f"get?key=/{scheme}") == "no_auth"

@@ -8,55 +8,55 @@ from typing import Any
 
 import pytest
 
-from tests.api.harness import ApiHouse, HttpClient, b64
+from tests.api.harness import ApiHarness, HttpClient, b64
 from tests.api.streams import ALICE, ONLY_CREATOR, events, leaders, watch
 from znoded.api.watches import feed, replay
 
 Fields = dict[str, Any]
 
 
-def test_a_prefix_is_a_key_and_all_below_it(house: ApiHouse) -> None:
-    client = watch(house, "prefix=/a")
-    first = house.put("/a/b/c")
-    house.put("/ab")
+def test_a_prefix_is_a_key_and_all_below_it(api: ApiHarness) -> None:
+    client = watch(api, "prefix=/a")
+    first = api.put("/a/b/c")
+    api.put("/ab")
     assert events(client) == [(first, "created", "/a"), (first, "created", "/a/b"), (first, "created", "/a/b/c")]
 
 
-def test_the_root_is_a_prefix_of_all(house: ApiHouse) -> None:
-    client = watch(house, "prefix=/")
+def test_the_root_is_a_prefix_of_all(api: ApiHarness) -> None:
+    client = watch(api, "prefix=/")
     assert events(client) == []
-    revision = house.put("/a")
+    revision = api.put("/a")
     assert events(client) == [(revision, "created", "/a")]
 
 
-def test_a_revision_of_the_future_is_refused(house: ApiHouse) -> None:
-    assert house.refused(f"watch?key=/a&after={house.member.state.zxid + 1}") == "future_revision"
+def test_a_revision_of_the_future_is_refused(api: ApiHarness) -> None:
+    assert api.refused(f"watch?key=/a&after={api.member.state.zxid + 1}") == "future_revision"
 
 
-def test_a_past_that_is_gone_is_named_with_the_oldest_there_is(house: ApiHouse) -> None:
-    house.put("/a")
-    house.member.tree.history.log.oldest = house.member.state.zxid
-    status, content = house.ask("watch?key=/a&after=1")
-    assert (status, content["error"]["code"], content["error"]["oldest"]) == (410, "compacted", house.member.state.zxid)
+def test_a_past_that_is_gone_is_named_with_the_oldest_there_is(api: ApiHarness) -> None:
+    api.put("/a")
+    api.member.tree.history.log.oldest = api.member.state.zxid
+    status, content = api.ask("watch?key=/a&after=1")
+    assert (status, content["error"]["code"], content["error"]["oldest"]) == (410, "compacted", api.member.state.zxid)
 
 
-def test_no_watch_goes_on_from_before_the_loss_of_a_majority(house: ApiHouse) -> None:
-    lost = house.member.state.zxid + 5
-    tree = house.member.tree
+def test_no_watch_goes_on_from_before_the_loss_of_a_majority(api: ApiHarness) -> None:
+    lost = api.member.state.zxid + 5
+    tree = api.member.tree
     first_zxid, tree.jumps = tree.jumps.after_loss(tree.zxid, 1 << 50)
     tree.move_zxid(first_zxid)
-    house.put("/a")
-    assert house.refused(f"watch?key=/a&after={lost}") == "compacted"
-    assert house.refused("get", {"key": "/", "revision": lost}) == "compacted"
-    assert house.done("get", {"key": "/", "revision": lost - 5})["revision"] == lost - 5
+    api.put("/a")
+    assert api.refused(f"watch?key=/a&after={lost}") == "compacted"
+    assert api.refused("get", {"key": "/", "revision": lost}) == "compacted"
+    assert api.done("get", {"key": "/", "revision": lost - 5})["revision"] == lost - 5
 
 
-def test_progress_is_told_after_all_before_it(house: ApiHouse) -> None:
-    client = watch(house, "key=/a")
+def test_progress_is_told_after_all_before_it(api: ApiHarness) -> None:
+    client = watch(api, "key=/a")
     client.lines()
-    revision = house.put("/a")
-    other = house.put("/b")
-    house.pass_time(11)
+    revision = api.put("/a")
+    other = api.put("/b")
+    api.pass_time(11)
     lines = client.lines()
     assert [line["type"] for line in lines] == ["events", "progress"]
     assert lines[0]["revision"] == revision
@@ -64,43 +64,43 @@ def test_progress_is_told_after_all_before_it(house: ApiHouse) -> None:
 
 
 @pytest.fixture
-def take_turn(house, monkeypatch):
+def take_turn(api, monkeypatch):
     """Gives one stream one step, as on a busy member. Nothing else gives streams a turn."""
     monkeypatch.setattr(feed, "TURN_S", -1)
-    monkeypatch.setattr(house.site.feed, "_run_later", lambda: None)
-    return house.site.feed._run
+    monkeypatch.setattr(api.site.feed, "_run_later", lambda: None)
+    return api.site.feed._run
 
 
-def test_a_stream_catches_up_although_something_is_written_between_all_its_turns(house, take_turn):
-    client = watch(house, f"key=/a&after={house.put('/a')}")
+def test_a_stream_catches_up_although_something_is_written_between_all_its_turns(api, take_turn):
+    client = watch(api, f"key=/a&after={api.put('/a')}")
     for _ in range(3):
-        house.put("/b")
+        api.put("/b")
         take_turn()
-    revision = house.put("/a")
+    revision = api.put("/a")
     take_turn()
     progress, changed = client.lines()
     assert (progress["type"], changed["type"], changed["revision"]) == ("progress", "events", revision)
 
 
-def test_a_stream_that_catches_up_slowly_reports_only_what_it_has_sent(house, take_turn, monkeypatch):
+def test_a_stream_that_catches_up_slowly_reports_only_what_it_has_sent(api, take_turn, monkeypatch):
     monkeypatch.setattr(replay, "CHANGES", 2)
-    revisions = [house.put("/a") for _ in range(9)]
-    client = watch(house, f"key=/a&after={revisions[0]}")
-    house.pass_time(8)
+    revisions = [api.put("/a") for _ in range(9)]
+    client = watch(api, f"key=/a&after={revisions[0]}")
+    api.pass_time(8)
     take_turn()
-    house.pass_time(8)
+    api.pass_time(8)
     lines = client.lines()
     assert {line["type"] for line in lines} == {"events"}
-    house.pass_time(3)
+    api.pass_time(3)
     assert client.lines() == [{"type": "progress", "revision": lines[-1]["revision"]}]
     for _ in revisions:
         take_turn()
     assert [line["revision"] for line in lines + client.lines()] == [*revisions[1:], revisions[-1]]
 
 
-def test_events_come_as_server_sent_events_to_who_asks(house: ApiHouse) -> None:
-    client = watch(house, "key=/a", headers={"Accept": "text/event-stream"})
-    revision = house.put("/a", b"x")
+def test_events_come_as_server_sent_events_to_who_asks(api: ApiHarness) -> None:
+    client = watch(api, "key=/a", headers={"Accept": "text/event-stream"})
+    revision = api.put("/a", b"x")
     first, second = client.text().strip().split("\n\n")
     assert first.startswith("id: ")
     name, kind, data = second.split("\n")
@@ -108,114 +108,114 @@ def test_events_come_as_server_sent_events_to_who_asks(house: ApiHouse) -> None:
     assert json.loads(data.removeprefix("data: "))["events"][0]["value"] == b64(b"x")
 
 
-def test_a_browser_goes_on_where_it_was(house: ApiHouse) -> None:
-    seen = house.put("/a")
-    missed = house.put("/a")
-    client = watch(house, "key=/a", headers={"Accept": "text/event-stream", "Last-Event-ID": str(seen)})
+def test_a_browser_goes_on_where_it_was(api: ApiHarness) -> None:
+    seen = api.put("/a")
+    missed = api.put("/a")
+    client = watch(api, "key=/a", headers={"Accept": "text/event-stream", "Last-Event-ID": str(seen)})
     assert f"id: {missed}\nevent: events" in client.text()
 
 
-def test_a_browser_that_began_in_the_past_does_not_go_back_there(house: ApiHouse) -> None:
+def test_a_browser_that_began_in_the_past_does_not_go_back_there(api: ApiHarness) -> None:
     """It asks for the same URL again, with what it got last in the header."""
-    begin = house.put("/a")
-    seen = house.put("/a")
-    missed = house.put("/a")
+    begin = api.put("/a")
+    seen = api.put("/a")
+    missed = api.put("/a")
     headers = {"Accept": "text/event-stream", "Last-Event-ID": str(seen)}
-    client = watch(house, f"key=/a&after={begin}", headers=headers)
+    client = watch(api, f"key=/a&after={begin}", headers=headers)
     told = [line for line in client.text().splitlines() if line.startswith("id: ")]
     assert told == [f"id: {missed}", f"id: {missed}"]  # the event, and the progress up to it
 
 
-def test_many_groups_are_served_in_turns(house: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_many_groups_are_served_in_turns(api: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """Who has another identity is a group of its own: many changes for many groups take long."""
     clients = []
     for number in range(3):
-        clients.append(house.dial())
+        clients.append(api.dial())
         clients[-1].send("watch?prefix=/a", user=f"user-{number}:secret")
-    house.settle()
+    api.settle()
     for client in clients:
         client.lines()
-    feed = house.site.feed
-    wake = house.site.backend.waiting.woken
-    monkeypatch.setattr(house.site.backend.waiting, "woken", [])
-    told = [(house.put("/a"), kind, "/a") for kind in ("created", "changed", "changed")]
-    monkeypatch.setattr(house.site.backend.waiting, "woken", wake)
+    feed = api.site.feed
+    wake = api.site.backend.waiting.woken
+    monkeypatch.setattr(api.site.backend.waiting, "woken", [])
+    told = [(api.put("/a"), kind, "/a") for kind in ("created", "changed", "changed")]
+    monkeypatch.setattr(api.site.backend.waiting, "woken", wake)
     monkeypatch.setattr("znoded.api.watches.feed.TURN_S", -1.0)
     for revision, _, _ in told:
         feed.advance()
         assert feed.position == revision
-    house.settle()
+    api.settle()
     assert [events(client) for client in clients] == [told] * 3
 
 
-def test_what_one_address_may_read_is_told_to_it_and_nobody_else_in_order(house: ApiHouse) -> None:
+def test_what_one_address_may_read_is_told_to_it_and_nobody_else_in_order(api: ApiHarness) -> None:
     clients = {}
     for host in ("10.0.0.1", "10.0.0.2"):
-        clients[host] = house.dial(host)
+        clients[host] = api.dial(host)
         clients[host].send("watch?prefix=/a")
-    house.settle()
+    api.settle()
     acl = [{"perms": ["read", "write", "create", "delete", "admin"], "scheme": "ip", "id": "10.0.0.2"}]
-    first = house.put("/a")
-    only = house.put("/a/b", acl=acl)
-    last = house.put("/a")
-    assert len(house.site.feed._groups) == 1
+    first = api.put("/a")
+    only = api.put("/a/b", acl=acl)
+    last = api.put("/a")
+    assert len(api.site.feed._groups) == 1
     assert events(clients["10.0.0.1"]) == [(first, "created", "/a"), (last, "changed", "/a")]
     told = [(first, "created", "/a"), (only, "created", "/a/b"), (last, "changed", "/a")]
     assert events(clients["10.0.0.2"]) == told
 
 
-def test_what_nobody_follows_live_is_not_queued(house: ApiHouse) -> None:
-    after = house.put("/a")
-    told = [(house.put("/a", bytes(700_000)), "changed", "/a") for _ in range(3)]
-    client = house.dial()
+def test_what_nobody_follows_live_is_not_queued(api: ApiHarness) -> None:
+    after = api.put("/a")
+    told = [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(3)]
+    client = api.dial()
     client.send(f"watch?prefix=/a&after={after}")
-    house.site.feed._run()
+    api.site.feed._run()
     client.transport.block()
-    told += [(house.put("/a", bytes(700_000)), "changed", "/a") for _ in range(3)]
-    (group,) = house.site.feed._groups.values()
+    told += [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(3)]
+    (group,) = api.site.feed._groups.values()
     assert group.lines_from(group.end) == (b"", group.end, 0)
     assert not group._lines
     client.transport.unblock()
-    house.settle()
+    api.settle()
     assert events(client) == told
 
 
-def test_a_group_of_streams_shares_the_bytes(house: ApiHouse) -> None:
-    clients = [watch(house, "prefix=/a") for _ in range(50)]
+def test_a_group_of_streams_shares_the_bytes(api: ApiHarness) -> None:
+    clients = [watch(api, "prefix=/a") for _ in range(50)]
     for client in clients:
         client.lines()
     sent: list[bytes] = []
     for client in clients:
         client.transport.write = sent.append  # type: ignore[method-assign]
-    house.put("/a", b"x")
+    api.put("/a", b"x")
     assert len(sent) == 50
     assert len({id(data) for data in sent}) == 1
 
 
 def test_a_slow_reader_is_cut_with_a_named_error_and_hurts_nobody() -> None:
-    house = ApiHouse(**{"limits.queued_bytes_per_connection": 65_536})
-    slow, quick = watch(house, "prefix=/a"), watch(house, "prefix=/a")
+    api = ApiHarness(**{"limits.queued_bytes_per_connection": 65_536})
+    slow, quick = watch(api, "prefix=/a"), watch(api, "prefix=/a")
     slow.transport.block()
     for _ in range(10):
-        house.put("/a", bytes(10_000))
+        api.put("/a", bytes(10_000))
         quick.lines()
-    house.pass_time(2)
+    api.pass_time(2)
     slow.transport.unblock()
     last = slow.lines()[-1]
     assert (last["type"], last["error"]["code"]) == ("error", "slow_reader")
     assert slow.transport.disconnecting
     assert not quick.transport.disconnecting
-    missed = watch(house, f"prefix=/a&after={last['error']['revision']}")
+    missed = watch(api, f"prefix=/a&after={last['error']['revision']}")
     assert len(events(missed)) == 10
 
 
 def test_a_reader_that_is_cut_hears_how_far_it_was_told() -> None:
-    house = ApiHouse(**{"limits.queued_bytes_per_connection": 500_000})
-    client = watch(house, "prefix=/a")
+    api = ApiHarness(**{"limits.queued_bytes_per_connection": 500_000})
+    client = watch(api, "prefix=/a")
     client.lines()
     client.transport.block()
     for _ in range(4):
-        house.put("/a", bytes(70_000))
+        api.put("/a", bytes(70_000))
     write = client.transport.write
 
     def write_once(data: bytes) -> None:
@@ -225,8 +225,8 @@ def test_a_reader_that_is_cut_hears_how_far_it_was_told() -> None:
     client.transport.write = write_once  # type: ignore[method-assign]
     client.transport.unblock()
     for _ in range(8):
-        house.put("/a", bytes(70_000))
-    house.pass_time(3)
+        api.put("/a", bytes(70_000))
+    api.pass_time(3)
     client.transport.write = write  # type: ignore[method-assign]
     client.transport.unblock()
     *told, last = client.lines()
@@ -234,138 +234,138 @@ def test_a_reader_that_is_cut_hears_how_far_it_was_told() -> None:
     assert last["error"]["revision"] == told[-1]["revision"]
 
 
-def test_a_reader_that_stops_while_it_catches_up_is_cut_after_a_while(house: ApiHouse) -> None:
-    seen = house.put("/a")
+def test_a_reader_that_stops_while_it_catches_up_is_cut_after_a_while(api: ApiHarness) -> None:
+    seen = api.put("/a")
     for _ in range(3):
-        house.put("/a", bytes(700_000))
-    client = house.dial()
+        api.put("/a", bytes(700_000))
+    client = api.dial()
     client.send(f"watch?prefix=/a&after={seen}")
-    house.site.feed.write_later(next(iter(next(iter(house.site.feed._groups.values())).streams)))
+    api.site.feed.write_later(next(iter(next(iter(api.site.feed._groups.values())).streams)))
     client.transport.block()
-    house.pass_time(30, 1)
+    api.pass_time(30, 1)
     assert not client.transport.disconnecting
-    while len(house.site.feed):
-        house.pass_time(1)
+    while len(api.site.feed):
+        api.pass_time(1)
     client.transport.unblock()
-    house.settle()
+    api.settle()
     assert client.lines()[-1]["error"]["code"] == "slow_reader"
     assert client.transport.disconnecting
 
 
 def test_one_that_catches_up_is_not_cut_for_what_its_group_has_passed() -> None:
-    house = ApiHouse(**{"limits.queued_bytes_per_connection": 65_536})
-    quick = watch(house, "prefix=/a")
-    seen = house.put("/a")
-    behind = house.dial()
+    api = ApiHarness(**{"limits.queued_bytes_per_connection": 65_536})
+    quick = watch(api, "prefix=/a")
+    seen = api.put("/a")
+    behind = api.dial()
     behind.send(f"watch?prefix=/a&after={seen}")
     behind.transport.block()
     told = []
     for _ in range(10):
-        told.append((house.put("/a", bytes(10_000)), "changed", "/a"))
+        told.append((api.put("/a", bytes(10_000)), "changed", "/a"))
         quick.lines()
-    house.pass_time(3)
+    api.pass_time(3)
     behind.transport.unblock()
-    house.settle()
+    api.settle()
     assert events(behind) == told
 
 
-def test_a_reader_that_pauses_and_goes_on_gets_everything_once(house: ApiHouse) -> None:
-    client = watch(house, "prefix=/a")
-    told = [(house.put("/a"), "created", "/a")]
+def test_a_reader_that_pauses_and_goes_on_gets_everything_once(api: ApiHarness) -> None:
+    client = watch(api, "prefix=/a")
+    told = [(api.put("/a"), "created", "/a")]
     client.transport.block()
-    told += [(house.put("/a"), "changed", "/a") for _ in range(5)]
+    told += [(api.put("/a"), "changed", "/a") for _ in range(5)]
     client.transport.unblock()
-    house.settle()
-    told.append((house.put("/a"), "changed", "/a"))
+    api.settle()
+    told.append((api.put("/a"), "changed", "/a"))
     assert events(client) == told
 
 
-def test_streams_that_end_are_forgotten(house: ApiHouse) -> None:
-    clients = [watch(house, "prefix=/a"), watch(house, "key=/a"), watch(house, "key=/b")]
-    assert len(house.site.feed) == 3
+def test_streams_that_end_are_forgotten(api: ApiHarness) -> None:
+    clients = [watch(api, "prefix=/a"), watch(api, "key=/a"), watch(api, "key=/b")]
+    assert len(api.site.feed) == 3
     for client in clients:
         client.drop()
-    house.settle()
-    assert len(house.site.feed) == 0
-    assert not house.site.feed._by_path
+    api.settle()
+    assert len(api.site.feed) == 0
+    assert not api.site.feed._by_path
 
 
-def test_a_member_that_stops_says_so(house: ApiHouse) -> None:
-    client = watch(house, "prefix=/a")
-    house.site.feed.stop()
+def test_a_member_that_stops_says_so(api: ApiHarness) -> None:
+    client = watch(api, "prefix=/a")
+    api.site.feed.stop()
     assert client.lines()[-1]["error"]["code"] == "stopping"
     assert client.transport.disconnecting
 
 
-def test_a_stream_needs_a_key_or_a_prefix_and_a_modern_client(house: ApiHouse) -> None:
-    assert house.refused("watch") == "bad_request"
-    assert house.refused("watch?key=/a&prefix=/a") == "bad_request"
-    assert house.refused("watch?key=/a&after=x") == "bad_request"
-    assert house.refused("watch?key=a") == "bad_request"
-    assert house.refused("watch?key=/a&key=/b") == "bad_request"
-    assert house.refused("watch?key=/%ff") == "bad_request"
-    assert house.refused("watch?key=/a&other=1") == "bad_request"
-    assert house.refused("election/observe") == "bad_request"
+def test_a_stream_needs_a_key_or_a_prefix_and_a_modern_client(api: ApiHarness) -> None:
+    assert api.refused("watch") == "bad_request"
+    assert api.refused("watch?key=/a&prefix=/a") == "bad_request"
+    assert api.refused("watch?key=/a&after=x") == "bad_request"
+    assert api.refused("watch?key=a") == "bad_request"
+    assert api.refused("watch?key=/a&key=/b") == "bad_request"
+    assert api.refused("watch?key=/%ff") == "bad_request"
+    assert api.refused("watch?key=/a&other=1") == "bad_request"
+    assert api.refused("election/observe") == "bad_request"
 
 
 # ---- elections
 
 
-def observe(house: ApiHouse) -> HttpClient:
-    client = house.dial()
+def observe(api: ApiHarness) -> HttpClient:
+    client = api.dial()
     client.send("election/observe?election=/leader")
-    house.settle()
+    api.settle()
     return client
 
 
 @pytest.fixture
-def campaign(house: ApiHouse) -> Callable[[bytes], tuple[str, HttpClient]]:
+def campaign(api: ApiHarness) -> Callable[[bytes], tuple[str, HttpClient]]:
     def begin(value: bytes) -> tuple[str, HttpClient]:
-        session, client = house.session(40_000), house.dial()
+        session, client = api.session(40_000), api.dial()
         client.send("election/campaign", {"session": session, "election": "/leader", "value": b64(value)})
-        house.settle()
+        api.settle()
         return session, client
 
     return begin
 
 
-def test_observers_follow_the_leader(house: ApiHouse, campaign: Callable[[bytes], tuple[str, HttpClient]]) -> None:
-    early = observe(house)
+def test_observers_follow_the_leader(api: ApiHarness, campaign: Callable[[bytes], tuple[str, HttpClient]]) -> None:
+    early = observe(api)
     session, client = campaign(b"one")
     campaign(b"two")
-    late = observe(house)
-    house.done("session/close", {"session": session})
+    late = observe(api)
+    api.done("session/close", {"session": session})
     assert leaders(early) == [None, b64(b"one"), b64(b"two")]
     assert leaders(late) == [b64(b"one"), b64(b"two")]
 
 
 def test_observers_hear_of_another_value_of_the_same_leader(
-    house: ApiHouse, campaign: Callable[[bytes], tuple[str, HttpClient]]
+    api: ApiHarness, campaign: Callable[[bytes], tuple[str, HttpClient]]
 ) -> None:
     _, client = campaign(b"one")
-    observer = observe(house)
-    house.put(client.answer()[1]["key"], b"moved")
-    house.put("/leader/unrelated")
+    observer = observe(api)
+    api.put(client.answer()[1]["key"], b"moved")
+    api.put("/leader/unrelated")
     assert leaders(observer) == [b64(b"one"), b64(b"moved")]
 
 
-def test_observers_who_may_not_read_the_election_any_more_are_told_nothing(house: ApiHouse) -> None:
-    observer, alice = house.dial(), house.dial()
+def test_observers_who_may_not_read_the_election_any_more_are_told_nothing(api: ApiHarness) -> None:
+    observer, alice = api.dial(), api.dial()
     observer.send("election/observe?election=/leader")
     alice.send("election/observe?election=/leader", user=ALICE)
-    house.settle()
+    api.settle()
     put = {"op": "put", "key": "/leader", "value": "", "acl": ONLY_CREATOR}
-    house.done("txn", {"then": [put]}, user=ALICE)
-    campaign = {"session": house.session(), "election": "/leader", "value": b64(b"one")}
-    house.done("election/campaign", campaign, user=ALICE)
+    api.done("txn", {"then": [put]}, user=ALICE)
+    campaign = {"session": api.session(), "election": "/leader", "value": b64(b"one")}
+    api.done("election/campaign", campaign, user=ALICE)
     assert [line.get("error", {}).get("code") for line in observer.lines()] == [None, "no_auth"]
     assert leaders(alice) == [None, b64(b"one")]
 
 
-def test_a_watcher_of_a_tree_that_diverged_is_told_to_read_again(house: ApiHouse) -> None:
-    client = watch(house, "prefix=/")
-    house.put("/a")
+def test_a_watcher_of_a_tree_that_diverged_is_told_to_read_again(api: ApiHarness) -> None:
+    client = watch(api, "prefix=/")
+    api.put("/a")
     client.lines()
-    house.member.state.disown_answers()
-    house.pass_time(2)
+    api.member.state.disown_answers()
+    api.pass_time(2)
     assert '"compacted"' in json.dumps(client.lines()[-1])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.api.harness import ApiHouse, HttpClient
+from tests.api.harness import ApiHarness, HttpClient
 from tests.api.streams import MIB, block_after_each_write, events, watch
 from znoded.api.transport.large_calls import ROOM_TIMEOUT_S
 from znoded.api.watches import lines
@@ -27,92 +27,92 @@ def encoded(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     return made
 
 
-def unread(house: ApiHouse) -> Unread:
-    return house.site.unread
+def unread(api: ApiHarness) -> Unread:
+    return api.site.unread
 
 
-def slow_watch(house: ApiHouse, query: str, host: str, user: str) -> HttpClient:
-    client = house.dial(host)
+def slow_watch(api: ApiHarness, query: str, host: str, user: str) -> HttpClient:
+    client = api.dial(host)
     client.send(f"watch?{query}", user=user)
-    house.settle()
+    api.settle()
     client.lines()
     client.transport.block()
     return client
 
 
-def read_on(house: ApiHouse, client: HttpClient) -> None:
+def read_on(api: ApiHarness, client: HttpClient) -> None:
     client.transport.unblock()
-    house.settle()
+    api.settle()
 
 
 # ---- once for all
 
 
-def test_a_change_is_encoded_once_for_all_hosts_and_users_and_kept_once(house: ApiHouse, encoded: list[bytes]) -> None:
-    clients = [slow_watch(house, "prefix=/a", f"10.0.0.{number}", f"user-{number % 5}:secret") for number in range(50)]
-    revision = house.put("/a", bytes(700_000))
+def test_a_change_is_encoded_once_for_all_hosts_and_users_and_kept_once(api: ApiHarness, encoded: list[bytes]) -> None:
+    clients = [slow_watch(api, "prefix=/a", f"10.0.0.{number}", f"user-{number % 5}:secret") for number in range(50)]
+    revision = api.put("/a", bytes(700_000))
     assert len(encoded) == 1
-    assert unread(house).total_bytes < MIB
+    assert unread(api).total_bytes < MIB
     for client in clients:
-        read_on(house, client)
+        read_on(api, client)
         assert events(client) == [(revision, "created", "/a")]
-    assert unread(house).total_bytes == 0
+    assert unread(api).total_bytes == 0
 
 
-def test_who_began_to_read_a_line_keeps_no_copy_of_the_rest(house: ApiHouse) -> None:
-    clients = [watch(house, "prefix=/a") for _ in range(50)]
+def test_who_began_to_read_a_line_keeps_no_copy_of_the_rest(api: ApiHarness) -> None:
+    clients = [watch(api, "prefix=/a") for _ in range(50)]
     for client in clients:
         block_after_each_write(client)
-    house.put("/a", bytes(700_000))
-    assert 700_000 < unread(house).total_bytes < MIB
+    api.put("/a", bytes(700_000))
+    assert 700_000 < unread(api).total_bytes < MIB
 
 
 def test_the_past_is_encoded_once_for_all_who_go_on_from_the_same_revision(
-    house: ApiHouse, encoded: list[bytes]
+    api: ApiHarness, encoded: list[bytes]
 ) -> None:
-    after = house.put("/a")
-    told = [(house.put("/a", bytes(700_000)), "changed", "/a") for _ in range(4)]
-    clients = [house.dial(f"10.0.0.{number}") for number in range(20)]
+    after = api.put("/a")
+    told = [(api.put("/a", bytes(700_000)), "changed", "/a") for _ in range(4)]
+    clients = [api.dial(f"10.0.0.{number}") for number in range(20)]
     for client in clients:
         client.send(f"watch?prefix=/a&after={after}")
-    house.settle()
+    api.settle()
     assert [events(client) for client in clients] == [told] * 20
     assert len(encoded) == 4
-    house.pass_time(2)
-    assert unread(house).total_bytes == 0
+    api.pass_time(2)
+    assert unread(api).total_bytes == 0
 
 
-def test_the_past_is_encoded_anew_for_who_may_read_other_things(house: ApiHouse) -> None:
+def test_the_past_is_encoded_anew_for_who_may_read_other_things(api: ApiHarness) -> None:
     acl = [{"perms": ["read", "write", "create", "delete", "admin"], "scheme": "auth", "id": ""}]
-    after = house.put("/a")
+    after = api.put("/a")
     put = {"op": "put", "key": "/a/secret", "value": "", "acl": acl}
-    revision = house.done("txn", {"then": [put]}, user="a:b")["revision"]
-    clients = [house.dial(), house.dial()]
+    revision = api.done("txn", {"then": [put]}, user="a:b")["revision"]
+    clients = [api.dial(), api.dial()]
     clients[0].send(f"watch?prefix=/a&after={after}")
     clients[1].send(f"watch?prefix=/a&after={after}", user="a:b")
-    house.settle()
+    api.settle()
     assert [events(client) for client in clients] == [[], [(revision, "created", "/a/secret")]]
 
 
-def test_only_some_portions_of_the_past_are_kept(house: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_some_portions_of_the_past_are_kept(api: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(past, "PORTION_BYTES", 1)
-    after = house.put("/a")
-    told = [(house.put("/a", bytes(1_000)), "changed", "/a") for _ in range(20)]
-    assert events(watch(house, f"prefix=/a&after={after}")) == told
-    assert len(house.site.feed.past._portions) == past.PORTIONS
+    after = api.put("/a")
+    told = [(api.put("/a", bytes(1_000)), "changed", "/a") for _ in range(20)]
+    assert events(watch(api, f"prefix=/a&after={after}")) == told
+    assert len(api.site.feed.past._portions) == past.PORTIONS
 
 
 def test_however_much_is_applied_at_a_time_who_reads_is_not_cut(
-    house: ApiHouse, monkeypatch: pytest.MonkeyPatch
+    api: ApiHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    clients = [watch(house, "prefix=/a") for _ in range(3)]
-    wake = house.site.backend.waiting.woken
-    monkeypatch.setattr(house.site.backend.waiting, "woken", [])
+    clients = [watch(api, "prefix=/a") for _ in range(3)]
+    wake = api.site.backend.waiting.woken
+    monkeypatch.setattr(api.site.backend.waiting, "woken", [])
     kinds = ["created"] + ["changed"] * 11
-    told = [(house.put("/a", bytes(700_000)), kind, "/a") for kind in kinds]
-    monkeypatch.setattr(house.site.backend.waiting, "woken", wake)
-    house.site.feed.advance()
-    house.settle()
+    told = [(api.put("/a", bytes(700_000)), kind, "/a") for kind in kinds]
+    monkeypatch.setattr(api.site.backend.waiting, "woken", wake)
+    api.site.feed.advance()
+    api.settle()
     assert [events(client) for client in clients] == [told] * 3
 
 
@@ -120,12 +120,12 @@ def test_however_much_is_applied_at_a_time_who_reads_is_not_cut(
 
 
 @pytest.fixture
-def small() -> ApiHouse:
+def small() -> ApiHarness:
     """A member whose API may hold one MiB for slow readers."""
-    return ApiHouse(**{"limits.api_unread_bytes": MIB})
+    return ApiHarness(**{"limits.api_unread_bytes": MIB})
 
 
-def test_who_has_kept_a_change_waiting_for_longest_is_cut_and_goes_on_later(small: ApiHouse) -> None:
+def test_who_has_kept_a_change_waiting_for_longest_is_cut_and_goes_on_later(small: ApiHarness) -> None:
     quick = watch(small, "prefix=/")
     clients = []
     for number in range(4):
@@ -144,7 +144,7 @@ def test_who_has_kept_a_change_waiting_for_longest_is_cut_and_goes_on_later(smal
     assert events(watch(small, f"prefix=/0&after={seen}")) == [(revisions[0], "created", "/0")]
 
 
-def test_those_who_keep_the_same_lines_waiting_are_cut_together(small: ApiHouse) -> None:
+def test_those_who_keep_the_same_lines_waiting_are_cut_together(small: ApiHarness) -> None:
     clients = [watch(small, "prefix=/a") for _ in range(3)]
     for client in clients:
         client.lines()
@@ -158,7 +158,7 @@ def test_those_who_keep_the_same_lines_waiting_are_cut_together(small: ApiHouse)
     assert unread(small).total_bytes == 0
 
 
-def test_who_is_cut_while_it_catches_up_goes_on_later(small: ApiHouse) -> None:
+def test_who_is_cut_while_it_catches_up_goes_on_later(small: ApiHarness) -> None:
     after = small.put("/a")
     for number in range(3):
         small.put(f"/a/{number}", bytes(400_000))
@@ -174,7 +174,7 @@ def test_who_is_cut_while_it_catches_up_goes_on_later(small: ApiHouse) -> None:
     assert len(events(watch(small, f"prefix=/a&after={after}"))) == 3
 
 
-def test_answers_that_are_not_read_are_cut_off(small: ApiHouse) -> None:
+def test_answers_that_are_not_read_are_cut_off(small: ApiHarness) -> None:
     small.put("/a", bytes(300_000))
     clients = []
     for _ in range(4):
@@ -192,7 +192,7 @@ def test_answers_that_are_not_read_are_cut_off(small: ApiHouse) -> None:
     assert unread(small).total_bytes == 0
 
 
-def test_large_answers_wait_for_clients_that_read(small: ApiHouse) -> None:
+def test_large_answers_wait_for_clients_that_read(small: ApiHarness) -> None:
     small.put("/a", bytes(300_000))
     clients = [small.dial() for _ in range(8)]
     for client in clients:
@@ -206,7 +206,7 @@ def test_large_answers_wait_for_clients_that_read(small: ApiHouse) -> None:
     assert unread(small).cut_count == 0
 
 
-def test_who_goes_away_owes_nothing(small: ApiHouse) -> None:
+def test_who_goes_away_owes_nothing(small: ApiHarness) -> None:
     small.put("/a", bytes(300_000))
     stream = watch(small, "prefix=/a")
     block_after_each_write(stream)
@@ -230,11 +230,11 @@ def test_what_many_hold_counts_once() -> None:
     assert counted.total_bytes == 0
 
 
-def test_nothing_is_kept_for_who_left(house: ApiHouse) -> None:
-    client = slow_watch(house, "key=/a", "127.0.0.1", "")
+def test_nothing_is_kept_for_who_left(api: ApiHarness) -> None:
+    client = slow_watch(api, "key=/a", "127.0.0.1", "")
     for _ in range(3):
-        house.put("/a", b"x" * 300_000)
-    assert unread(house).total_bytes > 0
+        api.put("/a", b"x" * 300_000)
+    assert unread(api).total_bytes > 0
     client.drop()
-    house.settle()
-    assert unread(house).total_bytes == 0
+    api.settle()
+    assert unread(api).total_bytes == 0

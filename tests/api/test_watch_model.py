@@ -48,7 +48,7 @@ class Watcher:
 
     def connect(self):
         path = target("watch", self.fields | {"after": self.after})
-        self.client = send(self.model.house, path, headers={"Accept": self.accept}, **self.who)
+        self.client = send(self.model.api, path, headers={"Accept": self.accept}, **self.who)
 
     def may_read(self, key):
         return {"/a/ann": self.who["user"], "/a/b/host": self.who["host"] == "10.0.0.7"}.get(key, True)
@@ -85,35 +85,35 @@ def write_some(model, chance):
             is_deleted = key in present and key in LEAVES and chance.random() < 0.4
             (present.remove if is_deleted else present.add)(key)
             transactions[-1].append(delete(key) if is_deleted else put(key, str(chance.random()), **ACLS.get(key, {})))
-    for revision, ops in zip(write_together(model.house, *transactions), transactions, strict=True):
+    for revision, ops in zip(write_together(model.api, *transactions), transactions, strict=True):
         model.record(revision, time_ms, ops)
 
 
 @pytest.mark.parametrize("seed", range(14))
-def test_no_event_is_repeated_lost_reordered_or_sent_to_a_stranger(house, wall, logged, monkeypatch, seed):
-    chance, model = Random(seed), Model(house, wall)
+def test_no_event_is_repeated_lost_reordered_or_sent_to_a_stranger(api, wall, logged, monkeypatch, seed):
+    chance, model = Random(seed), Model(api, wall)
     for module, name, *values in LIMITS:
         monkeypatch.setattr(module, name, values[seed] if seed < 2 else chance.choice(values))
-    house.member.tree.history.log.block_changes = chance.choice([2, 5, 1000])
+    api.member.tree.history.log.block_changes = chance.choice([2, 5, 1000])
     model.write(*map(put, PARENTS))
     watchers = [Watcher(model, chance) for _ in range(4)]
     for _ in range(8):
         write_some(model, chance)
         watchers.append(Watcher(model, chance))
         for action in chance.choices(["read", "block", "unblock", "reconnect"], k=3):
-            chance.choice([house.turn, house.turn, house.settle])()
+            chance.choice([api.turn, api.turn, api.settle])()
             getattr(chance.choice(watchers), action)()
-        house.pass_time(chance.choice([0, 0.05]))
+        api.pass_time(chance.choice([0, 0.05]))
     for watcher in watchers:
         watcher.unblock()
-    house.pass_time(0.2, 0.05)
-    assert house.site.feed.lag == 0
+    api.pass_time(0.2, 0.05)
+    assert api.site.feed.lag == 0
     for watcher in watchers:
         watcher.read()
         assert watcher.owed() == []
-    house.pass_time(2)
-    assert (house.site.unread.total_bytes, failures(logged)) == (0, [])
+    api.pass_time(2)
+    assert (api.site.unread.total_bytes, failures(logged)) == (0, [])
     for watcher in watchers:
         watcher.client.drop()
-        house.put("/a")
-    assert (house.site.feed.paths(), failures(logged)) == ([], [])
+        api.put("/a")
+    assert (api.site.feed.paths(), failures(logged)) == ([], [])

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.api.harness import ApiHouse, HttpClient, b64
+from tests.api.harness import ApiHarness, HttpClient, b64
 from tests.api.streams import leaders
 from tests.tree.past import range_at
 from znoded.api.locks import lock_operations, queues
@@ -26,24 +26,24 @@ Fields = dict[str, Any]
 
 
 @pytest.fixture
-def wide(house: ApiHouse, _all_wide: None) -> ApiHouse:
-    house.put(LOCK)
-    return house
+def wide(api: ApiHarness, _all_wide: None) -> ApiHarness:
+    api.put(LOCK)
+    return api
 
 
-def ask(house: ApiHouse, path: str, fields: Fields) -> HttpClient:
-    client = house.dial()
+def ask(api: ApiHarness, path: str, fields: Fields) -> HttpClient:
+    client = api.dial()
     client.send(path, fields)
     return client
 
 
-def contend(house: ApiHouse, name: str = "x-lock-") -> str:
+def contend(api: ApiHarness, name: str = "x-lock-") -> str:
     op = {"op": "create", "key": f"{LOCK}/{name}", "value": "", "sequential": True}
-    return str(house.done("txn", {"then": [op]})["results"][0]["key"])
+    return str(api.done("txn", {"then": [op]})["results"][0]["key"])
 
 
-def delete(house: ApiHouse, key: str) -> None:
-    house.done("txn", {"then": [{"op": "delete", "key": key}]})
+def delete(api: ApiHarness, key: str) -> None:
+    api.done("txn", {"then": [{"op": "delete", "key": key}]})
 
 
 def told(answer: Fields) -> list[str]:
@@ -51,21 +51,21 @@ def told(answer: Fields) -> list[str]:
     return [contender["key"] for contender in (*first, *answer["waiters"])]
 
 
-def line(house: ApiHouse) -> list[str]:
+def line(api: ApiHarness) -> list[str]:
     """Who stands in line, by a plain look."""
-    nodes, children = house.member.tree.nodes, house.member.tree.children.get(LOCK.encode(), ())
+    nodes, children = api.member.tree.nodes, api.member.tree.children.get(LOCK.encode(), ())
     found = [contender_of(path, nodes[path]) for path in children]
     return [each.path.decode() for each in sorted(filter(None, found)) if not each.is_second]
 
 
-def fence(house: ApiHouse, token: int = 1) -> Fields:
-    return house.done("fence/check", {"lock": LOCK, "token": token})
+def fence(api: ApiHarness, token: int = 1) -> Fields:
+    return api.done("fence/check", {"lock": LOCK, "token": token})
 
 
 # ---- the same answers
 
 
-def test_the_line_is_told_as_of_the_revision_of_the_answer(wide: ApiHouse) -> None:
+def test_the_line_is_told_as_of_the_revision_of_the_answer(wide: ApiHarness) -> None:
     keys = [contend(wide) for _ in range(9)]
     asking = ask(wide, "lock/info", {"lock": LOCK})
     for _ in range(3):  # the first look is under way
@@ -81,7 +81,7 @@ def test_the_line_is_told_as_of_the_revision_of_the_answer(wide: ApiHouse) -> No
     assert answer["revision"] == wide.member.state.zxid
 
 
-def test_a_look_at_what_did_not_change_needs_no_slices(wide: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_look_at_what_did_not_change_needs_no_slices(wide: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     keys = [contend(wide) for _ in range(9)]
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
 
@@ -97,7 +97,7 @@ def test_a_look_at_what_did_not_change_needs_no_slices(wide: ApiHouse, monkeypat
 
 
 def test_a_fence_is_checked_with_one_look_while_the_holder_stays(
-    wide: ApiHouse, monkeypatch: pytest.MonkeyPatch
+    wide: ApiHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keys = [contend(wide) for _ in range(5)]
     tokens = [czxid_of(wide.member.tree.nodes[key.encode()]) for key in keys]
@@ -111,7 +111,9 @@ def test_a_fence_is_checked_with_one_look_while_the_holder_stays(
     assert (fence(wide, tokens[0])["valid"], fence(wide)["holder"]) == (False, tokens[1])
 
 
-def test_other_writes_during_the_look_do_not_cost_another_one(wide: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_writes_during_the_look_do_not_cost_another_one(
+    wide: ApiHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     keys = [contend(wide) for _ in range(9)]
     ask(wide, "lock/info", {"lock": LOCK})
     for _ in range(3):
@@ -125,7 +127,7 @@ def test_other_writes_during_the_look_do_not_cost_another_one(wide: ApiHouse, mo
 
 
 @pytest.mark.parametrize("turns", range(8))
-def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_look(wide: ApiHouse, turns: int) -> None:
+def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_look(wide: ApiHarness, turns: int) -> None:
     wide.put(f"/zookeeper/lock_delay{LOCK}", b"30000")
     for number in range(8):  # these are looked at before the holder
         wide.put(f"{LOCK}/{number}-is-no-contender")
@@ -150,7 +152,7 @@ def test_no_waiter_seems_first_when_a_lock_delay_renames_the_holder_during_a_loo
     assert {first.token for first in firsts if first is not None} <= {held}
 
 
-def test_a_line_is_looked_through_again_when_that_is_less_to_do(wide: ApiHouse) -> None:
+def test_a_line_is_looked_through_again_when_that_is_less_to_do(wide: ApiHarness) -> None:
     keys = [contend(wide) for _ in range(3)]
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
     for _ in range(9):
@@ -159,7 +161,7 @@ def test_a_line_is_looked_through_again_when_that_is_less_to_do(wide: ApiHouse) 
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
 
 
-def test_a_line_is_looked_through_again_after_another_members_state_came(wide: ApiHouse) -> None:
+def test_a_line_is_looked_through_again_after_another_members_state_came(wide: ApiHarness) -> None:
     keys = [contend(wide) for _ in range(9)]
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
     keys.append(contend(wide))
@@ -167,7 +169,7 @@ def test_a_line_is_looked_through_again_after_another_members_state_came(wide: A
     assert told(wide.done("lock/info", {"lock": LOCK})) == keys
 
 
-def test_a_history_that_cannot_be_read_for_now_is_busy(wide: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_history_that_cannot_be_read_for_now_is_busy(wide: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     for _ in range(9):
         contend(wide)
     wide.done("lock/info", {"lock": LOCK})
@@ -180,7 +182,7 @@ def test_a_history_that_cannot_be_read_for_now_is_busy(wide: ApiHouse, monkeypat
     assert wide.refused("lock/info", {"lock": LOCK}) == "busy"
 
 
-def test_who_has_two_znodes_in_line_counts_once(wide: ApiHouse) -> None:
+def test_who_has_two_znodes_in_line_counts_once(wide: ApiHarness) -> None:
     contend(wide, "x__lock__")
     second = contend(wide, "x__lock__lock-")
     assert wide.done("lock/info", {"lock": LOCK})["waiting"] == 0
@@ -190,15 +192,15 @@ def test_who_has_two_znodes_in_line_counts_once(wide: ApiHouse) -> None:
     assert wide.done("lock/info", {"lock": LOCK})["waiting"] == 1
 
 
-def test_of_waiters_with_large_values_fewer_are_told(house: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_of_waiters_with_large_values_fewer_are_told(api: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lock_operations, "TOLD_BYTES", 1_000)
     for number in range(5):
-        house.put(f"{LOCK}/x-000000000{number}", bytes(400))
-    answer = house.done("lock/info", {"lock": LOCK})
+        api.put(f"{LOCK}/x-000000000{number}", bytes(400))
+    answer = api.done("lock/info", {"lock": LOCK})
     assert (len(told(answer)), answer["waiting"]) == (2, 4)
 
 
-def test_observers_of_a_wide_election_hear_of_each_leader(wide: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_observers_of_a_wide_election_hear_of_each_leader(wide: ApiHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     for key in [f"{LOCK}/x-000000000{number}" for number in range(4)]:
         wide.put(key, key.encode())
     observer = wide.dial()
@@ -237,38 +239,38 @@ def test_whatever_happens_in_between_the_line_is_right(steps: list[str], choose:
         patch.setattr(queues, "NARROW", choose.choice([1, 3, 100]))
         patch.setattr(queues, "CHANGES", 1)
         patch.setattr(slices, "SLICE", 2)
-        house = ApiHouse()
-        house.put(LOCK)
+        api = ApiHarness()
+        api.put(LOCK)
         for step in steps:
-            keys = line(house)
+            keys = line(api)
             if step == "contend":
-                ask(house, "txn", {"then": [{"op": "create", "key": f"{LOCK}/x-", "value": "", "sequential": True}]})
-                house.commit()
+                ask(api, "txn", {"then": [{"op": "create", "key": f"{LOCK}/x-", "value": "", "sequential": True}]})
+                api.commit()
             elif step == "delete" and keys:
-                ask(house, "txn", {"then": [{"op": "delete", "key": choose.choice(keys)}]})
-                house.commit()
+                ask(api, "txn", {"then": [{"op": "delete", "key": choose.choice(keys)}]})
+                api.commit()
             elif step == "other":
-                house.put("/other")
+                api.put("/other")
             elif step == "info":
-                ask(house, "lock/info", {"lock": LOCK})
+                ask(api, "lock/info", {"lock": LOCK})
             elif step == "turn":
-                house.turn()
+                api.turn()
             elif step == "fence":
-                holder = fence(house)["holder"]
-                nodes = house.member.tree.nodes
-                assert holder == next((czxid_of(nodes[key.encode()]) for key in line(house)), None)
-        assert told(house.done("lock/info", {"lock": LOCK})) == line(house)
+                holder = fence(api)["holder"]
+                nodes = api.member.tree.nodes
+                assert holder == next((czxid_of(nodes[key.encode()]) for key in line(api)), None)
+        assert told(api.done("lock/info", {"lock": LOCK})) == line(api)
 
 
 # ---- ranges
 
 
-def page(house: ApiHouse, revision: int, after: str = "", **fields: Any) -> HttpClient:
+def page(api: ApiHarness, revision: int, after: str = "", **fields: Any) -> HttpClient:
     asked = {"prefix": "/r", "limit": 5, "revision": revision, **fields}
-    return ask(house, "range", {**asked, "after": after} if after else asked)
+    return ask(api, "range", {**asked, "after": after} if after else asked)
 
 
-def test_a_range_is_of_one_revision_whatever_happens_between_its_slices(wide: ApiHouse) -> None:
+def test_a_range_is_of_one_revision_whatever_happens_between_its_slices(wide: ApiHarness) -> None:
     for name in ("b", "b-1", "b-2", "b/x", "b/y", "c", "c/z", "a", "d", "d/q", "d/r", "e"):
         wide.put(f"/r/{name}")
     revision = wide.member.state.zxid
@@ -293,7 +295,9 @@ def test_a_range_is_of_one_revision_whatever_happens_between_its_slices(wide: Ap
     assert keys == expected == sorted(expected)
 
 
-def test_children_are_sorted_once_for_all_pages_of_a_revision(wide: ApiHouse, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_children_are_sorted_once_for_all_pages_of_a_revision(
+    wide: ApiHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for number in range(20):
         wide.put(f"/r/{number}")
     first = wide.done("range", {"prefix": "/r", "limit": 5})
@@ -303,7 +307,7 @@ def test_children_are_sorted_once_for_all_pages_of_a_revision(wide: ApiHouse, mo
     assert len(first["items"]) + len(rest["items"]) == 21
 
 
-def test_only_of_some_parents_the_children_are_kept(wide: ApiHouse) -> None:
+def test_only_of_some_parents_the_children_are_kept(wide: ApiHarness) -> None:
     for number in range(slices.PARENTS + 2):
         wide.put(f"/r/{number}/x")
     assert len(wide.done("range", {"prefix": "/r"})["items"]) == 2 * slices.PARENTS + 5
@@ -316,30 +320,30 @@ LONGEST_S = 0.1
 
 
 @pytest.fixture(scope="module")
-def crowded() -> Iterator[ApiHouse]:
+def crowded() -> Iterator[ApiHarness]:
     """A member with very many contenders for one lock, in no order."""
-    house = ApiHouse()
-    house.put(LOCK)
-    path = contend(house).encode()
-    tree = house.member.tree
+    api = ApiHarness()
+    api.put(LOCK)
+    path = contend(api).encode()
+    tree = api.member.tree
     node = tree.nodes[path]
     for number in range(MANY):
         path = b"%s/%08x-lock-%010d" % (LOCK.encode(), number * 0x9E3779B1 & 0xFFFFFFFF, number)
         tree.nodes[path] = node
         tree.link(path, LOCK.encode(), 0)
-    return house
+    return api
 
 
-def longest_turn_s(house: ApiHouse, path: str, fields: Fields) -> float:
+def longest_turn_s(api: ApiHarness, path: str, fields: Fields) -> float:
     """The longest turn of the reactor until a request is answered."""
     gc.collect()
     gc.disable()  # as in the server, which collects when it is idle
     begin_s = time.thread_time()
-    client = ask(house, path, fields)
+    client = ask(api, path, fields)
     longest_s = time.thread_time() - begin_s
     while not client.is_answered:
         begin_s = time.thread_time()
-        house.turn()
+        api.turn()
         longest_s = max(longest_s, time.thread_time() - begin_s)
     gc.enable()
     return longest_s
@@ -354,6 +358,6 @@ def longest_turn_s(house: ApiHouse, path: str, fields: Fields) -> float:
         ("range", {"prefix": LOCK, "limit": 1000, "after": f"{LOCK}/80000000"}),
     ],
 )
-def test_a_request_about_very_many_children_holds_nobody_up(crowded: ApiHouse, path: str, fields: Fields) -> None:
+def test_a_request_about_very_many_children_holds_nobody_up(crowded: ApiHarness, path: str, fields: Fields) -> None:
     for _ in range(2):  # the first time, and when something is known
         assert longest_turn_s(crowded, path, fields) < LONGEST_S

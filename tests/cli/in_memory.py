@@ -19,7 +19,7 @@ from kazoo.protocol.connection import AUTH_XID, ConnectionHandler
 from kazoo.protocol.states import KeeperState
 
 from tests.admin.harness import Admin
-from tests.api.harness import ApiHouse, HttpClient
+from tests.api.harness import ApiHarness, HttpClient
 from znoded.access.operator import OperatorAccess
 from znoded.cli.connection.kazoo_handler import Handler
 from znoded.daemon.admin_routes import front_end_handlers
@@ -84,10 +84,10 @@ class Server:
         self.network, self.directory = network, network.directory / f"server-{number}"
         self.port, self.admin_port, self.cluster_id = 20_000 + number, 21_000 + number, f"{number:02x}" * 16
         self.address, self.admin_url = f"{HOST}:{self.port}", f"http://{HOST}:{self.admin_port}"
-        self.house = ApiHouse(**{"data_dir": str(self.directory), **keys})
-        self.house.replica.cluster_id = self.cluster_id
-        self.house.member.words.server.admin_url = self.admin_url
-        self.tree = self.house.member.tree
+        self.api = ApiHarness(**{"data_dir": str(self.directory), **keys})
+        self.api.replica.cluster_id = self.cluster_id
+        self.api.member.words.server.admin_url = self.admin_url
+        self.tree = self.api.member.tree
         #: The type or the route, and the bytes, of each request of a command.
         self.requests = []
         #: The answers about its identity, which are half of all and never change.
@@ -96,16 +96,16 @@ class Server:
 
     @cached_property
     def admin(self):
-        house, member = self.house, self.house.member
-        handlers = front_end_handlers(house.parts, MetricCollector(), member.role.readiness)
-        options = {"clock": house.clock, "data_dir": self.directory, "process": RunsOn.STANDALONE}
-        return Admin(*handlers, config=member.config, settle=house.settle, **options)
+        api, member = self.api, self.api.member
+        handlers = front_end_handlers(api.parts, MetricCollector(), member.role.readiness)
+        options = {"clock": api.clock, "data_dir": self.directory, "process": RunsOn.STANDALONE}
+        return Admin(*handlers, config=member.config, settle=api.settle, **options)
 
     @cached_property
     def data_dir(self):
         """A directory with the operator token."""
         self.directory.mkdir()
-        OperatorAccess(str(self.directory), self.house.member.config.auth).create_token()
+        OperatorAccess(str(self.directory), self.api.member.config.auth).create_token()
         return self.directory
 
     def answer(self, request):
@@ -113,7 +113,7 @@ class Server:
         peer = HttpClient(self.admin, HOST, HOST)
         peer.transport._lenient = True
         peer.channel.dataReceived(request)
-        self.house.settle()
+        self.api.settle()
         peer.drop()
         return peer.transport.value()
 
@@ -181,7 +181,7 @@ class ClientStream(Stream):
 
     def __init__(self, server):
         super().__init__(server, server.port)
-        self.peer = server.house.connect()
+        self.peer = server.api.connect()
         self.peer.transport.write = self.unread.extend
         self.peer.transport.writeSequence = lambda parts: self.unread.extend(b"".join(parts))
 
@@ -191,7 +191,7 @@ class ClientStream(Stream):
             return
         revision = self.server.tree.zxid
         self.peer.connection.dataReceived(data)
-        self.server.house.settle()
+        self.server.api.settle()
         self.server.network.clock.now_ms += self.server.tree.zxid != revision
 
     def pending(self):

@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl
 import pytest
 from twisted.logger import globalLogPublisher
 
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from tests.client.loops import Process, Task, Timer
 from znoded.client import ApiError, Client
 from znoded.common import multiplex
@@ -213,7 +213,7 @@ class World:
         self.now_s = 0.0
         self._timers, self._order = [], count()
         with patch.object(ServerState, "monotonic_ms", staticmethod(lambda: 1_000_000)):
-            self.server = ApiHouse()
+            self.server = ApiHarness()
         self.tree = self.server.member.tree
         self.commits = Direction(self)
         self._is_committing = False

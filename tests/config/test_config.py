@@ -240,7 +240,7 @@ def test_any_table_is_a_configuration_or_a_list_of_problems(table: dict[str, obj
         parse(table)
 
 
-def test_every_key_is_used_by_some_part_of_the_house() -> None:
+def test_every_key_is_used_somewhere_in_the_source() -> None:
     by_design = {
         "client.reads",
         *(f"cell.{key.name}" for key in dataclasses.fields(CellConfig)),

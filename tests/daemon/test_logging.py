@@ -13,7 +13,7 @@ from twisted.logger import Logger, capturedLogs, formatEvent
 
 from tests.member.follower import FollowingReplica
 from tests.process.twistd import FOREGROUND, client, command, loopback, running
-from tests.server.harness import House
+from tests.server.harness import ServerHarness
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import free_port
 from tests.support.waiting import wait_until
@@ -73,17 +73,17 @@ def test_a_damaged_report_of_addresses_does_no_harm():
 
 def test_an_address_that_is_reported_before_the_leader_has_applied_its_session_is_kept(monkeypatch):
     monkeypatch.setattr("tests.server.harness.HandReplica", FollowingReplica)
-    house = House()
-    late = house.connect()
+    server = ServerHarness()
+    late = server.connect()
     late.shake()
-    house.clock.advance(0.01)
-    (command,) = house.replica.collected
+    server.clock.advance(0.01)
+    (command,) = server.replica.collected
     _, session_id, attach, *_ = HEAD.unpack_from(command)
-    house.replica.bus.deliver(2, FrameKind.TELL, ADDRESSES + struct.pack(">qqB", session_id, attach, 3) + b"::1")
-    house.clock.advance(1)
-    house.replica.commit()
-    house.clock.advance(1)
-    assert house.member.sessions.get(session_id).address == "::1"
+    server.replica.bus.deliver(2, FrameKind.TELL, ADDRESSES + struct.pack(">qqB", session_id, attach, 3) + b"::1")
+    server.clock.advance(1)
+    server.replica.commit()
+    server.clock.advance(1)
+    assert server.member.sessions.get(session_id).address == "::1"
 
 
 @pytest.mark.parametrize("destination", [[], ["--syslog"], ["--logfile=member.log"]], ids=["stdout", "syslog", "file"])

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from tests.hostile.frames import hostile_frames, random_pieces
 from tests.hostile.invariants import check_memory, check_tree
 from tests.jute.factory import acl, i4, request, string, vector
-from tests.server.harness import Client, House, set_data
+from tests.server.harness import Client, ServerHarness, set_data
 from znoded.jute.ops import Op
 from znoded.net.reactor import scheduler
 
@@ -26,9 +26,9 @@ ROUNDS = 250
 class HonestClient:
     """Works below /honest, which others may not touch, and knows what every answer must be."""
 
-    def __init__(self, house: House) -> None:
-        self._house = house
-        self._client = house.client()
+    def __init__(self, server: ServerHarness) -> None:
+        self._server = server
+        self._client = server.client()
         self._version = 0
         auth = request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"honest:secret"))
         creates = [
@@ -37,7 +37,7 @@ class HonestClient:
         ]
         watch = request(3, Op.ADD_WATCH, string(b"/honest"), i4(1))
         self._client.send(auth, *creates, watch)
-        house.replica.commit()
+        server.replica.commit()
         assert self._client.replies() == [(-4, 0), (1, 0), (2, 0), (3, 0)]
 
     def work(self) -> None:
@@ -49,7 +49,7 @@ class HonestClient:
             request(2, Op.GET_DATA, string(b"/honest/node"), b"\0"),
             request(3, Op.GET_CHILDREN, string(b"/honest"), b"\0"),
         )
-        self._house.replica.commit()
+        self._server.replica.commit()
         event, written, read, listed = self._client.frames()
         assert event[16:] == i4(3) + i4(3) + string(b"/honest/node")
         assert written[:4] + written[12:16] == i4(1) + i4(0)
@@ -63,10 +63,10 @@ class HonestClient:
 class Attack:
     """Several connections that send whatever comes into a random mind."""
 
-    def __init__(self, random: Random, house: House) -> None:
+    def __init__(self, random: Random, server: ServerHarness) -> None:
         self._random = random
-        self._house = house
-        self._clients = [house.connect() for _ in range(CLIENTS)]
+        self._server = server
+        self._clients = [server.connect() for _ in range(CLIENTS)]
 
     def go_on(self) -> None:
         """One client sends, stops or begins to read, breaks off or comes back."""
@@ -75,18 +75,18 @@ class Attack:
         client = self._clients[at]
         if client.is_closed or random.random() < 0.02:
             client.drop()
-            self._clients[at] = client = self._house.connect()
+            self._clients[at] = client = self._server.connect()
         if random.random() < 0.05 and client.transport.producer is not None and not client.connection.is_blocked:
             client.transport.block()
         elif client.connection.is_blocked and random.random() < 0.3:
             client.transport.unblock()
         self._send(client)
-        check_memory(self._house.member, client.connection)
+        check_memory(self._server.member, client.connection)
         client.transport.clear()
 
     def _session(self) -> tuple[int, bytes]:
         """A session to take over; the password of the oldest, which is the honest client's, is not known."""
-        honest, *others = self._house.member.tree.sessions.values()
+        honest, *others = self._server.member.tree.sessions.values()
         session = self._random.choice((honest, *others))
         return session.id, bytes(16) if session is honest else session.password
 
@@ -108,29 +108,29 @@ def test_hostile_clients_and_an_honest_one(seed: int, has_budget: bool, monkeypa
         monkeypatch.setattr(scheduler, "BUDGET_S", 0)
         monkeypatch.setattr(scheduler, "QUANTUM_S", 0)
     random = Random(seed)
-    house = House(**{"limits.frame_bytes": 4096, "limits.outstanding_per_connection": 20})
-    honest = HonestClient(house)
-    attack = Attack(random, house)
+    server = ServerHarness(**{"limits.frame_bytes": 4096, "limits.outstanding_per_connection": 20})
+    honest = HonestClient(server)
+    attack = Attack(random, server)
     for _ in range(ROUNDS):
         for _ in range(random.randint(1, 6)):
             attack.go_on()
         if random.random() < 0.5:
-            house.replica.commit(random.randint(0, 5))
-        house.replica.commit()
+            server.replica.commit(random.randint(0, 5))
+        server.replica.commit()
         honest.work()
-    check_tree(house.member.tree)
+    check_tree(server.member.tree)
 
 
 @given(st.lists(st.binary(max_size=200), max_size=6), st.booleans())
 @settings(max_examples=150)
 def test_any_bytes_in_any_pieces(pieces: list[bytes], has_session: bool) -> None:
-    house = House()
-    client = house.client() if has_session else house.connect()
+    server = ServerHarness()
+    client = server.client() if has_session else server.connect()
     for piece in pieces:
         if not client.is_closed:
             client.send(piece)
-    house.replica.commit()
-    check_memory(house.member, client.connection)
-    check_tree(house.member.tree)
+    server.replica.commit()
+    check_memory(server.member, client.connection)
+    check_tree(server.member.tree)
     client.drop()
-    assert len(house.member.admission) == 0
+    assert len(server.member.admission) == 0

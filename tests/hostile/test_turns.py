@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.member.follower import FollowersHouse
-from tests.server.harness import Client, House, create, get_children, get_data, ping, set_data
+from tests.member.follower import FollowerHarness
+from tests.server.harness import Client, ServerHarness, create, get_children, get_data, ping, set_data
 from znoded.jute.ops import Op
 from znoded.net.reactor.scheduler import BUDGET_S, MAX_SLICE_S
 from znoded.server.connection import QUEUED_BYTES
@@ -18,33 +18,33 @@ LONG_S = 0.06
 KEYS = {"limits": {"connections_per_address": 0}}
 
 
-def slowed(house: House, call):
+def slowed(server: ServerHarness, call):
     def slow(*arguments):
-        house.clock.rightNow += LONG_S
+        server.clock.rightNow += LONG_S
         return call(*arguments)
 
     return slow
 
 
-def with_slow_reads(house: House, cache_bytes: int = 0) -> House:
-    started_ms = house.member.state.monotonic_ms()
-    house.member.state.monotonic_ms = lambda: started_ms + int(house.clock.seconds() * 1000)
-    senders, tree = house.member.pipeline._senders, house.member.tree
-    senders[Op.GET_ALL_CHILDREN_NUMBER] = slowed(house, senders[Op.GET_ALL_CHILDREN_NUMBER])
+def with_slow_reads(server: ServerHarness, cache_bytes: int = 0) -> ServerHarness:
+    started_ms = server.member.state.monotonic_ms()
+    server.member.state.monotonic_ms = lambda: started_ms + int(server.clock.seconds() * 1000)
+    senders, tree = server.member.pipeline._senders, server.member.tree
+    senders[Op.GET_ALL_CHILDREN_NUMBER] = slowed(server, senders[Op.GET_ALL_CHILDREN_NUMBER])
     tree.child_lists = ChildLists(tree, cache_bytes)
-    tree.child_lists._encode_and_keep = slowed(house, tree.child_lists._encode_and_keep)
-    return house
+    tree.child_lists._encode_and_keep = slowed(server, tree.child_lists._encode_and_keep)
+    return server
 
 
 @pytest.fixture
-def house() -> House:
-    return with_slow_reads(House(**KEYS))
+def server() -> ServerHarness:
+    return with_slow_reads(ServerHarness(**KEYS))
 
 
-def fill(house: House, client: Client, children: int = 300) -> None:
+def fill(server: ServerHarness, client: Client, children: int = 300) -> None:
     """Make /wide a parent whose list is long."""
     client.send(create(1, b"/wide"), *[create(1, b"/wide/%0200d" % number) for number in range(children)])
-    house.replica.commit()
+    server.replica.commit()
     client.replies()
 
 
@@ -57,151 +57,151 @@ def receive(client: Client, data: bytes) -> None:
     client.connection.dataReceived(data)
 
 
-def next_round(house: House) -> float:
+def next_round(server: ServerHarness) -> float:
     """The reactor goes round once. Returns how long that took."""
-    began_s = house.clock.seconds()
-    for call in [call for call in house.clock.getDelayedCalls() if call.getTime() <= began_s]:
-        if call in house.clock.calls:
-            house.clock.calls.remove(call)
+    began_s = server.clock.seconds()
+    for call in [call for call in server.clock.getDelayedCalls() if call.getTime() <= began_s]:
+        if call in server.clock.calls:
+            server.clock.calls.remove(call)
             call.called = 1
             call.func(*call.args, **call.kw)
-    return house.clock.seconds() - began_s
+    return server.clock.seconds() - began_s
 
 
 def xids(client: Client) -> list[int]:
     return [xid for xid, _ in client.replies()]
 
 
-def test_one_request_of_one_client_is_served_in_each_round(house: House) -> None:
-    first, second = house.client(), house.client()
+def test_one_request_of_one_client_is_served_in_each_round(server: ServerHarness) -> None:
+    first, second = server.client(), server.client()
     receive(first, b"".join([count(xid) for xid in (1, 2, 3)]))
     receive(second, b"".join([count(xid) for xid in (4, 5)]))
     assert (xids(first), xids(second)) == ([1], [])
     seen = []
     for _ in range(4):
-        next_round(house)
+        next_round(server)
         seen.append(xids(first) + xids(second))
     assert seen == [[2], [4], [3], [5]]
     assert first.connection.is_reading
     assert second.connection.is_reading
 
 
-def test_a_client_that_leaves_the_line_does_not_hold_up_the_others(house: House) -> None:
-    first, second = house.client(), house.client()
+def test_a_client_that_leaves_the_line_does_not_hold_up_the_others(server: ServerHarness) -> None:
+    first, second = server.client(), server.client()
     receive(first, count(1) + count(2))
     receive(second, count(3) + count(4))
     first.drop()
-    house.clock.advance(0)
+    server.clock.advance(0)
     assert xids(second) == [3, 4]
 
 
-def test_a_costly_request_behind_a_write_waits_for_its_turn_after_it(house: House) -> None:
-    client = house.client()
-    house.client().send(ping())
+def test_a_costly_request_behind_a_write_waits_for_its_turn_after_it(server: ServerHarness) -> None:
+    client = server.client()
+    server.client().send(ping())
     client.send(create(1, b"/a"), count(2), set_data(3, b"/a"), count(4), get_children(5, b"/"))
     assert client.replies() == []
-    assert len(house.replica.collected) == 1
-    house.replica.commit()
+    assert len(server.replica.collected) == 1
+    server.replica.commit()
     assert client.replies() == [(1, 0), (2, 0)]
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(3, 0), (4, 0), (5, 0)]
 
 
-def test_what_comes_while_a_client_is_in_the_line_is_kept(house: House) -> None:
-    client = house.client()
+def test_what_comes_while_a_client_is_in_the_line_is_kept(server: ServerHarness) -> None:
+    client = server.client()
     client.send(create(1, b"/a"), count(2))
     for xid in range(3, 50):
         receive(client, count(xid))
-    house.replica.commit()
+    server.replica.commit()
     replies = client.replies()
     assert replies == [(xid, 0) for xid in range(1, 50)]
 
 
-def test_set_watches_behind_a_write_sees_it(house: House) -> None:
-    client = house.client()
+def test_set_watches_behind_a_write_sees_it(server: ServerHarness) -> None:
+    client = server.client()
     no_paths = i4(0)
     client.send(
         create(1, b"/a"),
         request(-8, Op.SET_WATCHES, bytes(8), no_paths, i4(1) + string(b"/a"), no_paths),
     )
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(1, 0), (-1, 1), (-8, 0)]
 
 
-def test_a_burst_of_lists_delays_no_turn_and_no_small_request(house: House) -> None:
-    bystander, listers = house.client(), [house.client() for _ in range(50)]
-    fill(house, bystander)
-    house.member.pipeline.serve([(each.connection, get_children(7, b"/wide")) for each in listers])
+def test_a_burst_of_lists_delays_no_turn_and_no_small_request(server: ServerHarness) -> None:
+    bystander, listers = server.client(), [server.client() for _ in range(50)]
+    fill(server, bystander)
+    server.member.pipeline.serve([(each.connection, get_children(7, b"/wide")) for each in listers])
     assert sum(each.connection.is_queued for each in listers) == 49
     for _ in range(49):
-        assert next_round(house) <= MAX_SLICE_S + LONG_S
+        assert next_round(server) <= MAX_SLICE_S + LONG_S
         receive(bystander, get_data(1, b"/") + ping())
         assert xids(bystander) == [1, -2]
     assert all(each.replies() == [(7, 0)] for each in listers)
 
 
 def test_a_cached_list_does_not_wait_behind_those_that_have_to_be_encoded() -> None:
-    house = with_slow_reads(House(**KEYS), cache_bytes=100_000)
-    bystander, listers = house.client(), [house.client() for _ in range(5)]
-    fill(house, bystander, 600)  # too large to be cached
+    server = with_slow_reads(ServerHarness(**KEYS), cache_bytes=100_000)
+    bystander, listers = server.client(), [server.client() for _ in range(5)]
+    fill(server, bystander, 600)  # too large to be cached
     bystander.send(create(1, b"/kept"), *[create(1, b"/kept/%0200d" % number) for number in range(400)])
-    house.replica.commit()
+    server.replica.commit()
     bystander.send(get_children(1, b"/kept"))
     bystander.replies()
-    house.member.pipeline.serve([(each.connection, get_children(7, b"/wide")) for each in listers])
-    next_round(house)
+    server.member.pipeline.serve([(each.connection, get_children(7, b"/wide")) for each in listers])
+    next_round(server)
     receive(bystander, get_children(1, b"/kept") + get_children(2, b"/wide"))
     assert xids(bystander) == [1]
     assert bystander.connection.is_queued
 
 
 def test_a_small_request_overtakes_cached_lists_when_the_budget_is_spent() -> None:
-    house = with_slow_reads(House(**KEYS), cache_bytes=100_000)
-    bystander, listers = house.client(), [house.client() for _ in range(50)]
-    fill(house, bystander, 60)
+    server = with_slow_reads(ServerHarness(**KEYS), cache_bytes=100_000)
+    bystander, listers = server.client(), [server.client() for _ in range(50)]
+    fill(server, bystander, 60)
     bystander.send(get_children(1, b"/wide"))
     bystander.replies()
-    next_round(house)
+    next_round(server)
     for each in listers:
-        each.transport.write = slowed(house, each.transport.write)
+        each.transport.write = slowed(server, each.transport.write)
         receive(each, get_children(7, b"/wide") * 20)
     receive(bystander, get_data(1, b"/"))
     for _ in range(3):
-        next_round(house)
+        next_round(server)
     assert xids(bystander) == [1]
 
 
-def test_reads_that_are_slow_and_have_small_replies_cannot_hold_the_turn(house: House, monkeypatch) -> None:
+def test_reads_that_are_slow_and_have_small_replies_cannot_hold_the_turn(server: ServerHarness, monkeypatch) -> None:
     def slow_read(*arguments):
-        house.clock.rightNow += 0.0001  # as with a long ACL and many identities
+        server.clock.rightNow += 0.0001  # as with a long ACL and many identities
         return read(*arguments)
 
     read = pipeline.read
     monkeypatch.setattr(pipeline, "read", slow_read)
-    client = house.client()
+    client = server.client()
     receive(client, get_data(1, b"/missing") * 3000)
     assert 0 < len(client.replies()) < 1000
 
 
 @pytest.mark.parametrize("large", [get_children(7, b"/wide"), get_data(7, b"/big"), get_data(7, b"/") * 1000], ids=len)
-def test_a_small_request_that_finds_the_budget_spent_overtakes_large_ones(house: House, large) -> None:
-    bystander, others = house.client(), [house.client() for _ in range(50)]
+def test_a_small_request_that_finds_the_budget_spent_overtakes_large_ones(server: ServerHarness, large) -> None:
+    bystander, others = server.client(), [server.client() for _ in range(50)]
     bystander.send(create(1, b"/big", bytes(500_000)))
-    fill(house, bystander)
+    fill(server, bystander)
     for each in others:
-        each.transport.write = slowed(house, each.transport.write)
+        each.transport.write = slowed(server, each.transport.write)
         receive(each, large)
     receive(bystander, get_data(1, b"/"))
     assert xids(bystander) == []
     for _ in range(3):
-        next_round(house)
+        next_round(server)
     assert xids(bystander) == [1]
 
 
-def test_a_queued_client_keeps_its_session_by_pings_that_are_answered(house: House, monkeypatch) -> None:
-    monkeypatch.setattr("time.monotonic", lambda: house.member.state.monotonic_ms() / 1000)
-    listers = [house.client(timeout_ms=4000) for _ in range(200)]
-    fill(house, listers[0])
+def test_a_queued_client_keeps_its_session_by_pings_that_are_answered(server: ServerHarness, monkeypatch) -> None:
+    monkeypatch.setattr("time.monotonic", lambda: server.member.state.monotonic_ms() / 1000)
+    listers = [server.client(timeout_ms=4000) for _ in range(200)]
+    fill(server, listers[0])
     for each in listers:
         receive(each, get_children(7, b"/wide"))
     *others, silent, pinging = listers
@@ -209,16 +209,16 @@ def test_a_queued_client_keeps_its_session_by_pings_that_are_answered(house: Hou
         for each in (*others, pinging):
             receive(each, ping())
         for _ in range(6):
-            next_round(house)
+            next_round(server)
         assert -2 in (answered := xids(pinging))
-        assert house.member.state.monotonic_ms() - pinging.connection.live.heard_ms < 1000
-    assert house.clock.seconds() > 8
+        assert server.member.state.monotonic_ms() - pinging.connection.live.heard_ms < 1000
+    assert server.clock.seconds() > 8
     assert (7 in answered, pinging.is_closed, silent.is_closed) == (True, False, True)
 
 
-def test_little_is_kept_for_a_queued_client_and_it_still_hears_from_the_server(house: House) -> None:
-    listers = [house.client(timeout_ms=4000) for _ in range(50)]
-    fill(house, listers[0])
+def test_little_is_kept_for_a_queued_client_and_it_still_hears_from_the_server(server: ServerHarness) -> None:
+    listers = [server.client(timeout_ms=4000) for _ in range(50)]
+    fill(server, listers[0])
     for each in listers:
         receive(each, get_children(7, b"/wide"))
     last, sent = listers[-1], 0
@@ -226,73 +226,73 @@ def test_little_is_kept_for_a_queued_client_and_it_still_hears_from_the_server(h
         receive(last, get_data(8, b"/"))
         sent += 1
     assert len(last.connection.kept) < 2 * QUEUED_BYTES
-    while house.member.pipeline.queue.scheduler.is_waiting(Op.GET_CHILDREN) or last.connection.is_queued:
-        next_round(house)
+    while server.member.pipeline.queue.scheduler.is_waiting(Op.GET_CHILDREN) or last.connection.is_queued:
+        next_round(server)
     assert xids(last) == [-2, 7] + [8] * sent
     assert last.transport.producerState == "producing"
 
 
 def test_a_confirmation_outlasts_the_queue_and_covers_nothing_that_came_later() -> None:
-    house = with_slow_reads(FollowersHouse(**KEYS))
-    client = house.client()
+    server = with_slow_reads(FollowerHarness(**KEYS))
+    client = server.client()
     rounds = []
-    house.member.gate.confirm = rounds.append
+    server.member.gate.confirm = rounds.append
     receive(client, count(1) + count(2) + ping() + ping()[:5])
     rounds.pop()(True)
     receive(client, ping()[5:] + count(3))
-    house.member.pipeline.queue._look()
+    server.member.pipeline.queue._look()
     for _ in range(5):
-        next_round(house)
+        next_round(server)
     assert xids(client) == [1, -2, -2, 2]
     rounds.pop()(True)
     assert xids(client) == [3]
 
 
-def test_lists_behind_writes_are_not_all_answered_with_the_batch(house: House, monkeypatch) -> None:
+def test_lists_behind_writes_are_not_all_answered_with_the_batch(server: ServerHarness, monkeypatch) -> None:
     monkeypatch.setattr(pipeline, "READS_BEHIND_WRITES", 300)
-    listers = [house.client() for _ in range(50)]
-    fill(house, listers[0])
+    listers = [server.client() for _ in range(50)]
+    fill(server, listers[0])
     for each in listers:
         receive(each, set_data(1, b"/") + get_children(2, b"/wide") + set_data(3, b"/"))
-    began_s = house.clock.seconds()
+    began_s = server.clock.seconds()
     with monkeypatch.context() as busy:
-        busy.setattr(house.clock, "advance", lambda _seconds: None)
-        house.replica.commit()
-    assert house.clock.seconds() - began_s <= BUDGET_S + 3 * LONG_S
-    house.clock.advance(0)
-    house.replica.commit()
+        busy.setattr(server.clock, "advance", lambda _seconds: None)
+        server.replica.commit()
+    assert server.clock.seconds() - began_s <= BUDGET_S + 3 * LONG_S
+    server.clock.advance(0)
+    server.replica.commit()
     assert all(each.replies() == [(1, 0), (2, 0), (3, 0)] for each in listers)
 
 
-def test_a_mix_of_small_reads_and_writes_is_pipelined_whole(house: House) -> None:
-    client = house.client()
+def test_a_mix_of_small_reads_and_writes_is_pipelined_whole(server: ServerHarness) -> None:
+    client = server.client()
     client.send(*[set_data(1, b"/") + get_children(2, b"/") + get_data(3, b"/") for _ in range(100)])
-    assert len(house.replica.collected) == 100
-    house.replica.commit()
+    assert len(server.replica.collected) == 100
+    server.replica.commit()
     assert xids(client) == [1, 2, 3] * 100
 
 
-def test_lists_that_became_long_behind_a_write_cannot_hold_the_turn(house: House) -> None:
-    filler, greedy, modest = house.client(), house.client(), house.client()
+def test_lists_that_became_long_behind_a_write_cannot_hold_the_turn(server: ServerHarness) -> None:
+    filler, greedy, modest = server.client(), server.client(), server.client()
     filler.send(create(1, b"/wide"), *[create(1, b"/wide/%0200d" % number) for number in range(300)])
     greedy.send(set_data(1, b"/"), *[get_children(2, b"/wide")] * 500, set_data(3, b"/"))
     modest.send(set_data(1, b"/"), get_children(2, b"/"))
-    began_s = house.clock.seconds()
-    house.replica.commit()
-    assert house.clock.seconds() - began_s < pipeline.MAX_OVERRUN_S + 3 * LONG_S
+    began_s = server.clock.seconds()
+    server.replica.commit()
+    assert server.clock.seconds() - began_s < pipeline.MAX_OVERRUN_S + 3 * LONG_S
     assert greedy.is_closed
     assert modest.replies() == [(1, 0), (2, 0)]
 
 
-def test_four_letter_words_share_the_budget_and_a_probe_overtakes_them(house: House, monkeypatch) -> None:
-    monkeypatch.setattr(house.member.words, "ask", slowed(house, house.member.words.ask))
-    *dumping, probing = (house.connect() for _ in range(20))
+def test_four_letter_words_share_the_budget_and_a_probe_overtakes_them(server: ServerHarness, monkeypatch) -> None:
+    monkeypatch.setattr(server.member.words, "ask", slowed(server, server.member.words.ask))
+    *dumping, probing = (server.connect() for _ in range(20))
     for each in dumping:
         receive(each, b"dump")
     receive(probing, b"ruok")
     assert sum(each.is_closed for each in dumping) == 1
-    next_round(house)
-    next_round(house)
+    next_round(server)
+    next_round(server)
     assert probing.transport.value() == b"imok"
-    house.clock.advance(0)
+    server.clock.advance(0)
     assert all(each.transport.value() for each in dumping)

@@ -14,7 +14,7 @@ from znoded.http.reads import LEADER_TIMEOUT_S, RETRY_S, Reads
 @pytest.fixture
 def follower():
     follower = SimpleNamespace(serving=True, turns_clients_away=False, rounds=[], clock=Clock(), world=kept()[0])
-    reads = Reads(follower.world.tree, follower, SimpleNamespace(confirm=follower.rounds.append), follower.clock)
+    reads = Reads(follower.world.raw, follower, SimpleNamespace(confirm=follower.rounds.append), follower.clock)
     follower.admin = Admin(Znodes(reads), clock=follower.clock)
     return follower
 
@@ -22,7 +22,7 @@ def follower():
 @pytest.mark.parametrize("names_revision", [False, True])
 def test_a_read_asks_again_after_a_failed_round_and_sees_what_was_applied_meanwhile(follower, names_revision):
     writer = follower.world.session(7)
-    revision = follower.world.tree.zxid + 1
+    revision = follower.world.raw.zxid + 1
     client = follower.admin.send("/znode?path=/new" + f"&revision={revision}" * names_revision)
     follower.rounds.pop()(False)
     follower.clock.pump([0, RETRY_S, 0])

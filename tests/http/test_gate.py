@@ -8,7 +8,7 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.admin.harness import SUPER, Admin
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from znoded.access.viewer import needs_certificate
 from znoded.backup.routes import Backup
 from znoded.config.schema import ClientConfig
@@ -33,13 +33,13 @@ NAMED = {"admin.hosts": ["zk.example.org"]}
 )
 def test_a_foreign_host_name_gets_no_znode(monkeypatch, keys, to, host, statuses):
     monkeypatch.setattr(socket, "gethostname", lambda: "own.example.org")
-    admin = Admin.of(ApiHouse(**keys))
+    admin = Admin.of(ApiHarness(**keys))
     paths = "/healthz", "/commands", "/znode?path=/"
     assert [admin.ask(path, to=to, headers={"Host": host}).status for path in paths] == statuses
 
 
 def test_an_operator_may_use_any_name_off_loopback():
-    admin, options = Admin.of(ApiHouse()), {"to": NETWORK, "headers": {"Host": "alias.example"}}
+    admin, options = Admin.of(ApiHarness()), {"to": NETWORK, "headers": {"Host": "alias.example"}}
     assert admin.ask("/znode?path=/", user=SUPER, **options).status == 200
     assert admin.json("/znode?path=/", user="any:password", **options)[1]["code"] == "wrong_host"
 
@@ -63,7 +63,7 @@ def test_a_plain_port_counts_for_callers_who_can_reach_it(plain, client_auth, ne
 
 
 def test_a_required_address_keeps_nobody_out_as_on_the_client_port():
-    assert Admin.of(ApiHouse(**{"auth.require": ["ip"]})).ask("/znode?path=/").status == 200
+    assert Admin.of(ApiHarness(**{"auth.require": ["ip"]})).ask("/znode?path=/").status == 200
 
 
 def test_a_user_name_cannot_forge_a_log_line():

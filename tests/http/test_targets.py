@@ -3,7 +3,7 @@
 import pytest
 
 from tests.admin.harness import Admin, response
-from tests.api.harness import ApiHouse, HttpClient
+from tests.api.harness import ApiHarness, HttpClient
 
 CONFIG = {"auth.require": ["sasl"], "auth.sasl_users": {"bob": "pw"}, "words.allow": ["*"]}
 LOGIN = "Authorization: Basic Ym9iOnB3\r\n"
@@ -49,9 +49,9 @@ INVALID = [
 @pytest.fixture(scope="module", params=["admin", "api"])
 def status_of(request):
     """The statuses without and with a login, for a route that needs one."""
-    house = ApiHouse(**CONFIG)
+    api = ApiHarness(**CONFIG)
     server, first, second, query = (
-        (Admin.of(house), "commands", "dump", "") if request.param == "admin" else (house, "v1", "get", "?key=/")
+        (Admin.of(api), "commands", "dump", "") if request.param == "admin" else (api, "v1", "get", "?key=/")
     )
     escaped = f"%{ord(second[0]):x}{second[1:]}"
 
@@ -60,7 +60,7 @@ def status_of(request):
         client = HttpClient(server, "127.0.0.1", "127.0.0.1")
         target += "" if target == "*" else query
         client.channel.dataReceived(f"{method} {target} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n".encode())
-        house.settle()
+        api.settle()
         client.drop()
         return response(client).status
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.internet.testing import MemoryReactorClock
 
-from tests.server.harness import HandReplica, House
+from tests.server.harness import HandReplica, ServerHarness
 from znoded.config import parse
 from znoded.daemon.front_end import FrontEnd
 from znoded.daemon.member import assemble_member
@@ -64,7 +64,7 @@ class FollowingReplica(HandReplica):
         self.told.append(payload)
 
 
-class FollowersHouse(House):
+class FollowerHarness(ServerHarness):
     """A follower and its clients."""
 
     member: FrontEnd

@@ -9,7 +9,7 @@ import pytest
 from tests.server.delivery.written import Written
 from tests.tree.tables import Checkpoint as Tables
 from tests.tree.tables import state, use_everything
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from tests.zab_raft.damage import flip_text
 from znoded.tree.history.segment import LOOSE_TABLES, find_damage
 from znoded.tree.options import TreeOptions
@@ -19,16 +19,16 @@ from znoded.zab_raft.storage.checkpoint import Checkpoint
 
 
 def test_everything_is_what_the_increments_added_up_to_but_for_the_history() -> None:
-    world, old, new = World(TreeOptions(ttl_nodes=True)), Tables(), Tables()
+    world, old, new = TreeHarness(TreeOptions(ttl_nodes=True)), Tables(), Tables()
     client = use_everything(world)
-    old.write(world.tree.take_changes())
-    new.write(take_everything(world.tree))
-    zxid = world.tree.zxid
+    old.write(world.raw.take_changes())
+    new.write(take_everything(world.raw))
+    zxid = world.raw.zxid
     assert state(new.load(), zxid) == state(old.load(), zxid)
     assert new.load().history.oldest == zxid
     client.create(b"/later")
-    new.write(world.tree.take_changes())
-    assert state(new.load()) == state(world.tree)
+    new.write(world.raw.take_changes())
+    assert state(new.load()) == state(world.raw)
 
 
 @pytest.mark.parametrize("table", LOOSE_TABLES)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from tests.server.harness import House, create
+from tests.server.harness import ServerHarness, create
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
 from tests.support.socket_client import RawClient
@@ -93,45 +93,45 @@ def test_a_delay_goes_on_under_another_leader(tmp_path: Path, connect: Callable[
 @pytest.mark.parametrize("leads", [True, False])
 @pytest.mark.parametrize("wall_ms", [1 << 60, 0])
 def test_a_delay_ends_by_the_clock_that_nobody_sets(monkeypatch: pytest.MonkeyPatch, leads: bool, wall_ms: int) -> None:
-    house = House()
-    monkeypatch.setattr(house.member.state, "monotonic_ms", lambda: round(house.clock.seconds() * 1000))
-    monkeypatch.setattr(type(house.member.availability), "ends_sessions", leads)
-    keep_a_lock(house)
+    server = ServerHarness()
+    monkeypatch.setattr(server.member.state, "monotonic_ms", lambda: round(server.clock.seconds() * 1000))
+    monkeypatch.setattr(type(server.member.availability), "ends_sessions", leads)
+    keep_a_lock(server)
     monkeypatch.setattr(housekeeping, "wall_ms", lambda: wall_ms)
-    house.clock.advance(housekeeping.DELAYS_LOOK_S)
-    house.clock.advance(DELAY_MS / 1000 - 0.001)
-    assert house.replica.collected == []
-    monkeypatch.setattr(type(house.member.availability), "ends_sessions", True)  # it leads now, and knows since when
-    house.clock.advance(housekeeping.DELAYS_LOOK_S)
-    house.replica.commit()
-    assert not house.member.tree.kept
+    server.clock.advance(housekeeping.DELAYS_LOOK_S)
+    server.clock.advance(DELAY_MS / 1000 - 0.001)
+    assert server.replica.collected == []
+    monkeypatch.setattr(type(server.member.availability), "ends_sessions", True)  # it leads now, and knows since when
+    server.clock.advance(housekeeping.DELAYS_LOOK_S)
+    server.replica.commit()
+    assert not server.member.tree.kept
 
 
-def keep_a_lock(house: House) -> None:
-    holder, other = house.client(), house.client()
+def keep_a_lock(server: ServerHarness) -> None:
+    holder, other = server.client(), server.client()
     other.send(create(1, b"/zookeeper/lock_delay"), create(2, b"/zookeeper/lock_delay/lock", b"%d" % DELAY_MS))
     other.send(create(3, b"/lock"))
     holder.send(create(4, b"/lock/x__lock__", flags=EPHEMERAL_SEQUENTIAL))
-    house.replica.commit()
-    attach = house.member.tree.sessions[holder.session_id].attach
-    house.member.backend.propose([expire_session(0, holder.session_id, attach, house.replica.term)])
-    house.replica.commit()
-    assert list(house.member.tree.kept) == [b"/lock/kept-x__lock__0000000000"]
+    server.replica.commit()
+    attach = server.member.tree.sessions[holder.session_id].attach
+    server.member.backend.propose([expire_session(0, holder.session_id, attach, server.replica.term)])
+    server.replica.commit()
+    assert list(server.member.tree.kept) == [b"/lock/kept-x__lock__0000000000"]
 
 
 def test_a_delay_ends_while_writes_are_stopped_and_its_command_does_not_pile_up(monkeypatch):
-    house = House()
-    monkeypatch.setattr(house.member.state, "monotonic_ms", lambda: round(house.clock.seconds() * 1000))
-    keep_a_lock(house)
+    server = ServerHarness()
+    monkeypatch.setattr(server.member.state, "monotonic_ms", lambda: round(server.clock.seconds() * 1000))
+    keep_a_lock(server)
     own = OwnProposals(bytes)
-    throttle = Throttle(own, flow_of, costs_of(house.member.tree), 1 << 20, 1 << 20, house.clock.seconds)
+    throttle = Throttle(own, flow_of, costs_of(server.member.tree), 1 << 20, 1 << 20, server.clock.seconds)
     throttle.tick(0, is_limited=True)
-    monkeypatch.setattr(house.replica, "propose", lambda commands: throttle.add(commands) or True)
+    monkeypatch.setattr(server.replica, "propose", lambda commands: throttle.add(commands) or True)
     for _ in range(round(2 * DELAY_MS / 1000 / housekeeping.DELAYS_LOOK_S)):
-        house.clock.advance(housekeeping.DELAYS_LOOK_S)
-        house.replica.collected += own.take()
-        house.replica.commit()
-    assert (throttle.count, house.member.tree.kept) == (0, {})
+        server.clock.advance(housekeeping.DELAYS_LOOK_S)
+        server.replica.collected += own.take()
+        server.replica.commit()
+    assert (throttle.count, server.member.tree.kept) == (0, {})
 
 
 def wait_until_it_is_kept(client: KazooClient) -> None:

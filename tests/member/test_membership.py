@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.tree.world import Client, World
+from tests.tree.world import Client, TreeHarness
 from tests.zab_raft.membership.samples import THREE, member
 from znoded.common.feature_level import Level
 from znoded.config import parse
@@ -43,15 +43,15 @@ class Cell:
     """A leader's tree, and the session of a client."""
 
     def __init__(self, membership: Membership = THREE, options: TreeOptions = TreeOptions(reconfig=True)) -> None:
-        self.house = World(options)
-        self.house.tree.membership = membership.encode()
-        assert self.house.apply(show_membership_command(self.house.tree, self.house.now_ms)) == (0, b"")
-        self.client: Client = self.house.session(0x100, SUPER)
+        self.tree = TreeHarness(options)
+        self.tree.raw.membership = membership.encode()
+        assert self.tree.apply(show_membership_command(self.tree.raw, self.tree.now_ms)) == (0, b"")
+        self.client: Client = self.tree.session(0x100, SUPER)
         self.configuration: Configuration = membership.configuration
 
     @property
     def membership(self) -> Membership:
-        return Membership.decode(self.house.tree.membership)
+        return Membership.decode(self.tree.raw.membership)
 
     def plan(
         self,
@@ -65,7 +65,7 @@ class Cell:
         record = ReconfigRequest(joining, leaving, new_members, config_id).encode()
         self.client.sequence += 1
         self.command = encode_command(
-            self.house.now_ms,
+            self.tree.now_ms,
             self.client.id,
             self.client.attach,
             self.client.sequence,
@@ -78,17 +78,17 @@ class Cell:
 
     @property
     def planner(self):
-        return ReconfigPlanner(self.house.tree, lambda: self.configuration, lambda: True)
+        return ReconfigPlanner(self.tree.raw, lambda: self.configuration, lambda: True)
 
     def reconfig(self, *request: bytes | None, config_id: int = -1, identity: tuple[bytes, bytes] = SUPER) -> int:
         """The error that the client gets."""
         plan = self.plan(*request, config_id=config_id, identity=identity)
         decided = plan.context if isinstance(plan, ConfChange) else plan
         assert original(decided) == self.command
-        return self.house.apply(decided)[0]
+        return self.tree.apply(decided)[0]
 
     def lines(self) -> list[str]:
-        return (self.house.data(b"/zookeeper/config") or b"").decode().split("\n")
+        return (self.tree.data(b"/zookeeper/config") or b"").decode().split("\n")
 
 
 @pytest.fixture
@@ -101,14 +101,14 @@ def test_an_observer_joins_and_leaves(cell: Cell) -> None:
     plan = cell.plan(OBSERVER)
     assert isinstance(plan, ConfChange)
     assert plan.steps == (Step(StepKind.ADD_LEARNER, 4),)
-    assert cell.house.apply(plan.context)[0] == ErrorCode.OK
-    assert cell.lines() == [*before, OBSERVER.decode(), f"version={cell.house.tree.zxid:x}"]
+    assert cell.tree.apply(plan.context)[0] == ErrorCode.OK
+    assert cell.lines() == [*before, OBSERVER.decode(), f"version={cell.tree.raw.zxid:x}"]
     assert cell.membership.raft_id(9) == 4
     cell.configuration = Configuration.of([1, 2, 3], [4])
     plan = cell.plan(None, b"9")
     assert isinstance(plan, ConfChange)
     assert plan.steps == (Step(StepKind.REMOVE, 4),)
-    assert cell.house.apply(plan.context)[0] == ErrorCode.OK
+    assert cell.tree.apply(plan.context)[0] == ErrorCode.OK
     assert cell.lines()[:-1] == before
 
 
@@ -121,7 +121,7 @@ def test_a_whole_list_takes_the_place_of_joining_and_leaving(cell: Cell) -> None
 
 def test_the_text_that_is_shown_is_taken_as_a_whole_list(cell: Cell) -> None:
     text = "\n".join(cell.lines()).encode()
-    assert cell.reconfig(None, None, text, config_id=cell.house.tree.config_version) == ErrorCode.OK
+    assert cell.reconfig(None, None, text, config_id=cell.tree.raw.config_version) == ErrorCode.OK
     assert cell.lines()[:-1] == text.decode().split("\n")[:-1]
 
 
@@ -174,7 +174,7 @@ def test_one_member_grows_to_three_and_back(cell: Cell) -> None:
     plan = cell.plan(b"server.2=b:2888:3888;b:2181,server.3=c:2888:3888;c:2181")
     assert isinstance(plan, ConfChange)
     assert plan.steps == (Step(StepKind.ADD_LEARNER, 2), Step(StepKind.ADD_LEARNER, 3))
-    assert cell.house.apply(plan.context)[0] == ErrorCode.OK
+    assert cell.tree.apply(plan.context)[0] == ErrorCode.OK
     assert [line.split(":")[-2].partition(";")[0] for line in cell.lines()[:-1]] == ["participant"] * 3
     cell.configuration = cell.membership.configuration
     assert cell.reconfig(None, b"2,3") == ErrorCode.OK
@@ -188,14 +188,14 @@ def test_a_member_that_is_alone_cannot_become_a_learner() -> None:
 def test_a_repeat_is_not_planned_again(cell: Cell) -> None:
     plan = cell.plan(OBSERVER)
     assert isinstance(plan, ConfChange)
-    cell.house.apply(plan.context)
+    cell.tree.apply(plan.context)
     again = cell.planner.plan_change(cell.command)
     assert isinstance(again, bytes)
-    assert cell.house.apply(again)[0] == ErrorCode.SESSION_MOVED
+    assert cell.tree.apply(again)[0] == ErrorCode.SESSION_MOVED
 
 
 def test_before_the_first_leader_has_spoken_a_change_has_to_wait(cell: Cell) -> None:
-    cell.house.tree.membership = b""
+    cell.tree.raw.membership = b""
     assert cell.reconfig(OBSERVER) == ErrorCode.RECONFIG_IN_PROGRESS
 
 
@@ -207,14 +207,14 @@ def test_what_the_core_refuses_has_a_code_too(cell: Cell) -> None:
     ):
         cell.plan(OBSERVER)
         assert cell.planner.refused_change(cell.command, refusal) == cell.planner.refused_change(cell.command, refusal)
-        assert cell.house.apply(cell.planner.refused_change(cell.command, refusal))[0] == err
+        assert cell.tree.apply(cell.planner.refused_change(cell.command, refusal))[0] == err
 
 
 def test_undecodable_requests_are_marshalling_errors(cell: Cell) -> None:
     cell.plan(OBSERVER)
     plan = cell.planner.plan_change(cell.command[:-1])
     assert isinstance(plan, bytes)
-    assert cell.house.apply(plan)[0] == ErrorCode.MARSHALLING_ERROR
+    assert cell.tree.apply(plan)[0] == ErrorCode.MARSHALLING_ERROR
 
 
 def test_bytes_that_are_no_command_are_a_jute_error(cell: Cell) -> None:
@@ -295,15 +295,15 @@ def test_the_membership_is_decoded_when_the_tree_has_another(cell: Cell) -> None
 def test_only_an_operator_changes_the_members_while_reconfig_is_off() -> None:
     cell = Cell(options=TreeOptions(reconfig=False))
     assert cell.reconfig(OBSERVER) == ErrorCode.RECONFIG_DISABLED
-    cell.house.tree.acls.pop(b"/zookeeper/config")  # the test's identity is not the superuser too
+    cell.tree.raw.acls.pop(b"/zookeeper/config")  # the test's identity is not the superuser too
     assert cell.reconfig(OBSERVER.partition(b";")[0], identity=BY_TOKEN) == ErrorCode.OK
     assert cell.membership.by_number[9].client == ""
 
 
 @pytest.mark.parametrize("line", [b"server.0=a:1:2;3", b"server.4=shop_zk_4:1:2;3"])
 def test_number_zero_and_underscores_wait_until_all_members_are_upgraded(cell: Cell, line: bytes) -> None:
-    cell.house.tree.level = Level.BASE
+    cell.tree.raw.level = Level.BASE
     assert cell.reconfig(line) == ErrorCode.BAD_ARGUMENTS
-    cell.house.tree.level = Level.ONE_ENGINE
+    cell.tree.raw.level = Level.ONE_ENGINE
     assert cell.reconfig(line) == ErrorCode.OK
     assert len(cell.membership.members) == 4

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from tests.zab_raft.replica.journal import member
 from znoded.common.feature_level import Level
 from znoded.member.offline_tree import OfflineTree, read_stopped, seed_from_import
@@ -22,7 +22,7 @@ THREE = Membership.founding(map(member, (1, 2, 3)))
 
 
 def used(now_us: int = NOW_US) -> OfflineTree:
-    world = World()
+    world = TreeHarness()
     world.session().create(b"/a")
     machine = OfflineTree(lambda: now_us)
     machine.apply_batch(1, world.log)

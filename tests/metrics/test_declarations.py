@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.server.harness import House
+from tests.server.harness import ServerHarness
 from tests.support.server_process import ROOT
 from znoded.metrics.histogram import Histogram
 from znoded.metrics.metric import PARENT, POOLED, SUM, Kind, monitor_values
@@ -57,7 +57,7 @@ def test_each_metric_is_declared_once():
 
 
 def test_a_worker_reports_every_metric_that_is_declared_as_a_sum():
-    reported = {metric.name for metric in House().member.clients.report().metrics}
+    reported = {metric.name for metric in ServerHarness().member.clients.report().metrics}
     summed = {each.name for each in declared() if each.workers not in ("PARENT", "POOLED")}
     assert {name for name in summed - reported if not name.startswith("tenant_")} == set()
     assert {"new_sessions_waiting", "new_sessions_delayed", "resumes_waiting"} <= reported
@@ -77,10 +77,10 @@ def with_seven_of_each(report):
 
 @pytest.mark.parametrize("one_ends", [False, True])
 def test_with_workers_each_metric_is_summed_as_declared(one_ends):
-    house = House()
-    house.client()
-    member, alone = house.member, numbers(house.member)
-    member.clients.reports |= {number: with_seven_of_each(House().member.clients.report()) for number in (1, 2)}
+    server = ServerHarness()
+    server.client()
+    member, alone = server.member, numbers(server.member)
+    member.clients.reports |= {number: with_seven_of_each(ServerHarness().member.clients.report()) for number in (1, 2)}
     if one_ends:
         member.clients.worker_ended(2)
     for series, (metric, value) in numbers(member).items():
@@ -93,7 +93,7 @@ def test_with_workers_each_metric_is_summed_as_declared(one_ends):
 
 
 def test_pooled_metrics_cover_the_requests_of_all_processes_until_srst():
-    parent, worker = House().member, House().member
+    parent, worker = ServerHarness().member, ServerHarness().member
     parent.stats.answered(1, 10.0)
     worker.stats.answered(3, 2.0)
     worker.stats.packets_received = 3

@@ -10,7 +10,7 @@ from twisted.internet.error import ConnectionRefusedError
 from twisted.internet.testing import MemoryReactorClock
 
 from tests.migrate import zookeeper_files as files
-from tests.server.harness import HandReplica, House, Transport
+from tests.server.harness import HandReplica, ServerHarness, Transport
 from tests.tree.following import CHECK, EPOCH, FIRST, OLD, multi
 from znoded.common.feature_level import Level
 from znoded.config import parse
@@ -43,7 +43,7 @@ class _Replica(HandReplica):
         assert level == Level.ONE_ENGINE <= self.required_level
 
 
-class Migrating(House):
+class Migrating(ServerHarness):
     """`state` is ZooKeeper's, and `open` are the addresses that take connections."""
 
     def __init__(self, ensemble=ENSEMBLE):

@@ -9,31 +9,31 @@ from typing import Any, cast
 import pytest
 from twisted.internet.tcp import Port
 
-from tests.server.harness import House
+from tests.server.harness import ServerHarness
 from znoded.net.polled_transport import PolledServer
 from znoded.server.connection import ClientConnection
 
 
-def port_of(house: House, listener: socket.socket, factory: object) -> Any:
-    port = Port(0, factory, reactor=house.clock)
+def port_of(server: ServerHarness, listener: socket.socket, factory: object) -> Any:
+    port = Port(0, factory, reactor=server.clock)
     port.socket, port.addressFamily, port.connected = listener, listener.family, True
     return port
 
 
-def connected(house: House) -> tuple[socket.socket, PolledServer]:
+def connected(server: ServerHarness) -> tuple[socket.socket, PolledServer]:
     """A client, and the transport of its connection."""
     client = socket.socket()
     made: list[ClientConnection] = []
 
     def make(_address: None) -> ClientConnection:
-        made.append(ClientConnection(house.member.connections))
+        made.append(ClientConnection(server.member.connections))
         return made[0]
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setblocking(False)
-        port = port_of(house, listener, SimpleNamespace(buildProtocol=make))
+        port = port_of(server, listener, SimpleNamespace(buildProtocol=make))
         client.connect(listener.getsockname())
-        house.member.poller._accept(port, lambda: None)
+        server.member.poller._accept(port, lambda: None)
     return client, cast(PolledServer, made.pop().transport)
 
 

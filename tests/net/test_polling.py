@@ -18,7 +18,7 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.python.failure import Failure
 
 from tests.net.sockets import connected, port_of
-from tests.server.harness import House
+from tests.server.harness import ServerHarness
 from znoded.net import polling
 from znoded.net.listen import Listener
 from znoded.net.polling import SocketPoller
@@ -50,13 +50,13 @@ def test_one_for_unix_sockets_is_not() -> None:
 
 def test_a_connection_that_could_not_be_made_is_no_harm_to_the_next_one() -> None:
     """Which gets its descriptor."""
-    house = House()
+    server = ServerHarness()
     received: list[tuple[Any, bytes]] = []
-    poller = SocketPoller(house.clock, received.extend)
+    poller = SocketPoller(server.clock, received.extend)
     made: list[ClientConnection] = []
 
     def make(_address: None) -> ClientConnection:
-        connection = ClientConnection(house.member.connections)
+        connection = ClientConnection(server.member.connections)
         if not made:
             connection.connectionMade = lambda: 1 / 0  # type: ignore[method-assign, assignment, return-value]
         made.append(connection)
@@ -65,7 +65,7 @@ def test_a_connection_that_could_not_be_made_is_no_harm_to_the_next_one() -> Non
     clients = [socket.socket(), socket.socket()]
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setblocking(False)
-        port = port_of(house, listener, SimpleNamespace(buildProtocol=make))
+        port = port_of(server, listener, SimpleNamespace(buildProtocol=make))
         for client in clients:
             client.connect(listener.getsockname())
             poller._accept(port, lambda: None)
@@ -79,27 +79,27 @@ def test_a_connection_that_could_not_be_made_is_no_harm_to_the_next_one() -> Non
 
 
 def test_one_that_sent_everything_is_closed_without_the_reactors_writers() -> None:
-    house = House()
-    client, transport = connected(house)
+    server = ServerHarness()
+    client, transport = connected(server)
     transport.loseConnection()
     transport.loseConnection()
     assert transport.connected
-    assert not house.clock.writers
-    house.clock.advance(0)
+    assert not server.clock.writers
+    server.clock.advance(0)
     with client:
         assert client.recv(1) == b""
     assert transport.disconnected
-    assert len(house.member.admission) == 0
+    assert len(server.member.admission) == 0
 
 
 def test_one_with_something_to_send_is_left_to_the_reactor() -> None:
-    house = House()
-    client, transport = connected(house)
+    server = ServerHarness()
+    client, transport = connected(server)
     transport.write(b"the last word")
     transport.loseConnection()
-    house.clock.advance(0)
+    server.clock.advance(0)
     assert transport.connected
-    assert house.clock.writers == {transport}
+    assert server.clock.writers == {transport}
     transport.doWrite()
     with client:
         assert client.recv(100) == b"the last word"
@@ -107,8 +107,8 @@ def test_one_with_something_to_send_is_left_to_the_reactor() -> None:
 
 
 def test_a_connection_that_is_gone_does_not_wait_for_the_garbage_collector() -> None:
-    house = House()
-    client, transport = connected(house)
+    server = ServerHarness()
+    client, transport = connected(server)
     connection = weakref.ref(transport.protocol)
     gc.disable()
     try:
@@ -121,27 +121,27 @@ def test_a_connection_that_is_gone_does_not_wait_for_the_garbage_collector() -> 
 
 def test_a_busy_process_accepts_and_reads_more_than_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(polling, "READY_LIMIT", 10)
-    house = House(**{"limits.connections_per_address": 0})
+    server = ServerHarness(**{"limits.connections_per_address": 0})
     received: list[tuple[Any, bytes]] = []
-    poller = SocketPoller(house.clock, received.extend)
-    factory = SimpleNamespace(buildProtocol=lambda _address: ClientConnection(house.member.connections))
+    poller = SocketPoller(server.clock, received.extend)
+    factory = SimpleNamespace(buildProtocol=lambda _address: ClientConnection(server.member.connections))
     with ExitStack() as sockets:
         listener = sockets.enter_context(socket.create_server(("127.0.0.1", 0), backlog=128))
         listener.setblocking(False)
-        port = port_of(house, listener, factory)
+        port = port_of(server, listener, factory)
         clients = [sockets.enter_context(socket.create_connection(listener.getsockname())) for _ in range(100)]
         poller._accept(port, lambda: None)
-        assert len(house.member.admission) == polling.ACCEPT_LIMIT
-        house.clock.advance(0)
-        assert len(house.member.admission) == 100
+        assert len(server.member.admission) == polling.ACCEPT_LIMIT
+        server.clock.advance(0)
+        assert len(server.member.admission) == 100
 
         for client in clients:
             client.sendall(b"x")
         poller.doRead()
         assert len(received) == 10
-        house.clock.advance(0)
+        server.clock.advance(0)
         assert len(received) == 100
-        for connection in house.member.admission:
+        for connection in server.member.admission:
             connection.abort()
-        house.clock.advance(0)
+        server.clock.advance(0)
     poller.stop()

@@ -72,7 +72,7 @@ class Pipe:
 
 
 class Site:
-    """What `Client` takes for a house."""
+    """A server or a proxy, with the attributes that `Client` needs of a `ServerHarness`."""
 
     def __init__(self, net, parts, proxy=None):
         self.proxy, self.parts, self.feed = proxy, parts, parts.feed

@@ -156,7 +156,7 @@ class Transport(StringTransport):
         self.producer.resumeProducing()
 
 
-class House:
+class ServerHarness:
     """A member and its clients."""
 
     #: As on a fast, busy server, so that one commit takes a test's whole batch.
@@ -192,11 +192,11 @@ class House:
 class Client:
     """One client connection, seen from the client."""
 
-    def __init__(self, house: House, host: str) -> None:
-        self.house = house
+    def __init__(self, server: ServerHarness, host: str) -> None:
+        self.server = server
         self.transport = Transport(peerAddress=None)
         self.transport.getPeer = lambda: Peer(host)  # type: ignore[method-assign]
-        self.connection = ClientConnection(house.member.connections)
+        self.connection = ClientConnection(server.member.connections)
         self.connection.makeConnection(self.transport)
         self._splitter = FrameSplitter(1 << 30)
         self.session_id = 0
@@ -205,7 +205,7 @@ class Client:
     def send(self, *frames: bytes) -> None:
         """The frames arrive in one segment."""
         self.connection.dataReceived(b"".join(frames))
-        self.house.clock.advance(0)  # whoever stands in line has its turn
+        self.server.clock.advance(0)  # whoever stands in line has its turn
 
     def frames(self) -> list[bytes]:
         """The payloads that came since the last look."""
@@ -220,7 +220,7 @@ class Client:
     def resume(self, session_id: int, password: bytes, timeout_ms: int = 10_000) -> None:
         """Take a session over, which the log has to decide."""
         self.shake(session_id, password, timeout_ms)
-        self.house.replica.commit()
+        self.server.replica.commit()
 
     def established(self) -> int:
         """Read the connect response: the timeout granted."""
@@ -286,7 +286,7 @@ def close(xid: int) -> bytes:
     return request(xid, Op.CLOSE_SESSION)
 
 
-class GatedHouse(House):
+class GatedHarness(ServerHarness):
     """A member whose reads wait until the test confirms them."""
 
     def __init__(self, **keys: Any) -> None:

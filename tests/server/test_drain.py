@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from tests.server import harness
-from tests.server.harness import HandReplica, House, set_data
+from tests.server.harness import HandReplica, ServerHarness, set_data
 
 
 class SlowReplica(HandReplica):
@@ -19,11 +19,11 @@ class SlowReplica(HandReplica):
 
 def test_writes_that_a_stopping_member_does_not_take_are_not_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(harness, "HandReplica", SlowReplica)
-    house = House(**{"limits.outstanding_per_connection": 5})
-    client = house.client()
+    server = ServerHarness(**{"limits.outstanding_per_connection": 5})
+    client = server.client()
     client.send(*[set_data(xid, b"/") for xid in range(1, 30)])
-    house.member.stop()
-    house.replica.commit(2)
-    house.replica.commit()
+    server.member.stop()
+    server.replica.commit(2)
+    server.replica.commit()
     assert client.replies() == [(xid, 0) for xid in range(1, 6)]
     assert client.is_closed

@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
-from tests.api.harness import ApiHouse
-from tests.server.harness import House, get_data, ping, set_data
+from tests.api.harness import ApiHarness
+from tests.server.harness import ServerHarness, get_data, ping, set_data
 from tests.support.codec import connect_request
 from tests.support.server_process import ServerProcess
 from znoded.server.availability import DRAINING
@@ -16,10 +16,10 @@ from znoded.server.availability import DRAINING
 TEN_SECONDS = {"client.drain_ms": 10_000, "limits.connections_per_address": 0}
 
 
-def run(house, clients, seconds):
+def run(server, clients, seconds):
     """Let time pass; a socket that the server closes is reported as lost. Returns how many are closed."""
     for _ in range(round(seconds / 0.05)):
-        house.clock.advance(0.05)
+        server.clock.advance(0.05)
         for client in clients:
             if client.is_closed and not client.connection.is_closed:
                 client.drop()
@@ -27,99 +27,99 @@ def run(house, clients, seconds):
 
 
 def test_without_the_key_there_is_no_drain():
-    house = House()
-    client = house.client()
-    assert house.member.drain().called
+    server = ServerHarness()
+    client = server.client()
+    assert server.member.drain().called
     assert not client.is_closed
 
 
 def test_connections_are_closed_evenly_and_served_until_then():
-    house = House(**TEN_SECONDS)
-    clients = [house.client() for _ in range(100)]
-    done = house.member.drain()
-    assert house.member.role.readiness().result == DRAINING
+    server = ServerHarness(**TEN_SECONDS)
+    clients = [server.client() for _ in range(100)]
+    done = server.member.drain()
+    assert server.member.role.readiness().result == DRAINING
     for second in range(1, 10):
-        assert run(house, clients, 1) in (10 * second, 10 * second + 1)
+        assert run(server, clients, 1) in (10 * second, 10 * second + 1)
         clients[-1].send(set_data(second, b"/"))
-        house.replica.commit()
+        server.replica.commit()
         assert clients[-1].replies() == [(second, 0)]
         assert not done.called
-    assert run(house, clients, 1) == 100
+    assert run(server, clients, 1) == 100
     assert done.called
     assert not any(client.transport.aborted for client in clients)
-    assert len(house.member.sessions) == 100
+    assert len(server.member.sessions) == 100
 
 
 def test_a_connection_is_closed_after_its_outstanding_requests():
-    house = House(**TEN_SECONDS, **{"limits.outstanding_per_connection": 2})
-    client = house.client()
+    server = ServerHarness(**TEN_SECONDS, **{"limits.outstanding_per_connection": 2})
+    client = server.client()
     client.send(set_data(1, b"/"), get_data(2, b"/"), set_data(3, b"/"), set_data(4, b"/"), ping())
-    done = house.member.drain()
-    while house.replica.collected:
-        assert run(house, [client], 0.1) == 0
-        house.replica.commit()
+    done = server.member.drain()
+    while server.replica.collected:
+        assert run(server, [client], 0.1) == 0
+        server.replica.commit()
         assert client.transport.producerState == "paused"
-    assert run(house, [client], 0.1) == 1
+    assert run(server, [client], 0.1) == 1
     assert client.replies() == [(1, 0), (2, 0), (3, 0), (4, 0), (-2, 0)]
     assert done.called
 
 
 def test_it_ends_when_the_clients_have_left_by_themselves():
-    house = House(**TEN_SECONDS)
-    clients = [house.client() for _ in range(5)]
-    done = house.member.drain()
+    server = ServerHarness(**TEN_SECONDS)
+    clients = [server.client() for _ in range(5)]
+    done = server.member.drain()
     for client in clients:
         client.drop()
-    run(house, clients, 0.05)
+    run(server, clients, 0.05)
     assert done.called
 
 
 def test_a_request_that_hangs_does_not_make_it_longer():
-    house = House(**TEN_SECONDS)
-    client = house.client()
+    server = ServerHarness(**TEN_SECONDS)
+    client = server.client()
     client.send(set_data(1, b"/"))
-    done = house.member.drain()
-    assert run(house, [client], 10.1) == 0
+    done = server.member.drain()
+    assert run(server, [client], 10.1) == 0
     assert done.called
 
 
 def test_it_can_be_cut_short():
-    house = House(**TEN_SECONDS)
-    clients = [house.client() for _ in range(5)]
-    done = house.member.drain()
-    closed = run(house, clients, 1)
+    server = ServerHarness(**TEN_SECONDS)
+    clients = [server.client() for _ in range(5)]
+    done = server.member.drain()
+    closed = run(server, clients, 1)
     done.cancel()
     assert done.result is None
-    assert run(house, clients, 9) == closed
+    assert run(server, clients, 9) == closed
 
 
 def test_a_connection_that_was_accepted_before_gets_no_session():
-    house = House(**TEN_SECONDS)
-    late = house.connect()
-    house.member.drain()
+    server = ServerHarness(**TEN_SECONDS)
+    late = server.connect()
+    server.member.drain()
     late.shake()
     assert late.is_closed
-    assert not house.replica.collected
+    assert not server.replica.collected
 
 
 def test_api_connections_streams_and_lock_waits_are_drained():
-    house = ApiHouse(**{"client.drain_ms": 400})
-    house.done("lock/acquire", {"lock": "/l", "session": house.session(), "timeout_ms": 0})
-    idle, stream, waiter, writer = (house.dial() for _ in range(4))
+    server = ApiHarness(**{"client.drain_ms": 400})
+    server.done("lock/acquire", {"lock": "/l", "session": server.session(), "timeout_ms": 0})
+    idle, stream, waiter, writer = (server.dial() for _ in range(4))
     stream.send("watch?key=/k")
-    waiter.send("lock/acquire", {"lock": "/l", "session": house.session(), "timeout_ms": 60_000})
-    house.settle()
+    waiter.send("lock/acquire", {"lock": "/l", "session": server.session(), "timeout_ms": 60_000})
+    server.settle()
     writer.send("txn", {"then": [{"op": "put", "key": "/w", "value": ""}]})
-    house.member.drain([client.channel for client in (writer, idle, stream, waiter)])
-    house.clock.advance(0.02)
+    server.member.drain([client.channel for client in (writer, idle, stream, waiter)])
+    server.clock.advance(0.02)
     assert not writer.transport.disconnecting
-    house.pass_time(0.38, 0.02)
+    server.pass_time(0.38, 0.02)
     assert b"connection: close" in writer.transport.value().lower()
     assert writer.answer()[0] == 200
     assert stream.lines()[-1]["error"]["code"] == "stopping"
     assert waiter.answer()[1]["error"]["code"] == "stopping"
     assert all(client.transport.disconnecting for client in (idle, stream, waiter, writer))
-    assert house.done("lock/info", {"lock": "/l"})["waiting"] == 0
+    assert server.done("lock/info", {"lock": "/l"})["waiting"] == 0
 
 
 @pytest.mark.parametrize("second_signal", [signal.SIGTERM, signal.SIGINT])

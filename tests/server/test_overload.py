@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.server.harness import House, ping, set_data
+from tests.server.harness import ServerHarness, ping, set_data
 from znoded.common.write_window import HALF_LIFE_S, WriteWindow
 from znoded.server.limiter import MIN_WINDOW_WRITES
 
@@ -10,7 +10,7 @@ STEP_S = 0.05
 BATCH = [set_data(xid, b"/") for xid in range(1000)]
 
 
-class BulkJob(House):
+class BulkJob(ServerHarness):
     """Ten clients with 1,000 writes in flight each."""
 
     has_full_window = False

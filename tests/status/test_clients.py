@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.server.harness import House, create, exists, get_children
+from tests.server.harness import ServerHarness, create, exists, get_children
 from znoded.status import clients
 from znoded.status.commands import BY_NAME
 from znoded.status.worker_report import QUESTIONS
@@ -13,7 +13,7 @@ def processes():
     """A parent and two workers, with one, two and three connections of which the last watches."""
     processes = []
     for count, names in enumerate([b"ab", b"bcd", b"bdef"], 1):
-        process = House()
+        process = ServerHarness()
         process.watcher = [process.client(5000 + number) for number in range(count)][-1]
         process.watcher.send(*(exists(1, b"/%c" % name, True) for name in names), get_children(7, b"/", True))
         processes.append(process)

@@ -7,7 +7,7 @@ from typing import Any
 
 from kazoo.exceptions import QuotaExceededError
 
-from tests.api.harness import ApiHouse
+from tests.api.harness import ApiHarness
 from tests.jute.factory import i4, request, string
 from tests.server.harness import Client, create, set_data
 from znoded.jute.ops import Op
@@ -22,7 +22,7 @@ def identity(user: str) -> str:
     return "digest:" + digest_id(f"{user}:pw".encode()).decode()
 
 
-class TenantHouse(ApiHouse):
+class TenantHarness(ApiHarness):
     def __init__(self, **keys: Any) -> None:
         super().__init__(**{"auth.super_digest": identity("super").removeprefix("digest:"), **keys})
         self.root = self.user("super")
@@ -46,29 +46,29 @@ class TenantHouse(ApiHouse):
         self.write((set_data if path in self.member.tree.nodes else create)(1, path, json.dumps(fields).encode()))
 
 
-def house_with(**policy):
-    house = TenantHouse()
-    house.write(create(1, b"/t"), create(1, b"/t/n"), create(1, b"/other"))
-    house.policy(**policy)
-    return house
+def server_with(**policy):
+    server = TenantHarness()
+    server.write(create(1, b"/t"), create(1, b"/t/n"), create(1, b"/other"))
+    server.policy(**policy)
+    return server
 
 
-def run(time_s, *houses):
+def run(time_s, *servers):
     for _ in range(round(time_s / TICK_S)):
-        for house in houses:
-            house.pass_time(TICK_S)
+        for server in servers:
+            server.pass_time(TICK_S)
 
 
 def cluster_of(count, **policy):
     """Members with the same policy that exchange reports, and nothing else."""
-    houses = [house_with(**policy) for _ in range(count)]
-    for number, house in enumerate(houses):
-        house.replica.standalone = False
-        others = [other.member for other in houses if other is not house]
-        house.replica.tell_members = lambda report, number=number, others=others: [
+    servers = [server_with(**policy) for _ in range(count)]
+    for number, server in enumerate(servers):
+        server.replica.standalone = False
+        others = [other.member for other in servers if other is not server]
+        server.replica.tell_members = lambda report, number=number, others=others: [
             member.backend.bus.deliver(number, FrameKind.USAGE, report) for member in others
         ]
-    return houses
+    return servers
 
 
 def is_watch_refused(client, path):

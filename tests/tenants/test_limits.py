@@ -11,7 +11,7 @@ from tests.api.harness import b64
 from tests.jute.factory import i4, i8, multi, request, string, strings
 from tests.server.harness import create, exists, get_data, ping, set_data
 from tests.support.server_process import ROOT
-from tests.tenants.harness import POLICIES, TenantHouse, cluster_of, house_with, identity, run
+from tests.tenants.harness import POLICIES, TenantHarness, cluster_of, identity, run, server_with
 from tests.tree.tenants import PEM
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
@@ -26,32 +26,32 @@ PONG, FULL = (-2, 0), ErrorCode.QUOTA_EXCEEDED
 @pytest.mark.parametrize(("key", "make"), [("writes_per_second", set_data), ("reads_per_second", get_data)])
 @pytest.mark.parametrize("rate", [10, 400])
 def test_requests_over_the_rate_are_delayed_and_keep_their_order(key, make, rate):
-    house = house_with(**{key: rate})
-    client, neighbour = house.client(), house.client()
+    server = server_with(**{key: rate})
+    client, neighbour = server.client(), server.client()
     client.send(*(make(xid, b"/t/n") for xid in range(rate * 3)))
     neighbour.send(make(1, b"/other"))
-    house.settle()
+    server.settle()
     assert neighbour.replies() == [(1, 0)]
     replies = client.replies()
     assert len(replies) == rate / 2
-    run(2, house)
+    run(2, server)
     replies += client.replies()
     assert len(replies) == pytest.approx(rate * 2.5, rel=0.05)
-    run(1, house)
+    run(1, server)
     assert replies + client.replies() == [(xid, 0) for xid in range(rate * 3)]
 
 
 def test_members_share_one_rate_and_a_light_client_gets_its_turn():
-    houses = cluster_of(3, writes_per_second=50)
-    floods = [house.client() for house in houses[:2] for _ in range(5)]
+    servers = cluster_of(3, writes_per_second=50)
+    floods = [server.client() for server in servers[:2] for _ in range(5)]
     for client in floods:
         client.send(*[set_data(1, b"/t")] * 500)
-    run(1, *houses)
-    light = houses[2].client()
+    run(1, *servers)
+    light = servers[2].client()
     light.send(set_data(1, b"/t"))
     for client in floods:
         client.replies()
-    run(4, *houses)
+    run(4, *servers)
     counts = [len(client.replies()) for client in floods]
     assert sum(counts) == pytest.approx(200, rel=0.1)
     assert min(counts) > 10
@@ -59,109 +59,109 @@ def test_members_share_one_rate_and_a_light_client_gets_its_turn():
 
 
 def test_pings_overtake_delayed_requests_however_they_arrive():
-    house = house_with(writes_per_second=0.1)
-    client = house.client()
+    server = server_with(writes_per_second=0.1)
+    client = server.client()
     decoy = set_data(3, b"/t", ping() * 2)
     client.send(set_data(1, b"/t"), set_data(2, b"/t"), ping(), decoy[:30])
-    run(TICK_S * 2, house)
+    run(TICK_S * 2, server)
     assert sorted(client.replies()) == [PONG, (1, 0)]
     for part in (decoy[30:] + ping()[:5], ping()[5:] + get_data(4, b"/other")):
         client.send(part)
-        run(TICK_S, house)
+        run(TICK_S, server)
     assert client.replies() == [PONG]
-    house.policy()
-    run(TICK_S * 2, house)
+    server.policy()
+    run(TICK_S * 2, server)
     assert client.replies() == [(2, 0), (3, 0), (4, 0)]
-    assert ping() * 2 in house.member.tree.nodes[b"/t"]
+    assert ping() * 2 in server.member.tree.nodes[b"/t"]
 
 
 def test_a_full_queue_is_not_read_and_its_session_stays_alive():
-    house = house_with(writes_per_second=0.01)
-    client = house.client(timeout_ms=4000)
+    server = server_with(writes_per_second=0.01)
+    client = server.client(timeout_ms=4000)
     for _ in range(5):
         client.send(set_data(1, b"/t", bytes(400_000)))
     client.connection.go_on()
     assert client.transport.producerState == "paused"
-    house.pass_time(20, 0.25)
-    assert client.session_id in house.member.tree.sessions
+    server.pass_time(20, 0.25)
+    assert client.session_id in server.member.tree.sessions
     assert client.replies().count(PONG) >= 20
 
 
 def test_a_silent_client_with_a_delayed_request_expires():
-    house = house_with(writes_per_second=0.01)
-    client = house.client(timeout_ms=4000)
+    server = server_with(writes_per_second=0.01)
+    client = server.client(timeout_ms=4000)
     client.send(set_data(1, b"/t"), set_data(2, b"/t"))
-    house.pass_time(20, 0.25)
-    assert client.session_id not in house.member.tree.sessions
+    server.pass_time(20, 0.25)
+    assert client.session_id not in server.member.tree.sessions
 
 
 def test_each_operation_of_a_multi_counts():
-    house = house_with(writes_per_second=10, reads_per_second=10)
+    server = server_with(writes_per_second=10, reads_per_second=10)
     for op, inner in ((Op.MULTI, set_data(1, b"/t")), (Op.MULTI_READ, get_data(1, b"/t"))):
-        client = house.client()
+        client = server.client()
         client.send(*[request(1, op, multi(*[(int.from_bytes(inner[8:12]), inner[12:])] * 10))] * 5)
-        run(2, house)
+        run(2, server)
         assert len(client.replies()) == 3
 
 
 def test_a_stranger_uses_up_neither_the_rate_nor_the_watches():
-    house = house_with(writes_per_second=2, max_watches=1, roles={"reader": []})
-    stranger = house.client()
+    server = server_with(writes_per_second=2, max_watches=1, roles={"reader": []})
+    stranger = server.client()
     stranger.send(*[set_data(1, b"/t")] * 20, request(2, Op.SET_WATCHES, i8(99), strings(b"/t"), strings(), strings()))
-    house.settle()
+    server.settle()
     assert len(stranger.replies()) == 21
-    house.write(set_data(1, b"/t"), exists(2, b"/t", watch=True))
+    server.write(set_data(1, b"/t"), exists(2, b"/t", watch=True))
 
 
 def test_the_api_answers_429_and_shares_the_rate_with_the_wire():
-    house = house_with(writes_per_second=0.2, reads_per_second=0.2)
-    lock = {"lock": "/t", "session": house.session(40_000)}
-    token = house.done("lock/acquire", lock)["token"]
-    run(5.1, house)
-    house.write(set_data(1, b"/t"))
-    client = house.dial()
+    server = server_with(writes_per_second=0.2, reads_per_second=0.2)
+    lock = {"lock": "/t", "session": server.session(40_000)}
+    token = server.done("lock/acquire", lock)["token"]
+    run(5.1, server)
+    server.write(set_data(1, b"/t"))
+    client = server.dial()
     client.send("txn", {"then": [{"op": "put", "key": "/t/a", "value": ""}]})
     assert b"retry-after: 5\r\n" in client.transport.value().lower()
     status, answer = client.answer()
     assert (status, answer["error"]["code"], answer["error"]["retry_after_ms"]) == (429, "rate_limited", 5000)
     assert "writes_per_second is 0.2" in answer["error"]["message"]
-    assert house.done("lock/release", {**lock, "token": token})["released"]
-    house.done("get", {"key": "/t"})
-    assert house.refused("range", {"prefix": "/t"}) == "rate_limited"
-    run(10.1, house)
-    house.put("/t/a")
+    assert server.done("lock/release", {**lock, "token": token})["released"]
+    server.done("get", {"key": "/t"})
+    assert server.refused("range", {"prefix": "/t"}) == "rate_limited"
+    run(10.1, server)
+    server.put("/t/a")
 
 
 def test_a_sequential_create_beside_a_forbidden_prefix_counts():
-    house = house_with(writes_per_second=0.1, prefixes={"/t/n": {"roles": {"reader": []}}})
-    client = house.client()
+    server = server_with(writes_per_second=0.1, prefixes={"/t/n": {"roles": {"reader": []}}})
+    client = server.client()
     client.send(*[create(1, b"/t/n", flags=2)] * 20)
-    run(2, house)
+    run(2, server)
     assert len(client.replies()) == 1
     sequential = {"op": "create", "key": "/t/n", "value": "", "sequential": True}
-    assert house.refused("txn", {"then": [sequential]}) == "rate_limited"
+    assert server.refused("txn", {"then": [sequential]}) == "rate_limited"
 
 
 def test_a_range_of_the_root_counts_for_the_tenants_that_it_returns():
-    house = house_with(reads_per_second=0.2)
-    assert "/t/n" in [item["key"] for item in house.done("range", {"prefix": "/"})["items"]]
-    assert house.refused("range", {"prefix": "/", "after": "/other"}) == "rate_limited"
-    house.done("range", {"prefix": "/", "limit": 2})
-    run(2, house)
-    client = house.dial()
+    server = server_with(reads_per_second=0.2)
+    assert "/t/n" in [item["key"] for item in server.done("range", {"prefix": "/"})["items"]]
+    assert server.refused("range", {"prefix": "/", "after": "/other"}) == "rate_limited"
+    server.done("range", {"prefix": "/", "limit": 2})
+    run(2, server)
+    client = server.dial()
     client.send("range", {"prefix": "/"})
-    run(2, house)
+    run(2, server)
     assert not client.is_answered
-    run(1.1, house)
+    run(1.1, server)
     assert "/t/n" in [item["key"] for item in client.answer()[1]["items"]]
 
 
 def test_a_write_to_one_tenant_does_not_make_the_reads_of_another_free():
-    house = house_with(reads_per_second=0.2)
-    house.policy(b"other", writes_per_second=1000)
+    server = server_with(reads_per_second=0.2)
+    server.policy(b"other", writes_per_second=1000)
     ops = {"then": [{"op": "put", "key": "/other", "value": ""}, {"op": "get", "key": "/t/n"}]}
-    house.done("txn", ops)
-    assert house.refused("txn", ops) == "rate_limited"
+    server.done("txn", ops)
+    assert server.refused("txn", ops) == "rate_limited"
 
 
 def test_watches_and_streams_of_all_members_count_together():
@@ -185,9 +185,9 @@ def test_watches_and_streams_of_all_members_count_together():
 
 @pytest.mark.parametrize(("mode", "outcome"), [("warn", "allowed"), ("refuse", "refused")])
 def test_the_scanner_names_the_path_and_the_kind_and_never_the_value(mode, outcome):
-    house = house_with(secrets=mode)
+    server = server_with(secrets=mode)
     with capturedLogs() as events:
-        status, answer = house.ask("txn", {"then": [{"op": "put", "key": "/t/{k}", "value": b64(PEM % b"")}]})
+        status, answer = server.ask("txn", {"then": [{"op": "put", "key": "/t/{k}", "value": b64(PEM % b"")}]})
     lines = [formatEvent(event) for event in events]
     assert lines == [f"secret scanner: private key in a value for /t/{{k}}; the write was {outcome}"]
     assert "MIIE" not in repr(events)
@@ -196,17 +196,17 @@ def test_the_scanner_names_the_path_and_the_kind_and_never_the_value(mode, outco
 
 def test_the_api_says_what_is_wrong_with_a_policy():
     op = {"op": "put", "key": POLICIES.decode() + "/t", "value": b64(b'{"max_nodes": 1}')}
-    _, answer = TenantHouse().ask("txn", {"then": [op]}, user="super:pw")
+    _, answer = TenantHarness().ask("txn", {"then": [op]}, user="super:pw")
     assert "unknown key 'max_nodes'" in answer["error"]["message"]
 
 
 def test_metrics_are_bounded_documented_and_keep_names_as_text(monkeypatch):
     monkeypatch.setattr(tenant_metrics, "TENANTS_EXPORTED", 1)
-    house, name = house_with(), 'a"} 1 \\ é'
-    house.policy(name.encode(), writes_per_second=1)
-    house.root.send(create(1, f"/{name}".encode()), set_data(2, f"/{name}".encode()))
+    server, name = server_with(), 'a"} 1 \\ é'
+    server.policy(name.encode(), writes_per_second=1)
+    server.root.send(create(1, f"/{name}".encode()), set_data(2, f"/{name}".encode()))
     registry = CollectorRegistry()
-    registry.register(MetricCollector(lambda: tenant_metrics.tenant_metrics(house.member.tree, house.parts.tenancy)))
+    registry.register(MetricCollector(lambda: tenant_metrics.tenant_metrics(server.member.tree, server.parts.tenancy)))
     samples = [
         each for family in text_string_to_metric_families(generate_latest(registry).decode()) for each in family.samples
     ]
@@ -219,37 +219,37 @@ def test_metrics_are_bounded_documented_and_keep_names_as_text(monkeypatch):
 
 @pytest.mark.parametrize(("before", "after"), [(40, 10), (10, 40)])
 def test_a_changed_rate_applies_to_the_requests_that_wait(before, after):
-    house = house_with(reads_per_second=before)
-    client = house.client()
+    server = server_with(reads_per_second=before)
+    client = server.client()
     client.send(*[get_data(1, b"/t/n")] * 200)
-    house.policy(reads_per_second=after)
-    run(1, house)
+    server.policy(reads_per_second=after)
+    run(1, server)
     client.replies()
-    run(2, house)
+    run(2, server)
     assert len(client.replies()) == pytest.approx(2 * after, rel=0.1)
 
 
 def test_a_lower_rate_cuts_the_saved_burst():
-    house = house_with(reads_per_second=400)
-    client = house.client()
+    server = server_with(reads_per_second=400)
+    client = server.client()
     client.send(get_data(1, b"/t/n"))
-    house.policy(reads_per_second=10)
+    server.policy(reads_per_second=10)
     client.send(*[get_data(1, b"/t/n")] * 50)
-    house.settle()
+    server.settle()
     assert len(client.replies()) == 1 + 5
 
 
 def test_each_metric_of_a_tenant_has_its_own_count():
-    house = house_with(reads_per_second=14, writes_per_second=16, max_watches=3, max_znodes=2)
-    client = house.client()
+    server = server_with(reads_per_second=14, writes_per_second=16, max_watches=3, max_znodes=2)
+    client = server.client()
     client.send(set_data(1, b"/t", bytes(77)), *[create(1, b"/t/more")] * 5, set_data(1, b"/t/n", b""))
-    house.settle()
+    server.settle()
     client.send(*(exists(1, b"/t/%d" % number, number < 3) for number in range(7)), set_data(1, b"/t/n", b""))
-    house.settle()
+    server.settle()
     for frame in [get_data(1, b"/t")] * 4 + [set_data(1, b"/t/n", b"")] * 6:
-        house.client().send(frame)
-    run(1, house)
-    metrics = tenant_metrics.tenant_metrics(house.member.tree, house.parts.tenancy)
+        server.client().send(frame)
+    run(1, server)
+    metrics = tenant_metrics.tenant_metrics(server.member.tree, server.parts.tenancy)
     assert {" ".join([each.name, *each.labels.values()]): each.value for each in metrics if each.value} == {
         "tenants": 1,
         "tenant_znodes t": 2,
@@ -269,13 +269,13 @@ def test_each_metric_of_a_tenant_has_its_own_count():
 
 def test_a_transaction_costs_its_longest_part_and_a_reader_pays_with_reads():
     roles = {role: [identity(role)] for role in ("reader", "writer")}
-    house = house_with(reads_per_second=1000, writes_per_second=1000, roles=roles)
+    server = server_with(reads_per_second=1000, writes_per_second=1000, roles=roles)
     get, check = {"op": "get", "key": "/t/n"}, {"key": "/t/n", "target": "version", "is": "=", "number": 0}
 
     def cost(user, then, otherwise, compare):
-        before = usage_of(house.parts.tenancy, tenant := house.member.tree.tenants.of(b"/t"))
-        house.ask("txn", {"then": [get] * then, "else": [get] * otherwise, "compare": [check] * compare}, user=user)
-        after = usage_of(house.parts.tenancy, tenant)
+        before = usage_of(server.parts.tenancy, tenant := server.member.tree.tenants.of(b"/t"))
+        server.ask("txn", {"then": [get] * then, "else": [get] * otherwise, "compare": [check] * compare}, user=user)
+        after = usage_of(server.parts.tenancy, tenant)
         return after.reads - before.reads, after.writes - before.writes
 
     for sizes in (5, 3, 2), (2, 5, 3), (3, 2, 5):
@@ -283,80 +283,80 @@ def test_a_transaction_costs_its_longest_part_and_a_reader_pays_with_reads():
 
 
 def test_a_request_is_charged_to_its_own_tenant_whatever_came_before_it():
-    house = house_with(reads_per_second=1000, writes_per_second=1000)
+    server = server_with(reads_per_second=1000, writes_per_second=1000)
     for name in b"tt", b"other2":
-        house.policy(name, reads_per_second=1000)
+        server.policy(name, reads_per_second=1000)
     paths = b"/t/n", b"/tt/n", b"/tt/n", b"/other/n", *[b"/other2/n"] * 4, b"/t/n", b"/t"
-    house.client().send(*(get_data(1, path) for path in paths), set_data(1, b"/t/n"))
-    house.settle()
-    usage = {name: usage_of(house.parts.tenancy, each) for name, each in house.member.tree.tenants.by_name.items()}
+    server.client().send(*(get_data(1, path) for path in paths), set_data(1, b"/t/n"))
+    server.settle()
+    usage = {name: usage_of(server.parts.tenancy, each) for name, each in server.member.tree.tenants.by_name.items()}
     charged = {name: (each.reads, each.writes) for name, each in usage.items()}
     assert charged == {b"t": (3, 1), b"tt": (2, 0), b"other2": (4, 0)}
 
 
 def test_a_multi_waits_for_the_slowest_of_its_tenants():
-    house = house_with(writes_per_second=2)
-    house.policy(b"other", writes_per_second=1)
+    server = server_with(writes_per_second=2)
+    server.policy(b"other", writes_per_second=1)
     frames = set_data(1, b"/t"), set_data(1, b"/other")
-    house.write(*frames)
-    client = house.client()
+    server.write(*frames)
+    client = server.client()
     client.send(request(7, Op.MULTI, multi(*((Op.SET_DATA, each[12:]) for each in frames))))
-    house.pass_time(0.8, 0.1)
+    server.pass_time(0.8, 0.1)
     assert client.replies() == []
-    house.pass_time(0.5, 0.1)
+    server.pass_time(0.5, 0.1)
     assert client.replies() == [(7, 0)]
 
 
 def test_a_transaction_waits_for_the_slowest_of_its_tenants_and_its_refusal_names_that():
-    house = house_with(writes_per_second=2)
-    house.policy(b"other", writes_per_second=0.3)
+    server = server_with(writes_per_second=2)
+    server.policy(b"other", writes_per_second=0.3)
     ops = {"then": [{"op": "put", "key": key, "value": ""} for key in ("/t", "/other")]}
-    house.done("txn", ops)
-    client = house.dial()
+    server.done("txn", ops)
+    client = server.dial()
     client.send("txn", ops)
-    house.pass_time(3)
+    server.pass_time(3)
     assert not client.is_answered
-    house.pass_time(0.5)
+    server.pass_time(0.5)
     assert client.answer()[0] == 200
-    house.policy(b"other", writes_per_second=0.125)
-    assert "0.125" in house.ask("txn", ops)[1]["error"]["message"]
+    server.policy(b"other", writes_per_second=0.125)
+    assert "0.125" in server.ask("txn", ops)[1]["error"]["message"]
 
 
 def test_watches_that_are_set_together_count_for_each_of_their_tenants():
-    house = house_with(max_watches=2)
-    house.policy(b"free")
-    house.policy(b"other", max_watches=9)
+    server = server_with(max_watches=2)
+    server.policy(b"free")
+    server.policy(b"other", max_watches=9)
     paths = [b"/free/a", b"/other/a", b"/none", b"/t/a", b"/t/b"]
-    assert [house.parts.tenancy.may_watch(each, True) for each in (paths, [*paths, b"/t/c"])] == [True, False]
+    assert [server.parts.tenancy.may_watch(each, True) for each in (paths, [*paths, b"/t/c"])] == [True, False]
 
 
 def test_the_watches_of_each_proxy_behind_one_member_count_until_it_falls_silent():
-    (proxy,), house, reports = cluster_of(1, max_watches=7), house_with(max_watches=7), []
+    (proxy,), server, reports = cluster_of(1, max_watches=7), server_with(max_watches=7), []
     proxy.replica.tell_members = reports.append
     proxy.write(exists(1, b"/t", True), exists(2, b"/t/n", True))
     proxy.pass_time(1.5)
-    tenancy = house.parts.tenancy
+    tenancy = server.parts.tenancy
 
     def room():
         return max(count for count in range(9) if tenancy.may_watch([b"/t/a"] * count))
 
     for sender in 71, 72:
         tenancy.reported(2, from_sender(60, from_sender(sender, reports[-1])))
-    house.pass_time(2)
+    server.pass_time(2)
     tenancy.reported(2, from_sender(72, reports[-1]))
     assert room() == 3
-    house.pass_time(2)
+    server.pass_time(2)
     assert room() == 5
 
 
 def test_a_malformed_request_behind_a_delayed_one_is_refused_in_its_turn():
-    house = house_with(writes_per_second=1)
-    client = house.client()
+    server = server_with(writes_per_second=1)
+    client = server.client()
     client.send(set_data(1, b"/t"), set_data(2, b"/t"), request(3, Op.MULTI, i4(Op.CREATE)))
-    house.pass_time(1.5)
+    server.pass_time(1.5)
     assert client.replies() == [(1, 0), (2, 0), (3, ErrorCode.MARSHALLING_ERROR)]
     client.send(set_data(4, b"/t"), set_data(5, b"/t"), i4(-4), ping())
-    house.pass_time(0.1)
+    server.pass_time(0.1)
     assert (client.is_closed, client.replies()) == (False, [])
-    house.pass_time(3)
+    server.pass_time(3)
     assert client.is_closed

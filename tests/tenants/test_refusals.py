@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.tenants.harness import house_with, identity
+from tests.tenants.harness import identity, server_with
 
 ROLES = {role: [identity(role)] for role in ("reader", "writer", "admin")}
 
@@ -32,7 +32,7 @@ def puts(*keys, text="", **options):
     ],
 )
 def test_a_limit_is_named_with_its_value(policy, call, limit, value, action):
-    status, answer = house_with(**policy).ask(*call)
+    status, answer = server_with(**policy).ask(*call)
     error = answer["error"]
     assert (status, error["code"], error["limit"], error["limit_value"]) == (507, "quota_exceeded", limit, value)
     assert action in error["action"]
@@ -40,7 +40,7 @@ def test_a_limit_is_named_with_its_value(policy, call, limit, value, action):
 
 @pytest.mark.parametrize("key", ["/t/n", "/t/absent"])
 def test_a_stranger_learns_the_role_that_it_needs_and_nothing_else(key):
-    house = house_with(roles=ROLES, max_value_bytes=0)
+    server = server_with(roles=ROLES, max_value_bytes=0)
     reads = [
         ("get", {"key": key}),
         ("list", {"key": key}),
@@ -56,12 +56,12 @@ def test_a_stranger_learns_the_role_that_it_needs_and_nothing_else(key):
         ("txn", puts(key, text="large")),
         ("delete", {"key": key}),
         ("delete", {"key": key, "recursive": True}),
-        ("lock/acquire", {"lock": key, "session": house.session()}),
-        ("election/campaign", {"election": key, "session": house.session()}),
+        ("lock/acquire", {"lock": key, "session": server.session()}),
+        ("election/campaign", {"election": key, "session": server.session()}),
     ]
     for role, calls in (("reader", reads), ("writer", writes)):
         for call in calls:
-            status, answer = house.ask(*call, user="stranger:pw")
+            status, answer = server.ask(*call, user="stranger:pw")
             message = f"permission denied by the tenant's policy: this needs the role {role}"
             assert (status, answer["error"]["code"], answer["error"]["message"]) == (403, "no_auth", message), call
 
@@ -76,16 +76,16 @@ def test_a_stranger_learns_the_role_that_it_needs_and_nothing_else(key):
     ],
 )
 def test_a_role_that_is_too_low_is_told_from_an_acl(user, key, cause):
-    house = house_with(roles=ROLES, max_znodes=10)
-    house.done("txn", puts("/t/private", acl=[{"perms": ["read"], "scheme": "auth", "id": ""}]), user="admin:pw")
-    assert cause in house.ask("txn", puts(key), user=f"{user}:pw")[1]["error"]["message"]
+    server = server_with(roles=ROLES, max_znodes=10)
+    server.done("txn", puts("/t/private", acl=[{"perms": ["read"], "scheme": "auth", "id": ""}]), user="admin:pw")
+    assert cause in server.ask("txn", puts(key), user=f"{user}:pw")[1]["error"]["message"]
 
 
 def test_an_observer_that_loses_its_role_is_told_so():
-    house = house_with()
-    observer = house.dial()
+    server = server_with()
+    observer = server.dial()
     observer.send("election/observe?election=/t/n")
-    house.settle()
-    house.policy(roles=ROLES)
-    house.done("txn", puts("/t/n/a"), user="writer:pw")
+    server.settle()
+    server.policy(roles=ROLES)
+    server.done("txn", puts("/t/n/a"), user="writer:pw")
     assert "role reader" in observer.lines()[-1]["error"]["message"]

@@ -14,7 +14,7 @@ from tests.admin.harness import Admin
 from tests.api.harness import HttpClient
 from tests.jute.factory import acl, i4, i8, multi, request, string, strings, vector
 from tests.server.harness import OPEN_ACL, create, get_data, set_data
-from tests.tenants.harness import POLICIES, TenantHouse, identity
+from tests.tenants.harness import POLICIES, TenantHarness, identity
 from znoded.api.schema import DOCUMENT
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
@@ -55,7 +55,7 @@ OTHER_OPS = {Op.MULTI, Op.MULTI_READ, Op.SET_WATCHES, Op.SET_WATCHES2, Op.GET_EP
 PATHLESS_OPS = {Op.SYNC, Op.PING, Op.WHO_AM_I, Op.CHECK_WATCHES, Op.REMOVE_WATCHES}
 
 
-class Scene(TenantHouse):
+class Scene(TenantHarness):
     """Each place has a value, an ephemeral, a lock and a past, all from before the policy and with the open ACL."""
 
     def __init__(self):

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from tests.tree.world import Client, World
+from tests.tree.world import Client, TreeHarness
 
 
 @pytest.fixture
-def house() -> World:
-    return World()
+def tree() -> TreeHarness:
+    return TreeHarness()
 
 
 @pytest.fixture
-def client(house: World) -> Client:
-    return house.session()
+def client(tree: TreeHarness) -> Client:
+    return tree.session()

@@ -15,7 +15,7 @@ from tests.tree.world import (
     SECRET,
     TTL,
     Client,
-    World,
+    TreeHarness,
     check,
     create,
     create_ttl,
@@ -79,7 +79,7 @@ def deep(root, size):
 
 def long_tables(root, size):
     """A long ACL, lock queue and text of limits, and many sessions, tenants, TTL znodes and kept locks."""
-    house = root.house
+    tree = root.tree
     others = [
         (b"digest", b"other%d:hash" % n) if n % 2 else (b"ip", b"10.0.%d.%d" % divmod(n, 99)) for n in range(size)
     ]
@@ -87,11 +87,11 @@ def long_tables(root, size):
     root.set(QUOTAS + BIG + LIMITS, b"count=1," * size)
     root.multi(*(create(POLICIES + b"/tenant%d" % n) for n in range(size // 10)))
     root.multi(*(create_ttl(b"/ttl%d" % n, TTL, 1000) for n in range(size)))
-    sessions = [house.session(2 << 56 | n + 1, SUPER) for n in range(size)]
+    sessions = [tree.session(2 << 56 | n + 1, SUPER) for n in range(size)]
     for session in sessions:
         session.create(LOCK + b"/__READ__", flags=EPHEMERAL_SEQUENTIAL)
     for session in sessions[::2]:
-        house.expire(session)
+        tree.expire(session)
     return GUARDED
 
 
@@ -100,29 +100,29 @@ SHAPES = wide, deep, long_tables
 
 @cache
 def checkpoint(shape, size):
-    house = World()
-    set_limit(house, None)
-    root = house.session(FIRST_SESSION, SUPER)
-    house.session(FIRST_SESSION + 1)
+    tree = TreeHarness()
+    set_limit(tree, None)
+    root = tree.session(FIRST_SESSION, SUPER)
+    tree.session(FIRST_SESSION + 1)
     paths = [*NESTED, LOCK, GUARDED, BIG + b"/hidden", BIG + b"/hidden/child", POLICIES, DELAYS, DELAYS + b"/t"]
     for path in *paths, *(QUOTAS + top + name for top in NESTED for name in (b"", STATS, LIMITS)):
         assert root.create(path) == path
     root.create(DELAYS + LOCK, b"1000")
     root.create(POLICIES + b"/t", POLICY)
-    here, znodes = shape(root, size), len(house.tree.nodes)
+    here, znodes = shape(root, size), len(tree.raw.nodes)
     assert znodes > size
-    return here, take_everything(house.tree)
+    return here, take_everything(tree.raw)
 
 
-class Scene(World):
+class Scene(TreeHarness):
     """A tree just loaded, with a superuser, a user, and watches that grow with it."""
 
     def __init__(self, shape, size):
         super().__init__()
         self.here, stored = checkpoint(shape, size)
-        self.tree.load(lambda table: [item for item in stored.get(table, {}).items() if item[1] is not None])
+        self.raw.load(lambda table: [item for item in stored.get(table, {}).items() if item[1] is not None])
         self.root, self.user = Client(self, FIRST_SESSION, SUPER), Client(self, FIRST_SESSION + 1, *USERS)
-        self.first_zxid = self.tree.zxid
+        self.first_zxid = self.raw.zxid
         self.watches = Watches()
         self.watches.add_recursive(b"/t", "one")
         for n in range(size // 4):
@@ -256,8 +256,8 @@ def zookeepers_multi(scene, groups):
         elif op != Op.CHECK:
             changes.append(txns.Create(Op.CREATE, path, request.data, OPEN, False, -1, 0))
         scene.other_bytes += 3 * len(path)
-    txn = txns.Txn(FIRST_SESSION, 1, scene.tree.zxid, 0, Op.MULTI, tuple(changes), None)
-    assert apply_txn(scene.tree, txn, migration.Asked())[0] == 0
+    txn = txns.Txn(FIRST_SESSION, 1, scene.raw.zxid, 0, Op.MULTI, tuple(changes), None)
+    assert apply_txn(scene.raw, txn, migration.Asked())[0] == 0
 
 
 WAYS = one_multi, one_failing_multi, failing_multis, single_commands, zookeepers_multi
@@ -290,14 +290,14 @@ def api_txn(scene, count):
 def sessions_with_locks(scene, count):
     for _ in range(count):
         for name in b"/__READ__", b"/lock-":
-            client = scene.session(3 << 56 | scene.tree.zxid, *USERS)
+            client = scene.session(3 << 56 | scene.raw.zxid, *USERS)
             client.reconnect()
             for path in LOCK + name, scene.here + b"/e":
                 assert client.create(path, flags=EPHEMERAL_SEQUENTIAL).startswith(path)
-            scene.ok(receipts_command(0, {client.id: scene.tree.zxid}))
+            scene.ok(receipts_command(0, {client.id: scene.raw.zxid}))
             scene.ok(moves.end_sessions(0, [client.id])[0])
             assert scene.expire(client) == 0
-        assert scene.session(3 << 56 | scene.tree.zxid).close() == 0
+        assert scene.session(3 << 56 | scene.raw.zxid).close() == 0
 
 
 def small_commands(scene, count):
@@ -309,10 +309,10 @@ def small_commands(scene, count):
         scene.user.send(Op.RECONFIG, ReconfigRequest(None, None, None, -1).encode())
         assert scene.user.send(Command.DECIDED_RECONFIG, encode_int(0) + encode_buffer(b"roster") * 2)[0] == 0
         scene.ok(proposals.new_roster(0, b"%d" % n, b"text"))
-        scene.ok(proposals.new_term(0, 1, SECRET, scene.tree.options, CURRENT))
+        scene.ok(proposals.new_term(0, 1, SECRET, scene.raw.options, CURRENT))
         scene.ok(memory.command(0, 1, {1: 1 << 40}))
         scene.ok(alarms.raise_command(alarms.Alarm(b"member 1", 1, 1)))
-        scene.ok(alarms.clear_command(0, scene.tree.alarms.values()))
+        scene.ok(alarms.clear_command(0, scene.raw.alarms.values()))
 
 
 def tenant_moves(scene, count):
@@ -320,17 +320,17 @@ def tenant_moves(scene, count):
     policy = Item(POLICIES + b"/m", encode_buffer(b"") + new_stat(1, 1, 0, 0), None, None, None)
 
     def small(op, generations=0, **fields):
-        placement = scene.tree.moves.of(b"m")
+        placement = scene.raw.moves.of(b"m")
         made = moves.Step(b"m", placement.move_id, placement.generation + generations)._replace(**fields)
         scene.ok(moves.step_command(0, 1, op, made))
 
     for _ in range(count):
-        assert step(scene, Command.MOVE_FREEZE, number=scene.tree.moves.of(b"t").generation + 1) == 0
+        assert step(scene, Command.MOVE_FREEZE, number=scene.raw.moves.of(b"t").generation + 1) == 0
         assert step(scene, Command.MOVE_THAW) == 0
         small(Command.MOVE_RECEIVE, 1, number=1)
         small(Command.MOVE_LOAD, payload=policy.encode())
         small(Command.MOVE_ACTIVATE)
-        small(Command.MOVE_FREEZE, number=scene.tree.moves.of(b"m").generation + 1)
+        small(Command.MOVE_FREEZE, number=scene.raw.moves.of(b"m").generation + 1)
         small(Command.MOVE_RELEASE)
         small(Command.MOVE_PURGE, payload=encode_strings([policy.path]))
         small(Command.MOVE_PURGE, payload=encode_strings([]))
@@ -339,9 +339,9 @@ def tenant_moves(scene, count):
 
 def snapshot_pieces(scene, count):
     path = scene.user.create(scene.here + b"/piece")
-    piece = (removal_item(path) + node_item(scene.tree, path)) * count
+    piece = (removal_item(path) + node_item(scene.raw, path)) * count
     scene.other_bytes += len(piece)
-    load_piece(scene.tree, Reader(piece))
+    load_piece(scene.raw, Reader(piece))
 
 
 def changes_of_acl(scene, count):
@@ -352,11 +352,11 @@ def changes_of_acl(scene, count):
 def history_of_writes(scene, count):
     for _ in range(count):
         scene.user.set(scene.here)
-        scene.tree.history.log.block_changes = 1  # each is packed with its ACL
+        scene.raw.history.log.block_changes = 1  # each is packed with its ACL
 
 
 def single_reads(scene, count):
-    tree, identities = scene.tree, scene.user.identities
+    tree, identities = scene.raw, scene.user.identities
     for _ in range(count):
         for op, read in (Op.EXISTS, exists), (Op.GET_DATA, get_data), (Op.GET_ACL, reads.get_acl):
             scene.answered(op, read(tree, scene.here, identities), scene.here)
@@ -364,7 +364,7 @@ def single_reads(scene, count):
 
 
 def listings(scene, count):
-    tree, identities = scene.tree, scene.user.identities
+    tree, identities = scene.raw, scene.user.identities
     operations = tuple((op, PathWatchRequest(scene.here, False)) for op in MULTI_READ_OPS) * count
     request = MultiReadRequest(operations).encode()
     scene.answered(Op.MULTI_READ, reads.multi_read(tree, request, identities, 1 << 25), request)
@@ -375,7 +375,7 @@ def listings(scene, count):
 def numbers_of_descendants(scene, count):
     for top in NESTED[-count:]:
         scene.user.create(BIG + b"/counted", flags=EPHEMERAL_SEQUENTIAL)
-        reply = reads.get_all_children_number(scene.tree, top, scene.user.identities)
+        reply = reads.get_all_children_number(scene.raw, top, scene.user.identities)
         scene.answered(Op.GET_ALL_CHILDREN_NUMBER, reply)
 
 
@@ -385,9 +385,9 @@ def watching(scene, count):
         scene.user.create(scene.here + b"/missed%d" % n)
     paths = [path for n in range(count) for path in (NESTED[n], scene.here + b"/no/such%d" % n)]
     lists = dict.fromkeys(("data", "exist", "child", "persistent", "recursive"), paths)
-    view = TreeAsSeen(scene.tree, scene.user.identities)
+    view = TreeAsSeen(scene.raw, scene.user.identities)
     for has_history in True, False:
-        scene.tree.history.log.oldest = scene.first_zxid + (not has_history)
+        scene.raw.history.log.oldest = scene.first_zxid + (not has_history)
         assert len(catch_up(scene.watches, has_history, view, scene.first_zxid, **lists)) >= count
         for path in paths:
             scene.other_bytes += len(lists) * len(path)

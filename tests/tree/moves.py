@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.jute.primitives import encode_strings
 from znoded.tree.commands import Command
 from znoded.tree.moves.commands import Step, step_command
@@ -11,41 +11,41 @@ from znoded.tree.moves.copy import Manifest, purge_batch
 MOVE = 7
 
 
-def step(house: World, op: int, **fields: object) -> int:
+def step(tree: TreeHarness, op: int, **fields: object) -> int:
     """A step of the tenant's present move, unless the fields say otherwise."""
-    placement = house.tree.moves.of(b"t")
+    placement = tree.raw.moves.of(b"t")
     made = Step(b"t", placement.move_id, placement.generation)._replace(**fields)
-    return house.apply(step_command(house.now_ms, 1, op, made))[0]
+    return tree.apply(step_command(tree.now_ms, 1, op, made))[0]
 
 
-def surveyed(house: World) -> Manifest:
-    manifest = Manifest(house.tree, b"t")
+def surveyed(tree: TreeHarness) -> Manifest:
+    manifest = Manifest(tree.raw, b"t")
     for _ in manifest.survey():
         pass
     return manifest
 
 
-def freeze(house: World, move_id: int = MOVE) -> None:
-    assert step(house, Command.MOVE_FREEZE, move_id=move_id, number=house.tree.moves.of(b"t").generation + 1) == 0
+def freeze(tree: TreeHarness, move_id: int = MOVE) -> None:
+    assert step(tree, Command.MOVE_FREEZE, move_id=move_id, number=tree.raw.moves.of(b"t").generation + 1) == 0
 
 
-def receive(source: World, target: World) -> int:
-    here, count = source.tree.moves.of(b"t"), len(surveyed(source).paths)
+def receive(source: TreeHarness, target: TreeHarness) -> int:
+    here, count = source.raw.moves.of(b"t"), len(surveyed(source).paths)
     fields = {"move_id": here.move_id, "generation": here.generation + 1, "number": count}
-    return step(target, Command.MOVE_RECEIVE, zxid=source.tree.zxid, lead=source.tree.jumps.lead, **fields)
+    return step(target, Command.MOVE_RECEIVE, zxid=source.raw.zxid, lead=source.raw.jumps.lead, **fields)
 
 
-def load(source: World, target: World) -> None:
+def load(source: TreeHarness, target: TreeHarness) -> None:
     manifest = surveyed(source)
-    while (first := target.tree.moves.of(b"t").loaded) < len(manifest.paths):
+    while (first := target.raw.moves.of(b"t").loaded) < len(manifest.paths):
         assert step(target, Command.MOVE_LOAD, number=first, payload=manifest.piece(first)[0]) == 0
     assert surveyed(target).checksum == manifest.checksum
 
 
-def purge(house: World) -> int:
+def purge(tree: TreeHarness) -> int:
     """The number of commands that it took."""
     count = 0
-    while house.tree.moves.of(b"t").is_unfinished:
-        assert step(house, Command.MOVE_PURGE, payload=encode_strings(purge_batch(house.tree, b"t"))) == 0
+    while tree.raw.moves.of(b"t").is_unfinished:
+        assert step(tree, Command.MOVE_PURGE, payload=encode_strings(purge_batch(tree.raw, b"t"))) == 0
         count += 1
     return count

@@ -3,25 +3,25 @@
 from __future__ import annotations
 
 from tests.tree.tables import Checkpoint
-from tests.tree.world import Client, World
+from tests.tree.world import Client, TreeHarness
 from znoded.tree.history.history import History
 from znoded.tree.options import TreeOptions
 
 MIB = 1 << 20
 
 
-def kept(limit_bytes: int = 8 * MIB, retention_ms: int = 3_600_000) -> tuple[World, Client, Checkpoint]:
+def kept(limit_bytes: int = 8 * MIB, retention_ms: int = 3_600_000) -> tuple[TreeHarness, Client, Checkpoint]:
     """A tree that keeps so much of its history, a session of it, and its checkpoint."""
-    house = World(TreeOptions(history_bytes=limit_bytes, history_retention_ms=retention_ms))
+    tree = TreeHarness(TreeOptions(history_bytes=limit_bytes, history_retention_ms=retention_ms))
     checkpoint = Checkpoint()
-    house.tree.history.log.read_stored = checkpoint.read_stored
-    return house, house.session(), checkpoint
+    tree.raw.history.log.read_stored = checkpoint.read_stored
+    return tree, tree.session(), checkpoint
 
 
-def store(house: World, checkpoint: Checkpoint) -> None:
+def store(tree: TreeHarness, checkpoint: Checkpoint) -> None:
     """Write what is there to the checkpoint, and let the tree know."""
     for _ in range(2):
-        checkpoint.write(house.tree.take_changes())
+        checkpoint.write(tree.raw.take_changes())
 
 
 def value_at(history: History, path: bytes, revision: int) -> bytes | None:

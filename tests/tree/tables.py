@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from tests.tree.world import EPHEMERAL, Client, World, world
+from tests.tree.world import EPHEMERAL, Client, TreeHarness, world
 from znoded.jute.ops import Perm
 from znoded.tree.tables import Changes
 from znoded.tree.tree import Tree
@@ -71,8 +71,8 @@ def state(tree: Tree, oldest: int | None = None) -> dict[str, object]:
     }
 
 
-def use_everything(house: World) -> Client:
-    client = house.session(-0x0500000000000042)
+def use_everything(tree: TreeHarness) -> Client:
+    client = tree.session(-0x0500000000000042)
     client.create(b"/a", b"data", acl=world(Perm.READ | Perm.CREATE))
     client.create(b"/a/e", flags=EPHEMERAL)
     client.create_container(b"/c")
@@ -84,7 +84,7 @@ def use_everything(house: World) -> Client:
     client.create(b"/zookeeper/quota/q/zookeeper_limits", b"count=-1,bytes=-1=;countHardLimit=4")
     client.create(b"/zookeeper/quota/q/zookeeper_stats")
     client.set(b"/a", b"refused")
-    house.session(7).close()
+    tree.session(7).close()
     return client
 
 

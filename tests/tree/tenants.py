@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.tree.world import Client, World, set_limit
+from tests.tree.world import Client, TreeHarness, set_limit
 from znoded.jute.errors import ErrorCode
 from znoded.tree import keyspace
 from znoded.tree.acl import SUPER
@@ -25,14 +25,14 @@ def text(**fields: Any) -> bytes:
     return json.dumps(fields).encode()
 
 
-def user(house: World, name: str) -> Client:
+def user(tree: TreeHarness, name: str) -> Client:
     identity = SUPER if name == "super" else (b"sasl", name.encode())
-    return house.session((1 << 56 | 0x1000) + house.tree.zxid, identity)
+    return tree.session((1 << 56 | 0x1000) + tree.raw.zxid, identity)
 
 
-def onboard(house: World, **fields: Any) -> Client:
-    set_limit(house, None)
-    root = user(house, "super")
+def onboard(tree: TreeHarness, **fields: Any) -> Client:
+    set_limit(tree, None)
+    root = user(tree, "super")
     root.create(ROOT)
     assert root.create(POLICY, text(**fields)) == POLICY
     return root

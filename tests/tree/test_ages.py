@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.tree.ages import PRECISION, SAMPLES_LIMIT, SKEW_MS, Ages
 from znoded.tree.options import TreeOptions
 
@@ -36,14 +36,14 @@ def test_thinned_samples_are_few_and_err_only_towards_younger() -> None:
 
 
 def test_a_clock_that_jumps_ahead_drops_no_young_history() -> None:
-    house = World(TreeOptions(history_retention_ms=1000))
-    history, client = house.tree.history, house.session()
+    tree = TreeHarness(TreeOptions(history_retention_ms=1000))
+    history, client = tree.raw.history, tree.session()
     history.log.block_changes = history.log.segment_bytes = 1
     for number in range(5):
         client.create(b"/n%d" % number)
-    house.now_ms += YEAR_MS
+    tree.now_ms += YEAR_MS
     client.create(b"/late")
-    history.expire(house.now_ms, 0)
+    history.expire(tree.now_ms, 0)
     assert history.oldest == 0
-    history.expire(house.now_ms, 4)
+    history.expire(tree.now_ms, 4)
     assert history.oldest == 4

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from tests.jute.factory import i4, i8, string, vector
 from tests.tree.tables import state, use_everything
-from tests.tree.world import Client, World, only
+from tests.tree.world import Client, TreeHarness, only
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest
@@ -19,35 +19,37 @@ from znoded.tree.tree import CLIENT_OPS, INTERNAL_OPS, Tree
 MARSHALLING = ErrorCode.MARSHALLING_ERROR
 
 
-def test_the_answer_names_session_attach_and_sequence(house: World, client: Client) -> None:
+def test_the_answer_names_session_attach_and_sequence(tree: TreeHarness, client: Client) -> None:
     record = CreateRequest(b"/a", b"", only(b"ip", b"127.0.0.1"), 0).encode()
     command = encode_command(5, client.id, client.attach, 1, Op.CREATE, b"", record)
-    assert house.tree.apply(77, command) == (client.id, client.attach, 1, 0, string(b"/a"))
-    assert house.tree.apply(78, command) == (client.id, client.attach, 1, ErrorCode.SESSION_MOVED, b"")
-    assert house.tree.zxid == 78
+    assert tree.raw.apply(77, command) == (client.id, client.attach, 1, 0, string(b"/a"))
+    assert tree.raw.apply(78, command) == (client.id, client.attach, 1, ErrorCode.SESSION_MOVED, b"")
+    assert tree.raw.zxid == 78
 
 
-def test_a_command_that_is_too_short_is_a_marshalling_error(house: World) -> None:
+def test_a_command_that_is_too_short_is_a_marshalling_error(tree: TreeHarness) -> None:
     for size_bytes in range(HEAD.size):
-        assert house.tree.apply(9, bytes(size_bytes)) == (0, 0, 0, MARSHALLING, b"")
+        assert tree.raw.apply(9, bytes(size_bytes)) == (0, 0, 0, MARSHALLING, b"")
 
 
-def test_identities_longer_than_the_command_are_a_marshalling_error(house: World, client: Client) -> None:
+def test_identities_longer_than_the_command_are_a_marshalling_error(tree: TreeHarness, client: Client) -> None:
     for length in (1, -1, 1 << 30):
         command = HEAD.pack(5, client.id, client.attach, 1, Op.DELETE, length)
-        assert house.tree.apply(9, command) == (client.id, client.attach, 1, MARSHALLING, b"")
+        assert tree.raw.apply(9, command) == (client.id, client.attach, 1, MARSHALLING, b"")
 
 
-def test_undecodable_identities_are_a_marshalling_error_where_they_are_needed(house: World, client: Client) -> None:
+def test_undecodable_identities_are_a_marshalling_error_where_they_are_needed(
+    tree: TreeHarness, client: Client
+) -> None:
     client.create(b"/closed", acl=only(b"digest", b"u:h"))
     for identities in (i4(5), vector(string(b"ip")), b"x"):
         record = CreateRequest(b"/closed/a", b"", only(b"ip", b"127.0.0.1"), 0).encode()
         client.sequence += 1
         command = encode_command(5, client.id, client.attach, client.sequence, Op.CREATE, identities, record)
-        assert house.tree.apply(9, command)[3] == MARSHALLING
+        assert tree.raw.apply(9, command)[3] == MARSHALLING
 
 
-def test_a_null_identity_is_an_empty_one(house: World) -> None:
+def test_a_null_identity_is_an_empty_one(tree: TreeHarness) -> None:
     assert commands.cached_identities(vector(string(None) + string(None))) == ((b"", b""),)
     assert commands.cached_identities(i4(-1)) == commands.cached_identities(b"") == ()
 
@@ -60,25 +62,25 @@ def test_identities_are_decoded_once_while_they_are_remembered(monkeypatch: obje
     assert commands.cached_identities(one) == ((b"ip", b"1.2.3.4"),)
 
 
-def test_unknown_operations_and_internal_ones_out_of_place_are_unimplemented(house: World, client: Client) -> None:
+def test_unknown_operations_and_internal_ones_out_of_place_are_unimplemented(tree: TreeHarness, client: Client) -> None:
     for op in (0, -1, 13, 999, Op.GET_DATA):
         command = encode_command(5, client.id, client.attach, 1, op, b"", b"")
-        assert house.tree.apply(9, command)[3] == ErrorCode.UNIMPLEMENTED
-    assert house.command(Op.SET_DATA, b"", client.id, client.attach, -1) == ErrorCode.UNIMPLEMENTED
+        assert tree.raw.apply(9, command)[3] == ErrorCode.UNIMPLEMENTED
+    assert tree.command(Op.SET_DATA, b"", client.id, client.attach, -1) == ErrorCode.UNIMPLEMENTED
 
 
-def test_an_undecodable_term_is_a_marshalling_error(house: World) -> None:
-    assert house.command(Command.NEW_TERM, i8(5)) == MARSHALLING
-    assert house.tree.term == 1
+def test_an_undecodable_term_is_a_marshalling_error(tree: TreeHarness) -> None:
+    assert tree.command(Command.NEW_TERM, i8(5)) == MARSHALLING
+    assert tree.raw.term == 1
 
 
-def test_every_member_reaches_the_same_state(house: World) -> None:
-    use_everything(house)
+def test_every_member_reaches_the_same_state(tree: TreeHarness) -> None:
+    use_everything(tree)
     other = Tree()
-    for zxid, command in enumerate(house.log, 1):
+    for zxid, command in enumerate(tree.log, 1):
         other.apply(zxid, command)
-    assert state(other) == state(house.tree)
-    assert other.events == house.tree.events
+    assert state(other) == state(tree.raw)
+    assert other.events == tree.raw.events
 
 
 any_record = st.binary(max_size=60)
@@ -103,28 +105,30 @@ likely_record = st.tuples(
     st.binary(max_size=50),
 )
 def test_no_bytes_make_apply_raise(steps: list[tuple[int, int, int, bytes, bytes]], raw: bytes) -> None:
-    house = World()
-    client = house.session()
+    tree = TreeHarness()
+    client = tree.session()
     for op, sequence, session_id, identities, record in steps:
-        house.tree.apply(9, encode_command(1, session_id, client.attach, sequence, op, identities, record))
-    house.tree.apply(10, raw)
-    assert house.tree.undo is None
-    house.tree.take_changes()
+        tree.raw.apply(9, encode_command(1, session_id, client.attach, sequence, op, identities, record))
+    tree.raw.apply(10, raw)
+    assert tree.raw.undo is None
+    tree.raw.take_changes()
 
 
-def test_a_batch_goes_on_behind_a_command_without_a_head(house: World) -> None:
-    applied = house.tree.apply_batch(9, [b"short", encode_command(5, 7, 0, 1, Op.DELETE, b"", b"")])
-    assert [(error, house.tree.zxid) for *_, error, _ in applied] == [(MARSHALLING, 9), (ErrorCode.SESSION_EXPIRED, 10)]
+def test_a_batch_goes_on_behind_a_command_without_a_head(tree: TreeHarness) -> None:
+    applied = tree.raw.apply_batch(9, [b"short", encode_command(5, 7, 0, 1, Op.DELETE, b"", b"")])
+    assert [(error, tree.raw.zxid) for *_, error, _ in applied] == [(MARSHALLING, 9), (ErrorCode.SESSION_EXPIRED, 10)]
 
 
 @pytest.mark.parametrize("is_expired", [False, True])
-def test_a_session_that_ended_within_the_batch_writes_no_more(house: World, client: Client, is_expired: bool) -> None:
+def test_a_session_that_ended_within_the_batch_writes_no_more(
+    tree: TreeHarness, client: Client, is_expired: bool
+) -> None:
     def command(sequence, op, record):
         return encode_command(5, client.id, client.attach, sequence, op, b"", record)
 
     write = string(b"/") + string(b"x") + i4(-1)
-    end = command(-1 if is_expired else 2, Op.CLOSE_SESSION, i8(house.tree.term))
-    applied = house.tree.apply_batch(
+    end = command(-1 if is_expired else 2, Op.CLOSE_SESSION, i8(tree.raw.term))
+    applied = tree.raw.apply_batch(
         9, [command(1, Op.SET_DATA, write), end, command(3 - is_expired, Op.SET_DATA, write)]
     )
     assert [error for *_, error, _ in applied] == [ErrorCode.OK, ErrorCode.OK, ErrorCode.SESSION_EXPIRED]

@@ -6,7 +6,7 @@ import tracemalloc
 import pytest
 
 from tests.tree.tables import Checkpoint
-from tests.tree.world import EPHEMERAL, SEQUENTIAL, World, check, create, delete
+from tests.tree.world import EPHEMERAL, SEQUENTIAL, TreeHarness, check, create, delete
 from znoded.jute.primitives import encode_strings
 from znoded.tree import child_lists
 from znoded.tree.child_lists import BLOCK_NAMES
@@ -18,12 +18,12 @@ def uncached(tree, parent):
 
 
 def filled(counts, **options):
-    house = World(TreeOptions(**options))
-    client = house.session()
+    tree = TreeHarness(TreeOptions(**options))
+    client = tree.session()
     for parent, count in counts.items():
         client.create(parent)
         client.multi(*(create(b"%s/child-%06d" % (parent, n)) for n in range(count)))
-    return house.tree, client
+    return tree.raw, client
 
 
 @pytest.fixture
@@ -45,8 +45,8 @@ def encoded_names(monkeypatch):
 def test_a_listing_equals_the_uncached_one_after_any_changes(monkeypatch, seed, limit_bytes):
     monkeypatch.setattr(child_lists, "BLOCK_NAMES", 6)
     chance = random.Random(seed)
-    house = World(TreeOptions(child_lists_bytes=limit_bytes))
-    tree, lists, client, guest = house.tree, house.tree.child_lists, house.session(), house.session(2)
+    tree = TreeHarness(TreeOptions(child_lists_bytes=limit_bytes))
+    raw, lists, client, guest = tree.raw, tree.raw.child_lists, tree.session(), tree.session(2)
     parents = [b"/", b"/a", b"/aa", b"/a/a"]
     checkpoint = Checkpoint()
 
@@ -54,7 +54,7 @@ def test_a_listing_equals_the_uncached_one_after_any_changes(monkeypatch, seed, 
         return parent.rstrip(b"/") + b"/" + b"a" * chance.randint(1, 9) + b"b" * chance.randint(0, 5)
 
     def child(parent):
-        paths = list(tree.children.get(parent, ())) or [some(parent)]
+        paths = list(raw.children.get(parent, ())) or [some(parent)]
         return chance.choice([paths[0], paths[-1], chance.choice(paths)])
 
     for step in range(1500):
@@ -70,16 +70,16 @@ def test_a_listing_equals_the_uncached_one_after_any_changes(monkeypatch, seed, 
                 again = child(parent)
                 client.multi(delete(again), create(again), create(some(parent)), check(chance.choice([b"/", b"/no"])))
             case 6 if step % 10 == 0:
-                house.expire(guest)
-                guest = house.session(3 + step)
+                tree.expire(guest)
+                guest = tree.session(3 + step)
             case 7 if step % 20 == 0:
-                checkpoint.write(tree.take_changes())
-                tree.load(lambda table: sorted(checkpoint.read(table)))  # which changes the order of children
+                checkpoint.write(raw.take_changes())
+                raw.load(lambda table: sorted(checkpoint.read(table)))  # which changes the order of children
             case _:
                 client.delete(child(parent))
         if chance.random() < 0.6:
             listed = chance.choice(parents)
-            assert lists.encoded(listed) == uncached(tree, listed)
+            assert lists.encoded(listed) == uncached(raw, listed)
         assert lists.size_bytes == sum(kept.size_bytes for kept in lists.kept.values()) <= limit_bytes
 
 

@@ -46,7 +46,7 @@ def one_more(case, shape, size):
     measured = []
     for count in FEW, MANY:
         scene = Scene(shape, size)
-        for owner in scene.tree, scene.watches:
+        for owner in scene.raw, scene.watches:
             count_tables(owner)
         steps = work_of(partial(case, scene, count))
         command_bytes = sum(map(len, scene.log)) + scene.other_bytes
@@ -92,26 +92,26 @@ def test_it_finds_a_walk_that_is_repeated(monkeypatch, module, threshold, case, 
     assert multiplies(CASES[case], shape)
 
 
-def test_a_txn_reads_its_acl_once_for_all_the_parents_that_it_creates(house, client):
+def test_a_txn_reads_its_acl_once_for_all_the_parents_that_it_creates(tree, client):
     def work(name, depth, entries):
         first = name[1]  # so that each is new to the tree
         long = tuple(Acl(31 + 32 * n, b"world", b"anyone") for n in range(first, first + entries))
         op = TxnOp(Kind.CREATE, name * depth, b"", long, 0, -1, None, True)
         steps = work_of(partial(client.send, TXN, TxnRequest(0, (), (op,), ()).encode()))
-        assert house.acl(name) == house.acl(name * depth) == long
+        assert tree.acl(name) == tree.acl(name * depth) == long
         return steps
 
     assert work(b"/a", 40, 200) - work(b"/b", 20, 200) < TOLERANCE * (work(b"/c", 40, 5) - work(b"/d", 20, 5))
 
 
 @pytest.mark.parametrize(("level", "more", "fits"), [(CURRENT, 0, True), (CURRENT, 1, False), (Level.SAFETY, 1, True)])
-def test_the_entries_that_auth_adds_in_one_multi_are_limited(house, level, more, fits):
-    house.apply(proposals.new_term(1, 1, SECRET, house.tree.options, level))
-    client = house.session(FIRST_SESSION, *((b"digest", b"%d:hash" % n) for n in range(1000)))
+def test_the_entries_that_auth_adds_in_one_multi_are_limited(tree, level, more, fits):
+    tree.apply(proposals.new_term(1, 1, SECRET, tree.raw.options, level))
+    client = tree.session(FIRST_SESSION, *((b"digest", b"%d:hash" % n) for n in range(1000)))
     count = MAX_ADDED_ACL_ENTRIES // 999 + more
     creates = [create(b"/%d" % n, acl=(Acl(31, b"auth", b""),)) for n in range(count)]
     if not fits:
         assert client.multi_errors(*creates)[-1] == ErrorCode.QUOTA_EXCEEDED
         client.multi(creates.pop())
     client.multi(*creates)
-    assert len(house.children(b"/")) == count + 1
+    assert len(tree.children(b"/")) == count + 1

@@ -14,7 +14,7 @@ from tests.jute.wire_records import MultiReadRequest
 from tests.support.cost import measure, traced_memory
 from tests.tree.cost_cases import BIG, CASES, FIRST_SESSION, USERS, Scene
 from tests.tree.tables import state
-from tests.tree.world import EPHEMERAL, World, check, create, delete, set_data
+from tests.tree.world import EPHEMERAL, TreeHarness, check, create, delete, set_data
 from znoded.jute.ops import Op
 from znoded.jute.records import Acl, PathWatchRequest
 from znoded.proxy.copy import CopyDigest
@@ -62,9 +62,9 @@ def scene_of(shape):
 def paid_bytes(case, shape):
     """The estimated cost of a case's commands, and its other requests and its replies."""
     scene = scene_of(shape)
-    costs, apply, paid = CommandCosts(scene.tree), scene.apply, []
+    costs, apply, paid = CommandCosts(scene.raw), scene.apply, []
     scene.apply = lambda command: paid.append(costs.of(command)) or apply(command)
-    once_bytes = len(scene.tree.nodes[scene.here])  # for a txn of ZooKeeper's, which comes without a command
+    once_bytes = len(scene.raw.nodes[scene.here])  # for a txn of ZooKeeper's, which comes without a command
     case(scene, REPETITIONS)
     return (sum(paid) or once_bytes) + scene.other_bytes + scene.answer_bytes
 
@@ -82,14 +82,14 @@ def test_no_request_copies_or_holds_more_than_it_pays_for(shape, copies):
 
 @pytest.mark.parametrize("entries", [2, 5, 300])
 @pytest.mark.parametrize("scheme", [b"digest", b"ip"])
-def test_a_denied_read_takes_no_step_for_each_login(house, client, scheme, entries):
+def test_a_denied_read_takes_no_step_for_each_login(tree, client, scheme, entries):
     ids = (b"other%d:hash" % n if scheme == b"digest" else b"10.0.%d.%d" % divmod(n, 99) for n in range(entries))
     client.create(b"/a", acl=tuple(Acl(31, scheme, each) for each in ids))
     request = MultiReadRequest(((Op.GET_DATA, PathWatchRequest(b"/a", False)),) * 200).encode()
 
     def steps(logins):
         identities = cached_identities(encode_identities(client.identities + LOGINS[:logins]))
-        return measure(partial(reads.multi_read, house.tree, request, identities, MIB)).steps
+        return measure(partial(reads.multi_read, tree.raw, request, identities, MIB)).steps
 
     steps(0)  # builds the ACL's index
     assert steps(200) < 1.5 * steps(5)
@@ -108,8 +108,8 @@ def test_many_identities_have_the_rights_that_each_of_them_has():
                 assert acl.allowed(indexed, perm, many) == acl.allowed(plain, perm, identities)
 
 
-def test_caches_keep_few_long_identities(house):
-    client = house.session()
+def test_caches_keep_few_long_identities(tree):
+    client = tree.session()
     client.create(b"/a", acl=(Acl(31, b"ip", b"127.0.0.1"),))
     address = client.identities
 
@@ -117,7 +117,7 @@ def test_caches_keep_few_long_identities(house):
         for n in range(600):
             client.identities = (*address, (b"digest", b"%08000d:hash" % n))
             client.set(b"/a")
-            house.log.clear()
+            tree.log.clear()
 
     assert measure(write).peak_bytes < 3 * MIB
 
@@ -129,48 +129,48 @@ PATHS = [b"/t/%03d" % n for n in range(COUNT)]
 CHILDREN = [path + b"/child" for path in PATHS]
 
 
-def by_multi(house, client):
+def by_multi(tree, client):
     client.multi(*map(delete, PATHS))
 
 
-def by_multi_with_children(house, client):
+def by_multi_with_children(tree, client):
     client.multi(*map(delete, CHILDREN + PATHS))
 
 
-def by_failing_multi_first(house, client):
+def by_failing_multi_first(tree, client):
     client.multi_errors(*map(delete, CHILDREN + PATHS), check(b"/missing"))
-    assert not house.tree.dirty.nodes.keys() & PATHS, "the checkpoint would store them all again"
-    by_multi_with_children(house, client)
+    assert not tree.raw.dirty.nodes.keys() & PATHS, "the checkpoint would store them all again"
+    by_multi_with_children(tree, client)
 
 
-def by_overwriting(house, client):
+def by_overwriting(tree, client):
     client.multi(*map(set_data, PATHS))
 
 
-def by_close(house, client):
+def by_close(tree, client):
     client.close()
 
 
-def by_expiry(house, client):
-    house.expire(client)
+def by_expiry(tree, client):
+    tree.expire(client)
 
 
-def by_sweep(house, client):
+def by_sweep(tree, client):
     for path in PATHS:
-        house.sweep(path, house.stat(path).mzxid, house.stat(path).pzxid)
+        tree.sweep(path, tree.stat(path).mzxid, tree.stat(path).pzxid)
 
 
-def by_purge(house, client):
-    house.tree.zxid += 1
-    purge(house.tree, b"t", CHILDREN + PATHS)
+def by_purge(tree, client):
+    tree.raw.zxid += 1
+    purge(tree.raw, b"t", CHILDREN + PATHS)
 
 
 WITH_CHILDREN = by_multi_with_children, by_failing_multi_first, by_purge
 
 
 def filled(way, history_bytes):
-    house = World(TreeOptions(history_bytes=history_bytes, history_memory_bytes=2 * MIB, room_bytes=40 * MIB))
-    client = house.session(FIRST_SESSION)
+    tree = TreeHarness(TreeOptions(history_bytes=history_bytes, history_memory_bytes=2 * MIB, room_bytes=40 * MIB))
+    client = tree.session(FIRST_SESSION)
     client.create(b"/t")
     for path in PATHS:
         if way is by_sweep:
@@ -180,8 +180,8 @@ def filled(way, history_bytes):
         if way in WITH_CHILDREN:
             client.create(path + b"/child")
         client.set(path, bytes(VALUE_BYTES))
-        house.log.clear()
-    return house, client
+        tree.log.clear()
+    return tree, client
 
 
 @pytest.mark.parametrize("history_bytes", [8 * MIB, 64 * MIB], ids=["beyond the history", "within it"])
@@ -191,22 +191,22 @@ def test_emptying_the_tree_and_storing_that_takes_little_memory(tmp_path, way, h
     store = Checkpoint(str(tmp_path), loose_tables=LOOSE_TABLES)
 
     def checkpoint():
-        store.write(tree.take_changes(), tree.zxid, 1)
-        tree.history.log.stored()
+        store.write(raw.take_changes(), raw.zxid, 1)
+        raw.history.log.stored()
 
     with traced_memory():
-        house, client = filled(way, history_bytes)
-        tree, before = house.tree, house.tree.zxid
-        tree.history.log.read_stored = store.get
+        tree, client = filled(way, history_bytes)
+        raw, before = tree.raw, tree.raw.zxid
+        raw.history.log.read_stored = store.get
         checkpoint()
-        cost = measure(lambda: (way(house, client), store.digest({b"nodes": tree.dirty.nodes}, before), checkpoint()))
-    assert tree.keyspace_bytes < VALUE_BYTES
+        cost = measure(lambda: (way(tree, client), store.digest({b"nodes": raw.dirty.nodes}, before), checkpoint()))
+    assert raw.keyspace_bytes < VALUE_BYTES
     assert cost.peak_bytes < COUNT * VALUE_BYTES / 4
 
-    loaded = Tree(tree.options, read_stored=store.get)
+    loaded = Tree(raw.options, read_stored=store.get)
     with store.reading() as read:
         loaded.load(read)
-    assert state(loaded, tree.zxid) == state(tree, tree.zxid)
+    assert state(loaded, raw.zxid) == state(raw, raw.zxid)
     if history_bytes > COUNT * VALUE_BYTES and way is not by_purge:
         assert all(len(loaded.history.node_at(path, before).node) > VALUE_BYTES for path in PATHS)
     store.close()
@@ -214,59 +214,59 @@ def test_emptying_the_tree_and_storing_that_takes_little_memory(tmp_path, way, h
 
 def test_a_proxy_keeps_no_old_copy_of_large_parents():
     with traced_memory():
-        house, client = filled(by_multi, MIB)
+        tree, client = filled(by_multi, MIB)
         digest = CopyDigest()
-        digest.follow(house.tree)
-        cost = measure(lambda: (client.multi(*map(create, CHILDREN)), digest.follow(house.tree)))
+        digest.follow(tree.raw)
+        cost = measure(lambda: (client.multi(*map(create, CHILDREN)), digest.follow(tree.raw)))
     assert cost.peak_bytes < COUNT * VALUE_BYTES / 4
-    assert all(house.stat(path).num_children == 1 for path in PATHS)
+    assert all(tree.stat(path).num_children == 1 for path in PATHS)
 
 
 @pytest.mark.no_cover
 def test_the_end_of_a_session_with_many_small_ephemerals_takes_less_than_they_were_counted_as():
     count = 6000
     with traced_memory():
-        house = World(TreeOptions(history_memory_bytes=MIB, room_bytes=64 * MIB))
-        client = house.session()
+        tree = TreeHarness(TreeOptions(history_memory_bytes=MIB, room_bytes=64 * MIB))
+        client = tree.session()
         client.multi(*(create(b"/%d" % n, flags=EPHEMERAL) for n in range(count)))
-        house.events()
-        house.tree.take_changes()
-        house.tree.history.log.stored()
+        tree.events()
+        tree.raw.take_changes()
+        tree.raw.history.log.stored()
         assert measure(client.close).peak_bytes < 250 * count
-    assert house.children(b"/") == [b"/zookeeper"]
+    assert tree.children(b"/") == [b"/zookeeper"]
 
 
 def refused_deletes(client, paths):
     client.multi_errors(*map(delete, paths), check(b"/missing"))
-    assert client.house.tree.unstored_bytes == 0
+    assert client.tree.raw.unstored_bytes == 0
 
 
 def deletes(client, paths):
     client.multi(*map(delete, paths))
-    assert client.house.tree.unstored_bytes > COUNT * 60_000
+    assert client.tree.raw.unstored_bytes > COUNT * 60_000
 
 
 @pytest.mark.parametrize("act", [refused_deletes, deletes, lambda client, paths: client.close()])
-def test_deleting_copies_no_large_acl(house, client, act):
-    tree, acls = house.tree, {b"/%d" % n: (Acl(1, b"digest", b"%060000d:hash" % n),) for n in range(COUNT)}
+def test_deleting_copies_no_large_acl(tree, client, act):
+    raw, acls = tree.raw, {b"/%d" % n: (Acl(1, b"digest", b"%060000d:hash" % n),) for n in range(COUNT)}
     for path, each in acls.items():
         client.create(path, flags=EPHEMERAL, acl=each)
-    tree.take_changes()
-    before = tree.zxid
-    assert measure(lambda: (act(client, acls), tree.history.log.pack_if_long())).peak_bytes < COUNT * 60_000 / 4
-    assert {path: tree.history.node_at(path, before).acl for path in acls} == acls
+    raw.take_changes()
+    before = raw.zxid
+    assert measure(lambda: (act(client, acls), raw.history.log.pack_if_long())).peak_bytes < COUNT * 60_000 / 4
+    assert {path: raw.history.node_at(path, before).acl for path in acls} == acls
 
 
-def test_a_refused_multi_leaves_no_large_parent_to_wait_for_the_checkpoint(house, client):
+def test_a_refused_multi_leaves_no_large_parent_to_wait_for_the_checkpoint(tree, client):
     client.set(b"/", bytes(VALUE_BYTES))
-    house.tree.take_changes()
+    tree.raw.take_changes()
     client.multi_errors(create(b"/a"), set_data(b"/"), check(b"/missing"))
-    assert (house.tree.unstored_bytes, house.stat(b"/").num_children) == (0, 1)
+    assert (tree.raw.unstored_bytes, tree.stat(b"/").num_children) == (0, 1)
 
 
 @pytest.mark.parametrize("value_bytes", [0, VALUE_BYTES])
-def test_a_refused_multi_restores_children_in_the_same_order_whatever_their_size(house, client, value_bytes):
+def test_a_refused_multi_restores_children_in_the_same_order_whatever_their_size(tree, client, value_bytes):
     client.multi(create(b"/a", bytes(value_bytes)), create(b"/a/child"), create(b"/b"))
-    before = dict(house.tree.nodes)
+    before = dict(tree.raw.nodes)
     client.multi_errors(*map(delete, (b"/a/child", b"/b", b"/a", b"/missing")))
-    assert (list(house.tree.children[b"/"]), house.tree.nodes) == ([b"/zookeeper", b"/a", b"/b"], before)
+    assert (list(tree.raw.children[b"/"]), tree.raw.nodes) == ([b"/zookeeper", b"/a", b"/b"], before)

@@ -15,7 +15,7 @@ from tests.tree.world import (
     TTL,
     TTL_SEQUENTIAL,
     Client,
-    World,
+    TreeHarness,
     only,
     world,
 )
@@ -28,33 +28,33 @@ BAD = ErrorCode.BAD_ARGUMENTS
 MAX_TTL_MS = (1 << 40) - 1
 
 
-def test_a_new_node_has_its_data_and_a_fresh_stat(house: World, client: Client) -> None:
+def test_a_new_node_has_its_data_and_a_fresh_stat(tree: TreeHarness, client: Client) -> None:
     assert client.create(b"/a", b"12345") == b"/a"
-    assert house.data(b"/a") == b"12345"
-    zxid, now_ms = house.tree.zxid, house.now_ms
-    assert house.stat(b"/a") == (zxid, zxid, now_ms, now_ms, 0, 0, 0, 0, 5, 0, zxid)
-    assert house.acl(b"/a") == OPEN
+    assert tree.data(b"/a") == b"12345"
+    zxid, now_ms = tree.raw.zxid, tree.now_ms
+    assert tree.stat(b"/a") == (zxid, zxid, now_ms, now_ms, 0, 0, 0, 0, 5, 0, zxid)
+    assert tree.acl(b"/a") == OPEN
 
 
-def test_null_data_is_kept_apart_from_empty(house: World, client: Client) -> None:
+def test_null_data_is_kept_apart_from_empty(tree: TreeHarness, client: Client) -> None:
     client.create(b"/null", None)
     client.create(b"/empty", b"")
-    assert (house.data(b"/null"), house.data(b"/empty")) == (None, b"")
-    assert house.stat(b"/null").data_length == house.stat(b"/empty").data_length == 0
+    assert (tree.data(b"/null"), tree.data(b"/empty")) == (None, b"")
+    assert tree.stat(b"/null").data_length == tree.stat(b"/empty").data_length == 0
 
 
-def test_the_parent_counts_the_creation_and_nothing_else(house: World, client: Client) -> None:
+def test_the_parent_counts_the_creation_and_nothing_else(tree: TreeHarness, client: Client) -> None:
     client.create(b"/a")
-    before = house.stat(b"/a")
+    before = tree.stat(b"/a")
     client.create(b"/a/b")
-    assert house.stat(b"/a") == before._replace(cversion=1, num_children=1, pzxid=house.tree.zxid)
-    assert house.children(b"/a") == [b"/a/b"]
+    assert tree.stat(b"/a") == before._replace(cversion=1, num_children=1, pzxid=tree.raw.zxid)
+    assert tree.children(b"/a") == [b"/a/b"]
 
 
-def test_a_creation_fires_created_and_the_parents_children_changed(house: World, client: Client) -> None:
+def test_a_creation_fires_created_and_the_parents_children_changed(tree: TreeHarness, client: Client) -> None:
     client.create(b"/a", acl=world(Perm.ALL & ~Perm.READ))
     client.create(b"/a/b", acl=world(Perm.READ))
-    assert house.events_with_acls() == [
+    assert tree.events_with_acls() == [
         (CREATED, b"/a", world(30)),
         (CHILDREN, b"/", None),
         (CREATED, b"/a/b", world(1)),
@@ -62,13 +62,13 @@ def test_a_creation_fires_created_and_the_parents_children_changed(house: World,
     ]
 
 
-def test_create2_answers_the_stat(house: World, client: Client) -> None:
-    assert client.create2(b"/a", b"xyz") == house.stat(b"/a")
+def test_create2_answers_the_stat(tree: TreeHarness, client: Client) -> None:
+    assert client.create2(b"/a", b"xyz") == tree.stat(b"/a")
 
 
-def test_an_ephemeral_belongs_to_its_session(house: World, client: Client) -> None:
+def test_an_ephemeral_belongs_to_its_session(tree: TreeHarness, client: Client) -> None:
     client.create(b"/e", flags=EPHEMERAL)
-    assert house.stat(b"/e").ephemeral_owner == client.id
+    assert tree.stat(b"/e").ephemeral_owner == client.id
     assert client.ephemerals() == [b"/e"]
 
 
@@ -79,23 +79,23 @@ def test_an_ephemeral_has_no_children(client: Client) -> None:
     assert client.create_ttl(b"/e/t", 1000) == ErrorCode.NO_CHILDREN_FOR_EPHEMERALS
 
 
-def test_the_op_and_not_the_flag_makes_a_container(house: World, client: Client) -> None:
+def test_the_op_and_not_the_flag_makes_a_container(tree: TreeHarness, client: Client) -> None:
     client.create(b"/plain", flags=CreateFlags.CONTAINER)
     client.create2(b"/plain2", flags=CreateFlags.CONTAINER)
     assert client.create_container(b"/flag-4") == b"/flag-4"
     assert client.create_container(b"/flag-0", flags=0) == b"/flag-0"
     assert client.create_container(b"/flag-1", flags=EPHEMERAL) == b"/flag-1"
     assert client.create_container(b"/s-", flags=EPHEMERAL_SEQUENTIAL) == b"/s-0000000005"
-    assert house.tree.kinds == {b"/flag-4": 0, b"/flag-0": 0, b"/flag-1": 0, b"/s-0000000005": 0}
-    assert {house.stat(path).ephemeral_owner for path in house.tree.kinds} == {0}
+    assert tree.raw.kinds == {b"/flag-4": 0, b"/flag-0": 0, b"/flag-1": 0, b"/s-0000000005": 0}
+    assert {tree.stat(path).ephemeral_owner for path in tree.raw.kinds} == {0}
     assert client.ephemerals() == []
 
 
-def test_a_ttl_node_keeps_its_time_to_live(house: World, client: Client) -> None:
+def test_a_ttl_node_keeps_its_time_to_live(tree: TreeHarness, client: Client) -> None:
     assert client.create_ttl(b"/t", 1) == b"/t"
     assert client.create_ttl(b"/t-", MAX_TTL_MS, TTL_SEQUENTIAL) == b"/t-0000000001"
-    assert house.tree.kinds == {b"/t": 1, b"/t-0000000001": MAX_TTL_MS}
-    assert house.stat(b"/t").ephemeral_owner == 0
+    assert tree.raw.kinds == {b"/t": 1, b"/t-0000000001": MAX_TTL_MS}
+    assert tree.stat(b"/t").ephemeral_owner == 0
 
 
 @pytest.mark.parametrize("ttl_ms", [0, -1, -(1 << 63), 1 << 40, (1 << 63) - 1])
@@ -123,7 +123,7 @@ def test_other_flags_are_bad_arguments(client: Client, flags: int) -> None:
 
 
 def test_ttl_nodes_can_be_switched_off() -> None:
-    client = World(TreeOptions(ttl_nodes=False)).session()
+    client = TreeHarness(TreeOptions(ttl_nodes=False)).session()
     assert client.create_ttl(b"/t", 1000) == ErrorCode.UNIMPLEMENTED
     assert client.create_ttl(b"/t", 0) == ErrorCode.UNIMPLEMENTED
     assert client.create(b"/t", flags=TTL) == ErrorCode.UNIMPLEMENTED
@@ -131,10 +131,10 @@ def test_ttl_nodes_can_be_switched_off() -> None:
 
 
 @pytest.mark.parametrize("path", [b"x", b"", b"/a\0b", b"/a/", b"/a/.", b"/a/..", b"//", b"//n", b"/a\x01", b"/\xff"])
-def test_bad_paths_are_bad_arguments(house: World, client: Client, path: bytes) -> None:
+def test_bad_paths_are_bad_arguments(tree: TreeHarness, client: Client, path: bytes) -> None:
     client.create(b"/a")
     assert client.create(path) == BAD
-    assert len(house.tree.nodes) == 5
+    assert len(tree.raw.nodes) == 5
 
 
 @pytest.mark.parametrize("path", [b"x/n", b"/a/./b", b"/a/../b", b"/a//n", b"/absent/n", b"/absent/."])
@@ -149,14 +149,14 @@ def test_what_exists_is_not_created_again(client: Client, path: bytes) -> None:
     assert client.create(path) == ErrorCode.NODE_EXISTS
 
 
-def test_creating_takes_the_right_on_the_parent(house: World) -> None:
-    owner = house.session(1, (b"digest", b"me:hash"))
+def test_creating_takes_the_right_on_the_parent(tree: TreeHarness) -> None:
+    owner = tree.session(1, (b"digest", b"me:hash"))
     owner.create(b"/a", acl=only(b"digest", b"me:hash"))
-    assert house.session(2).create(b"/a/b") == ErrorCode.NO_AUTH
+    assert tree.session(2).create(b"/a/b") == ErrorCode.NO_AUTH
     assert owner.create(b"/a/b") == b"/a/b"
 
 
-def test_the_first_failing_check_decides(house: World, client: Client) -> None:
+def test_the_first_failing_check_decides(tree: TreeHarness, client: Client) -> None:
     client.create(b"/closed", acl=world(Perm.READ))
     client.create(b"/e", flags=EPHEMERAL)
     assert client.create(None, flags=99, acl=()) == BAD, "flags, before the null path"
@@ -165,7 +165,7 @@ def test_the_first_failing_check_decides(house: World, client: Client) -> None:
     assert client.create(b"/absent/x", acl=()) == ErrorCode.INVALID_ACL, "the ACL, before the parent"
     assert client.create(b"/closed/.") == ErrorCode.NO_AUTH, "rights, before the name"
     assert client.create(b"/e/.") == BAD, "the name, before the ephemeral parent"
-    house.tree.nodes[b"/e/x"] = house.tree.nodes[b"/e"]
+    tree.raw.nodes[b"/e/x"] = tree.raw.nodes[b"/e"]
     assert client.create(b"/e/x") == ErrorCode.NODE_EXISTS, "existence, before the ephemeral parent"
 
 

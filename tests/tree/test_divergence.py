@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.tree.tables import Checkpoint, use_everything
-from tests.tree.world import SECRET, World, world
+from tests.tree.world import SECRET, TreeHarness, world
 from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Perm
@@ -40,18 +40,18 @@ LOCAL |= {"dirty", "dirty_bytes", "large", "largest_bytes", "_encoded_sender", "
 
 
 def at_level(level=Level.SAFETY):
-    house = World()
-    assert house.apply(new_term(house.now_ms, 1, SECRET, house.tree.options, level)) == (0, b"")
-    return house
+    tree = TreeHarness()
+    assert tree.apply(new_term(tree.now_ms, 1, SECRET, tree.raw.options, level)) == (0, b"")
+    return tree
 
 
 def used():
-    house = at_level()
-    return house, use_everything(house)
+    tree = at_level()
+    return tree, use_everything(tree)
 
 
-def state_of(house):
-    return State(house.tree.zxid, tables.take_everything(house.tree))
+def state_of(tree):
+    return State(tree.raw.zxid, tables.take_everything(tree.raw))
 
 
 def digest_input(tree):
@@ -87,7 +87,7 @@ def test_each_attribute_of_a_tree_is_compared_derived_or_local():
 
 @pytest.mark.parametrize("name", OTHER_VALUES)
 def test_the_digest_covers(name):
-    tree = used()[0].tree
+    tree = used()[0].raw
     before = digest_input(tree)
     setattr(tree, name, OTHER_VALUES[name](tree))
     assert digest_input(tree) != before
@@ -95,7 +95,7 @@ def test_the_digest_covers(name):
 
 @pytest.mark.parametrize("name", sorted(set(Session.__slots__) - {"id", "ephemerals", "ephemeral_bytes"}))
 def test_the_digest_covers_of_a_session(name):
-    tree = used()[0].tree
+    tree = used()[0].raw
     before = digest_input(tree)
     (session,) = tree.sessions.values()
     setattr(session, name, bytes(16) if name == "password" else getattr(session, name) + 1)
@@ -103,51 +103,51 @@ def test_the_digest_covers_of_a_session(name):
 
 
 def test_changes_for_the_digest_of_a_proxy_are_taken_once():
-    house, client = used()
-    tables.take_compared(house.tree)
+    tree, client = used()
+    tables.take_compared(tree.raw)
     client.delete(b"/t")
-    assert tables.take_compared(house.tree)[tables.KINDS] == {b"/t": None}
-    assert not any(tables.take_compared(house.tree).values())
+    assert tables.take_compared(tree.raw)[tables.KINDS] == {b"/t": None}
+    assert not any(tables.take_compared(tree.raw).values())
 
 
 def test_an_alarm_keeps_its_first_finding_and_is_stored():
-    house, checkpoint = at_level(), Checkpoint()
+    tree, checkpoint = at_level(), Checkpoint()
     for alarm in (ALARM, ALARM._replace(log_index=8)):
-        assert house.apply(alarms.raise_command(alarm)) == (0, b"")
-    checkpoint.write(house.tree.take_changes())
+        assert tree.apply(alarms.raise_command(alarm)) == (0, b"")
+    checkpoint.write(tree.raw.take_changes())
     assert checkpoint.load().alarms == {ALARM.subject: ALARM}
 
 
 def test_clearing_spares_alarms_that_the_operator_has_not_seen():
-    house, other, later = at_level(), ALARM._replace(subject=b"proxy a"), ALARM._replace(log_index=9)
+    tree, other, later = at_level(), ALARM._replace(subject=b"proxy a"), ALARM._replace(log_index=9)
     clear = alarms.clear_command(0, [ALARM])
     for command in (alarms.raise_command(ALARM), alarms.raise_command(other), clear):
-        house.apply(command)
-    assert list(house.tree.alarms.values()) == [other]
-    house.apply(alarms.raise_command(later))
-    house.apply(clear)
-    assert list(house.tree.alarms.values()) == [other, later]
+        tree.apply(command)
+    assert list(tree.raw.alarms.values()) == [other]
+    tree.apply(alarms.raise_command(later))
+    tree.apply(clear)
+    assert list(tree.raw.alarms.values()) == [other, later]
 
 
 def test_alarms_are_limited_in_number_and_size():
-    house = at_level()
+    tree = at_level()
     for number in range(alarms.ALARMS_LIMIT + 1):
-        house.apply(alarms.raise_command(ALARM._replace(subject=b"%d" % number + b"x" * 1000)))
-    assert list(map(len, house.tree.alarms)) == [alarms.SUBJECT_BYTES_LIMIT] * alarms.ALARMS_LIMIT
+        tree.apply(alarms.raise_command(ALARM._replace(subject=b"%d" % number + b"x" * 1000)))
+    assert list(map(len, tree.raw.alarms)) == [alarms.SUBJECT_BYTES_LIMIT] * alarms.ALARMS_LIMIT
 
 
 def test_an_alarm_needs_its_feature_level_and_a_whole_record():
-    house = at_level(Level.TENANT_MOVES)
-    assert house.apply(alarms.raise_command(ALARM))[0] == ErrorCode.UNIMPLEMENTED
+    tree = at_level(Level.TENANT_MOVES)
+    assert tree.apply(alarms.raise_command(ALARM))[0] == ErrorCode.UNIMPLEMENTED
     assert at_level().apply(alarms.raise_command(ALARM)[:-1])[0] == ErrorCode.MARSHALLING_ERROR
-    assert not house.tree.alarms
+    assert not tree.raw.alarms
 
 
 def test_differences_at_one_zxid_name_all_but_the_data():
     (right, _), (wrong, _) = used(), used()
     for name in ("nodes", "created", "acls", "sessions"):
-        setattr(wrong.tree, name, OTHER_VALUES[name](wrong.tree))
-    del wrong.tree.kinds[b"/t"]
+        setattr(wrong.raw, name, OTHER_VALUES[name](wrong.raw))
+    del wrong.raw.kinds[b"/t"]
     lines = list(differences(state_of(wrong), state_of(right)))
     assert lines[0].startswith("znode /a: data checksum ")
     assert "dada" not in lines[0]
@@ -167,5 +167,5 @@ def test_what_was_written_in_between_is_no_difference():
     for name in (b"/zookeeper_limits", b"/zookeeper_stats", b""):
         assert client.delete(b"/zookeeper/quota/q" + name) == 0
     assert list(differences(state_of(older), state_of(newer))) == []
-    older.tree.nodes[b"/a/only"] = older.tree.nodes[b"/q"]
+    older.raw.nodes[b"/a/only"] = older.raw.nodes[b"/q"]
     assert list(differences(state_of(newer), state_of(older))) == ["znode /a/only: only in the second"]

@@ -6,7 +6,7 @@ import pytest
 
 from tests.jute.factory import i4, i8, string
 from tests.tree.tables import loaded
-from tests.tree.world import SECRET, Client, World
+from tests.tree.world import SECRET, Client, TreeHarness
 from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
@@ -21,45 +21,45 @@ LATER_TERM = encode_command(
 )
 
 
-def test_the_level_rises_with_a_term_is_stored_and_never_falls(house: World) -> None:
-    assert house.tree.level == Level.BASE
-    house.apply(new_term(1, 1, SECRET, TreeOptions(), CURRENT))
-    house.begin_term(2)
-    assert house.tree.level == loaded(house.tree.take_changes()).level == CURRENT
+def test_the_level_rises_with_a_term_is_stored_and_never_falls(tree: TreeHarness) -> None:
+    assert tree.raw.level == Level.BASE
+    tree.apply(new_term(1, 1, SECRET, TreeOptions(), CURRENT))
+    tree.begin_term(2)
+    assert tree.raw.level == loaded(tree.raw.take_changes()).level == CURRENT
 
 
-def test_level_1_stores_only_the_keys_of_format_1(house: World) -> None:
-    assert {key for key, value in house.tree.take_changes()[META].items() if value is not None} == {
+def test_level_1_stores_only_the_keys_of_format_1(tree: TreeHarness) -> None:
+    assert {key for key, value in tree.raw.take_changes()[META].items() if value is not None} == {
         b"zxid", b"term", b"cell_secret", b"options", b"session_numbers", b"history_oldest", b"roster",
         b"config_version",
     }  # fmt: skip
 
 
-def test_an_unknown_command_stops_the_batch_before_anything_later(house: World, client: Client) -> None:
+def test_an_unknown_command_stops_the_batch_before_anything_later(tree: TreeHarness, client: Client) -> None:
     unknown = encode_command(1, client.id, client.attach, 1, 77, b"", b"")
-    applied = house.tree.apply_batch(9, [unknown, new_term(1, 5, SECRET, TreeOptions())])
+    applied = tree.raw.apply_batch(9, [unknown, new_term(1, 5, SECRET, TreeOptions())])
     with pytest.raises(UpgradeNeeded, match=r"command of type 77 at zxid 0x9.*upgrade this member"):
         next(applied)
-    assert (list(applied), house.tree.term) == ([], 1)
+    assert (list(applied), tree.raw.term) == ([], 1)
 
 
-def test_an_unknown_level_names_the_version_and_apply_stays_total(house: World) -> None:
-    assert house.tree.apply(9, LATER_TERM)[3] == ErrorCode.UNIMPLEMENTED
-    assert (house.tree.level, house.tree.term) == (Level.BASE, 1)
+def test_an_unknown_level_names_the_version_and_apply_stays_total(tree: TreeHarness) -> None:
+    assert tree.raw.apply(9, LATER_TERM)[3] == ErrorCode.UNIMPLEMENTED
+    assert (tree.raw.level, tree.raw.term) == (Level.BASE, 1)
     with pytest.raises(UpgradeNeeded, match=rf"feature level {CURRENT + 1}.*znoded 7\.1\.0 or later"):
-        house.apply(LATER_TERM)
+        tree.apply(LATER_TERM)
 
 
-def test_a_checkpoint_of_an_unknown_level_is_not_loaded(house: World) -> None:
-    changes = house.tree.take_changes()
+def test_a_checkpoint_of_an_unknown_level_is_not_loaded(tree: TreeHarness) -> None:
+    changes = tree.raw.take_changes()
     changes[META][b"level"] = i4(CURRENT + 1) + b"7.1.0"
     with pytest.raises(UpgradeNeeded, match=r"the checkpoint needs.*7\.1\.0"):
         loaded(changes)
 
 
 def test_known_commands_that_are_answered_unimplemented_do_not_stop_it() -> None:
-    house = World(TreeOptions(ttl_nodes=False))
-    client = house.session()
+    tree = TreeHarness(TreeOptions(ttl_nodes=False))
+    client = tree.session()
     assert client.create_ttl(b"/t", 1000) == ErrorCode.UNIMPLEMENTED
-    assert house.command(Op.SET_DATA, b"", client.id, client.attach, -1) == ErrorCode.UNIMPLEMENTED
+    assert tree.command(Op.SET_DATA, b"", client.id, client.attach, -1) == ErrorCode.UNIMPLEMENTED
     assert client.create(b"/after") == b"/after"

@@ -18,7 +18,7 @@ from tests.tree.world import (
     EPHEMERAL_SEQUENTIAL,
     START_MS,
     Client,
-    World,
+    TreeHarness,
     create,
     only,
     set_data,
@@ -54,14 +54,14 @@ def bytes_in(checkpoint: Checkpoint) -> int:
 # ---- what is recorded
 
 
-def test_every_change_is_recorded_with_those_of_the_parents_children(house: World, client: Client) -> None:
-    begin = house.tree.zxid
+def test_every_change_is_recorded_with_those_of_the_parents_children(tree: TreeHarness, client: Client) -> None:
+    begin = tree.raw.zxid
     client.create(b"/a")
     client.set(b"/a")
     client.set_acl(b"/a", world(Perm.ALL))
     client.create(b"/a/e", flags=EPHEMERAL)
     client.close()
-    assert house.tree.history.since(begin, [b"/", b"/a"]) == [
+    assert tree.raw.history.since(begin, [b"/", b"/a"]) == [
         (begin + 1, CREATED, b"/a", True),
         (begin + 1, CHILDREN, b"/", True),
         (begin + 2, CHANGED, b"/a", True),
@@ -70,17 +70,17 @@ def test_every_change_is_recorded_with_those_of_the_parents_children(house: Worl
         (begin + 5, DELETED, b"/a/e", True),
         (begin + 5, CHILDREN, b"/a", True),
     ]
-    assert house.tree.history.since(begin + 5) == []
+    assert tree.raw.history.since(begin + 5) == []
 
 
 @pytest.mark.parametrize("block_changes", [1, BLOCK_CHANGES])
 def test_who_might_read_is_judged_by_the_acl_that_the_znode_or_the_parent_had(
-    house: World, client: Client, block_changes: int
+    tree: TreeHarness, client: Client, block_changes: int
 ) -> None:
-    house.tree.history.log.block_changes = block_changes
-    closed, ann = only(b"digest", b"ann:x"), house.session(0x200, (b"digest", b"ann:x"))
+    tree.raw.history.log.block_changes = block_changes
+    closed, ann = only(b"digest", b"ann:x"), tree.session(0x200, (b"digest", b"ann:x"))
     client.create(b"/p")
-    begin = house.tree.zxid
+    begin = tree.raw.zxid
     ann.create(b"/p/k", acl=closed)
     ann.set_acl(b"/p", closed)
     ann.delete(b"/p/k")
@@ -100,56 +100,58 @@ def test_who_might_read_is_judged_by_the_acl_that_the_znode_or_the_parent_had(
         (begin + 6, DELETED, b"/p", False),
         (begin + 7, CREATED, b"/p", True),
     ]
-    assert house.tree.history.since(begin, [b"/p"], client.identities) == expected
-    for_ann = house.tree.history.since(begin, [b"/p"], ann.identities)
+    assert tree.raw.history.since(begin, [b"/p"], client.identities) == expected
+    for_ann = tree.raw.history.since(begin, [b"/p"], ann.identities)
     assert for_ann == [(*change[:3], True) for change in expected]
 
 
-def test_a_change_has_both_znodes_its_time_and_the_acl(house: World, client: Client) -> None:
+def test_a_change_has_both_znodes_its_time_and_the_acl(tree: TreeHarness, client: Client) -> None:
     acl = only(b"ip", b"127.0.0.1")
     client.create(b"/a", b"1", acl=acl)
-    begin = house.tree.zxid
-    first = house.tree.nodes[b"/a"]
+    begin = tree.raw.zxid
+    first = tree.raw.nodes[b"/a"]
     client.set(b"/a", b"2")
-    second = house.tree.nodes[b"/a"]
+    second = tree.raw.nodes[b"/a"]
     client.set_acl(b"/a", world(Perm.ALL))
-    third = house.tree.nodes[b"/a"]
+    third = tree.raw.nodes[b"/a"]
     client.delete(b"/a")
-    changes = house.tree.history.changes(begin, house.tree.zxid, 100)
+    changes = tree.raw.history.changes(begin, tree.raw.zxid, 100)
     assert [change[:5] for change in changes] == [
         (begin + 1, ChangeKind.DATA_CHANGED, b"/a", first, second),
         (begin + 2, ChangeKind.ACL_CHANGED, b"/a", second, third),
         (begin + 3, ChangeKind.DELETED, b"/a", third, None),
     ]
     assert [change.acl for change in changes] == [acl, acl, None]
-    assert [change.time_ms for change in changes] == [house.now_ms - 2, house.now_ms - 1, house.now_ms]
-    assert house.now_ms > START_MS
+    assert [change.time_ms for change in changes] == [tree.now_ms - 2, tree.now_ms - 1, tree.now_ms]
+    assert tree.now_ms > START_MS
 
 
-def test_a_multi_is_one_revision_and_one_that_fails_none(house: World, client: Client) -> None:
-    begin = house.tree.zxid
+def test_a_multi_is_one_revision_and_one_that_fails_none(tree: TreeHarness, client: Client) -> None:
+    begin = tree.raw.zxid
     client.multi(create(b"/a"), create(b"/a/b"), set_data(b"/a", b"x"))
     client.multi(create(b"/c"), set_data(b"/absent", b"x"))
-    changes = house.tree.history.changes(begin, house.tree.zxid, 1)
+    changes = tree.raw.history.changes(begin, tree.raw.zxid, 1)
     assert [(change.revision, change.path) for change in changes] == [
         (begin + 1, path) for path in (b"/a", b"/a/b", b"/a")
     ]
-    assert house.tree.history.changes(begin + 1, house.tree.zxid, 1) == []
+    assert tree.raw.history.changes(begin + 1, tree.raw.zxid, 1) == []
 
 
-def test_usage_that_a_quota_counts_is_no_change(house: World, client: Client) -> None:
+def test_usage_that_a_quota_counts_is_no_change(tree: TreeHarness, client: Client) -> None:
     for path in (b"/q", b"/zookeeper/quota/q", b"/zookeeper/quota/q/zookeeper_limits"):
         client.create(path, b"count=-1,bytes=-1")
     client.create(b"/zookeeper/quota/q/zookeeper_stats")
-    begin = house.tree.zxid
+    begin = tree.raw.zxid
     client.set(b"/q", b"longer")
-    assert [change.path for change in house.tree.history.changes(begin, house.tree.zxid, 9)] == [b"/q"]
+    assert [change.path for change in tree.raw.history.changes(begin, tree.raw.zxid, 9)] == [b"/q"]
 
 
-def test_what_a_change_of_the_usage_made_is_the_same_in_every_form_of_the_history(house: World, client: Client) -> None:
+def test_what_a_change_of_the_usage_made_is_the_same_in_every_form_of_the_history(
+    tree: TreeHarness, client: Client
+) -> None:
     """Members pack their history at different times."""
     stats = b"/zookeeper/quota/q/zookeeper_stats"
-    begin = house.tree.zxid
+    begin = tree.raw.zxid
     for path in (b"/q", b"/zookeeper/quota/q", b"/zookeeper/quota/q/zookeeper_limits"):
         client.create(path, b"count=-1,bytes=-1")
     client.create(stats, b"count=0,bytes=0")
@@ -157,39 +159,39 @@ def test_what_a_change_of_the_usage_made_is_the_same_in_every_form_of_the_histor
     client.set(stats, b"count=7,bytes=7")
     client.set(b"/q", b"")
     client.delete(stats)
-    changes = house.tree.history.changes(begin, house.tree.zxid, 99)
-    house.tree.history.log._close_newest()
-    assert house.tree.history.changes(begin, house.tree.zxid, 99) == changes
+    changes = tree.raw.history.changes(begin, tree.raw.zxid, 99)
+    tree.raw.history.log._close_newest()
+    assert tree.raw.history.changes(begin, tree.raw.zxid, 99) == changes
 
 
-def test_an_acl_that_is_too_long_to_keep_lets_nobody_read_the_past(house: World, client: Client) -> None:
+def test_an_acl_that_is_too_long_to_keep_lets_nobody_read_the_past(tree: TreeHarness, client: Client) -> None:
     long = (Acl(31, b"world", b"anyone"), Acl(31, b"digest", b"u:" + b"h" * ACL_BYTES_MOST))
     client.create(b"/a", acl=long)
-    begin = house.tree.zxid
+    begin = tree.raw.zxid
     client.set(b"/a")
     for _ in range(BLOCK_CHANGES):
         client.set(b"/")
-    past = house.tree.history.node_at(b"/a", begin)
+    past = tree.raw.history.node_at(b"/a", begin)
     assert past is not None
     assert past.acl == NOBODY
     for identities, might_read in ((client.identities, None), ((SUPER,), True)):
-        assert house.tree.history.since(begin, [b"/a"], identities)[0] == (begin + 1, CHANGED, b"/a", might_read)
+        assert tree.raw.history.since(begin, [b"/a"], identities)[0] == (begin + 1, CHANGED, b"/a", might_read)
 
 
-def test_a_lock_that_is_kept_under_another_name_after_its_session_expired_is_two_changes(house: World) -> None:
-    client = house.session(0x500)
+def test_a_lock_that_is_kept_under_another_name_after_its_session_expired_is_two_changes(tree: TreeHarness) -> None:
+    client = tree.session(0x500)
     for path, data in ((b"/zookeeper/lock_delay", b""), (b"/zookeeper/lock_delay/l", b"5000"), (b"/l", b"")):
         client.create(path, data)
     client.create(b"/l/lock-", flags=EPHEMERAL_SEQUENTIAL)
-    before = house.tree.zxid
-    held = house.tree.nodes[b"/l/lock-0000000000"]
-    house.expire(client)
-    gone, kept = house.tree.history.changes(before, house.tree.zxid, 10)
+    before = tree.raw.zxid
+    held = tree.raw.nodes[b"/l/lock-0000000000"]
+    tree.expire(client)
+    gone, kept = tree.raw.history.changes(before, tree.raw.zxid, 10)
     assert (gone.path, gone.previous, gone.current) == (b"/l/lock-0000000000", held, None)
     assert (kept.path, kept.previous, kept.current) == (
         b"/l/kept-lock-0000000000",
         None,
-        house.tree.nodes[b"/l/kept-lock-0000000000"],
+        tree.raw.nodes[b"/l/kept-lock-0000000000"],
     )
 
 
@@ -197,16 +199,16 @@ def test_a_lock_that_is_kept_under_another_name_after_its_session_expired_is_two
 
 
 def test_the_oldest_changes_go_when_there_are_too_many() -> None:
-    house, client, checkpoint = kept(MIB)
+    tree, client, checkpoint = kept(MIB)
     client.create(b"/a")
     revisions = {}
     for number in range(20_000):
         client.set(b"/a", b"%d" % number)
-        revisions[house.tree.zxid] = house.tree.nodes[b"/a"]
+        revisions[tree.raw.zxid] = tree.raw.nodes[b"/a"]
         if number % 3_000 == 0:
-            checkpoint.write(house.tree.take_changes())
-    store(house, checkpoint)
-    history = house.tree.history
+            checkpoint.write(tree.raw.take_changes())
+    store(tree, checkpoint)
+    history = tree.raw.history
     assert history.log.size_bytes <= MIB
     assert bytes_in(checkpoint) < 1.3 * MIB
     assert history.log.size_bytes > 0.7 * MIB, "no more goes than has to"
@@ -214,7 +216,7 @@ def test_the_oldest_changes_go_when_there_are_too_many() -> None:
     for revision in list(revisions)[::500]:
         if revision >= history.oldest:
             assert value_at(history, b"/a", revision) == revisions[revision]
-    loaded = Tree(house.tree.options)
+    loaded = Tree(tree.raw.options)
     loaded.history.log.read_stored = checkpoint.read_stored
     loaded.load(checkpoint.read)
     assert loaded.history.oldest == history.oldest
@@ -222,57 +224,57 @@ def test_the_oldest_changes_go_when_there_are_too_many() -> None:
 
 
 def test_what_was_dropped_while_a_checkpoint_failed_leaves_the_tables_with_the_next() -> None:
-    house, client, checkpoint = kept(MIB)
+    tree, client, checkpoint = kept(MIB)
     client.create(b"/a")
     for _ in range(5):
         for _ in range(2_000):
             client.set(b"/a", b"x" * 100)
-        store(house, checkpoint)
+        store(tree, checkpoint)
         for _ in range(2_000):
             client.set(b"/a", b"x" * 100)
-        house.tree.restore_changes(house.tree.take_changes())
-    store(house, checkpoint)
+        tree.raw.restore_changes(tree.raw.take_changes())
+    store(tree, checkpoint)
     tables = checkpoint.tables
     segments = [decode_segment(value) for value in tables[b"history_segments"].values()]
     assert set(tables[b"history"]) == set(tables[b"history_paths"]) == {segment.key for segment in segments}
-    assert sorted(segment.last_revision for segment in segments)[0] > house.tree.history.oldest
+    assert sorted(segment.last_revision for segment in segments)[0] > tree.raw.history.oldest
     assert min(map(first_revision, tables[b"history_tail"])) >= max(segment.last_revision for segment in segments)
 
 
 def test_changes_older_than_the_retention_go_with_the_next_checkpoint() -> None:
-    house, client, checkpoint = kept(2 * MIB, retention_ms=10_000)
+    tree, client, checkpoint = kept(2 * MIB, retention_ms=10_000)
     client.create(b"/a")
     for _ in range(5_000):
         client.set(b"/a")
-    store(house, checkpoint)
-    old = house.tree.zxid
-    assert house.tree.history.oldest == 0
-    house.now_ms += 11_000
+    store(tree, checkpoint)
+    old = tree.raw.zxid
+    assert tree.raw.history.oldest == 0
+    tree.now_ms += 11_000
     for _ in range(5_000):
         client.set(b"/a")
-    house.tree.history.expire(house.now_ms, house.tree.zxid)
-    store(house, checkpoint)
-    assert house.tree.history.oldest == old
-    assert value_at(house.tree.history, b"/a", house.tree.history.oldest) is not None
+    tree.raw.history.expire(tree.now_ms, tree.raw.zxid)
+    store(tree, checkpoint)
+    assert tree.raw.history.oldest == old
+    assert value_at(tree.raw.history, b"/a", tree.raw.history.oldest) is not None
 
 
 def test_a_clock_that_is_set_back_drops_nothing() -> None:
-    house, client, checkpoint = kept(retention_ms=10_000)
+    tree, client, checkpoint = kept(retention_ms=10_000)
     client.create(b"/a")
-    oldest = house.tree.history.oldest
-    house.now_ms -= 1_000_000
+    oldest = tree.raw.history.oldest
+    tree.now_ms -= 1_000_000
     client.set(b"/a")
-    house.tree.history.expire(house.now_ms, house.tree.zxid)
-    store(house, checkpoint)
-    assert house.tree.history.oldest == oldest
+    tree.raw.history.expire(tree.now_ms, tree.raw.zxid)
+    store(tree, checkpoint)
+    assert tree.raw.history.oldest == oldest
 
 
 # ---- what it takes
 
 
 def test_only_what_is_not_in_the_checkpoint_stays_in_memory() -> None:
-    house, client, checkpoint = kept(64 * MIB)
-    tree = house.tree
+    tree, client, checkpoint = kept(64 * MIB)
+    raw = tree.raw
     for number in range(100):
         client.create(b"/%d" % number)
     tracemalloc.start()
@@ -280,101 +282,101 @@ def test_only_what_is_not_in_the_checkpoint_stays_in_memory() -> None:
         before, _ = tracemalloc.get_traced_memory()
         for number in range(20_000):
             client.set(b"/%d" % (number % 100), b"x" * 100)
-            house.log.clear()
-            tree.events.clear()
+            tree.log.clear()
+            raw.events.clear()
             if number % 4_000 == 0:
                 checkpoint.tables = {}
-                tree.take_changes()
-        tree.take_changes()
-        tree.take_changes()
+                raw.take_changes()
+        raw.take_changes()
+        raw.take_changes()
         taken_bytes = tracemalloc.get_traced_memory()[0] - before
     finally:
         tracemalloc.stop()
-    assert tree.history.log.size_bytes > 3 * MIB
+    assert raw.history.log.size_bytes > 3 * MIB
     assert taken_bytes < 2.5 * MIB
 
 
 def test_a_stuck_checkpoint_does_not_let_memory_grow_without_a_limit() -> None:
-    house, client, _ = kept(2 * MIB)
+    tree, client, _ = kept(2 * MIB)
     client.create(b"/a")
     for _ in range(30):
         client.set(b"/a", b"x" * 300_000)
-        house.tree.restore_changes(house.tree.take_changes())
-    assert house.tree.history.log.size_bytes <= 2 * MIB
-    assert house.tree.history.log.unstored_bytes > MIB, "a checkpoint is due by what it would write"
+        tree.raw.restore_changes(tree.raw.take_changes())
+    assert tree.raw.history.log.size_bytes <= 2 * MIB
+    assert tree.raw.history.log.unstored_bytes > MIB, "a checkpoint is due by what it would write"
 
 
 def test_a_revision_of_many_large_changes_makes_many_blocks() -> None:
-    house, client, checkpoint = kept(64 * MIB)
+    tree, client, checkpoint = kept(64 * MIB)
     for number in range(40):
         client.create(b"/%d" % number, b"x" * 100_000, flags=EPHEMERAL)
-    before = house.tree.zxid
+    before = tree.raw.zxid
     client.close()
-    house.session(0x200)
+    tree.session(0x200)
     for _ in range(2):
-        house.tree.history.log.add((house.tree.zxid, 0, ChangeKind.DATA_CHANGED, b"/", b"", b"", None, b"", b"", None))
-        house.tree.zxid += 1
-    store(house, checkpoint)
+        tree.raw.history.log.add((tree.raw.zxid, 0, ChangeKind.DATA_CHANGED, b"/", b"", b"", None, b"", b"", None))
+        tree.raw.zxid += 1
+    store(tree, checkpoint)
     segments = [decode_segment(value) for value in checkpoint.tables[b"history_segments"].values()]
     sizes = [end - start for segment in segments for start, end in pairwise((0, *segment.block_ends))]
     assert max(sizes) < BLOCK_BYTES + 110_000
     for number in range(40):
-        assert value_at(house.tree.history, b"/%d" % number, before) is not None
-        assert value_at(house.tree.history, b"/%d" % number, before + 1) is None
+        assert value_at(tree.raw.history, b"/%d" % number, before) is not None
+        assert value_at(tree.raw.history, b"/%d" % number, before + 1) is None
 
 
 @pytest.mark.no_cover
 def test_a_revision_of_very_many_changes_with_an_acl_each_is_stored() -> None:
     """More than a block can number, in one checkpoint before they are packed, and in the next one after it."""
-    house, client, checkpoint = kept(64 * MIB)
+    tree, client, checkpoint = kept(64 * MIB)
     many = (1 << 16) + 100
     for number in range(many):
         acl = (Acl(31, b"digest", b"u:%d" % number), Acl(31, b"world", b"anyone"))
         client.create(b"/%d" % number, acl=acl, flags=EPHEMERAL)
-    before = house.tree.zxid
+    before = tree.raw.zxid
     client.close()
-    history = house.tree.history
+    history = tree.raw.history
     for session_id in (0x200, 0x300):
-        store(house, checkpoint)
+        store(tree, checkpoint)
         for number in (0, 1, many // 2, many - 1):
             past = history.node_at(b"/%d" % number, before)
             assert past is not None
             assert past.acl[0].id == b"u:%d" % number
-            assert value_at(history, b"/%d" % number, house.tree.zxid) is None
-        house.session(session_id).set(b"/")
-    store(house, checkpoint)
+            assert value_at(history, b"/%d" % number, tree.raw.zxid) is None
+        tree.session(session_id).set(b"/")
+    store(tree, checkpoint)
     again = checkpoint.load()
     assert again.history.since(before) == history.since(before)
 
 
 def test_long_acls_count_towards_the_size_of_a_block() -> None:
-    house, client, _ = kept(64 * MIB)
+    tree, client, _ = kept(64 * MIB)
     for number in range(100):
         client.create(b"/%d" % number, acl=(Acl(31, b"digest", b"u:%05000d" % number),), flags=EPHEMERAL)
-    before = house.tree.zxid
+    before = tree.raw.zxid
     client.close()
-    house.tree.history.log.pack_ahead()
-    _, blocks = house.tree.history.log.kept()
+    tree.raw.history.log.pack_ahead()
+    _, blocks = tree.raw.history.log.kept()
     sizes_bytes = [block.size_bytes for block in blocks if block.last_revision > before]
     assert max(sizes_bytes) < 2 * BLOCK_BYTES < sum(sizes_bytes)
 
 
 def test_only_what_changed_is_stored_again() -> None:
-    house, client, checkpoint = kept()
+    tree, client, checkpoint = kept()
     for _ in range(2 * BLOCK_CHANGES + 1):
         client.set(b"/")
-    store(house, checkpoint)
-    assert house.tree.take_changes()[b"history_tail"] == {}
+    store(tree, checkpoint)
+    assert tree.raw.take_changes()[b"history_tail"] == {}
     client.set(b"/")
-    assert len(house.tree.take_changes()[b"history_tail"]) == 1
+    assert len(tree.raw.take_changes()[b"history_tail"]) == 1
 
 
 def test_a_block_ends_by_the_bytes_of_its_changes_too() -> None:
-    house, client, checkpoint = kept()
+    tree, client, checkpoint = kept()
     client.create(b"/a")
     for _ in range(30):
         client.set(b"/a", b"x" * 10_000)
-    store(house, checkpoint)
+    store(tree, checkpoint)
     sizes = [len(value) for value in checkpoint.tables[b"history_tail"].values()]
     assert max(sizes) < 2 * BLOCK_BYTES
     assert len(sizes) > 3
@@ -387,50 +389,50 @@ def test_a_block_ends_by_the_bytes_of_its_changes_too() -> None:
 def test_most_of_a_block_is_packed_ahead_and_a_few_changes_are_not(
     changes: int, size_bytes: int, is_packed: bool
 ) -> None:
-    house, client, _ = kept()
-    history, begin = house.tree.history, house.tree.zxid
+    tree, client, _ = kept()
+    history, begin = tree.raw.history, tree.raw.zxid
     for _ in range(changes):
         client.set(b"/", b"x" * size_bytes)
-    before = history.changes(begin, house.tree.zxid, changes)
+    before = history.changes(begin, tree.raw.zxid, changes)
     assert history.log.size_bytes == 0
     history.log.pack_ahead()
     assert (history.log.size_bytes > 0) == is_packed
-    assert history.changes(begin, house.tree.zxid, changes) == before
+    assert history.changes(begin, tree.raw.zxid, changes) == before
 
 
 def test_what_was_taken_back_does_not_fill_a_block() -> None:
-    house, client, _ = kept()
+    tree, client, _ = kept()
     for _ in range(10):
         client.multi(create(b"/" + b"n" * BLOCK_BYTES), set_data(b"/absent", b""))
     client.set(b"/")
     client.set(b"/")
-    assert len(house.tree.take_changes()[b"history_tail"]) == 1
+    assert len(tree.raw.take_changes()[b"history_tail"]) == 1
 
 
-def test_a_tree_without_a_checkpoint_has_nothing_stored(house: World) -> None:
-    assert house.tree.history.log.read_stored(b"history", b"key", slice(None)) is None
+def test_a_tree_without_a_checkpoint_has_nothing_stored(tree: TreeHarness) -> None:
+    assert tree.raw.history.log.read_stored(b"history", b"key", slice(None)) is None
 
 
 def test_what_no_segment_has_yet_goes_when_it_is_older_than_the_retention() -> None:
-    house, client, _ = kept(retention_ms=10_000)
+    tree, client, _ = kept(retention_ms=10_000)
     client.create(b"/a")
     for _ in range(BLOCK_CHANGES):
         client.set(b"/a")
-    begin = house.tree.history.oldest
-    house.now_ms += 20_000
+    begin = tree.raw.history.oldest
+    tree.now_ms += 20_000
     client.set(b"/a")
-    house.tree.history.expire(house.now_ms, house.tree.zxid)
-    assert house.tree.history.oldest > begin
+    tree.raw.history.expire(tree.now_ms, tree.raw.zxid)
+    assert tree.raw.history.oldest > begin
 
 
 def test_memory_is_bounded_although_more_may_be_kept() -> None:
-    house, client, _ = kept(256 * MIB)
-    house.tree.history.log.memory_bytes = 64 * MIB
+    tree, client, _ = kept(256 * MIB)
+    tree.raw.history.log.memory_bytes = 64 * MIB
     client.create(b"/a")
     for _ in range(100):
         client.set(b"/a", b"x" * MIB)
-    assert house.tree.history.oldest > 0
-    assert house.tree.history.log.size_bytes <= 64 * MIB
+    assert tree.raw.history.oldest > 0
+    assert tree.raw.history.log.size_bytes <= 64 * MIB
 
 
 def test_a_block_of_creations_touches_the_parents_that_it_did_not_create() -> None:
@@ -451,24 +453,24 @@ def test_a_directory_tells_a_range_of_paths_to_its_end() -> None:
 
 
 def test_what_a_slow_checkpoint_holds_counts_as_memory_after_it_is_dropped() -> None:
-    house = World(TreeOptions(history_memory_bytes=MIB, room_bytes=6 * MIB))
-    client, tree = house.session(), house.tree
+    tree = TreeHarness(TreeOptions(history_memory_bytes=MIB, room_bytes=6 * MIB))
+    client, raw = tree.session(), tree.raw
     for _ in range(10):
         client.set(b"/", bytes(300_000))
-    assert (tree.history.oldest, tree.unstored_bytes // MIB) == (0, 5)
-    tree.take_changes()
-    assert tree.unstored_bytes == 0
+    assert (raw.history.oldest, raw.unstored_bytes // MIB) == (0, 5)
+    raw.take_changes()
+    assert raw.unstored_bytes == 0
     for _ in range(20):
         client.set(b"/", bytes(300_000))
-    assert tree.unstored_bytes < 3 * MIB
+    assert raw.unstored_bytes < 3 * MIB
 
 
 def test_the_end_of_a_session_beyond_the_size_limit_can_be_read_until_the_checkpoint() -> None:
-    house, client, _ = kept(MIB)
+    tree, client, _ = kept(MIB)
     for number in range(20):
         client.create(b"/%d" % number, bytes(100_000), flags=1)
-    tree, before = house.tree, house.tree.zxid
+    raw, before = tree.raw, tree.raw.zxid
     client.close()
-    assert len(tree.history.changes(before, tree.zxid, 100)) == 20
-    tree.take_changes()
-    assert (tree.history.oldest, tree.history.log.size_bytes) == (tree.zxid, 0)
+    assert len(raw.history.changes(before, raw.zxid, 100)) == 20
+    raw.take_changes()
+    assert (raw.history.oldest, raw.history.log.size_bytes) == (raw.zxid, 0)

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.tree.past import kept, store
-from tests.tree.world import EPHEMERAL, EPHEMERAL_SEQUENTIAL, START_MS, World, create, only
+from tests.tree.world import EPHEMERAL, EPHEMERAL_SEQUENTIAL, START_MS, TreeHarness, create, only
 from znoded.common.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.jute.records import CreateRequest
@@ -22,24 +22,24 @@ HOME = "127.0.0.1"
 
 
 @pytest.fixture(params=[1, 3, 512], ids="blocks of {}".format)
-def house(request):
-    house = World(TreeOptions(ttl_nodes=True))
-    house.tree.history.log.block_changes = request.param
-    house.tree.level = Level.HEALING
-    return house
+def tree(request):
+    tree = TreeHarness(TreeOptions(ttl_nodes=True))
+    tree.raw.history.log.block_changes = request.param
+    tree.raw.level = Level.HEALING
+    return tree
 
 
-def authors(house):
-    blocks = house.tree.history.log.blocks_after(0)
+def authors(tree):
+    blocks = tree.raw.history.log.blocks_after(0)
     return [decode_author(block.author(place)) for block in blocks for place in range(len(block.kinds))]
 
 
-def sweep(house, path):
-    assert house.sweep(path, house.stat(path).mzxid, house.stat(path).pzxid) == 0
+def sweep(tree, path):
+    assert tree.sweep(path, tree.stat(path).mzxid, tree.stat(path).pzxid) == 0
 
 
-def test_each_command_of_one_batch_has_its_own_author(house):
-    ann, bob = house.session(1, ANN), house.session(2, (b"sasl", b"bob"), SUPER)
+def test_each_command_of_one_batch_has_its_own_author(tree):
+    ann, bob = tree.session(1, ANN), tree.session(2, (b"sasl", b"bob"), SUPER)
     ann.create(b"/a")
     ann.identities = ((b"ip", b"10.0.0.7"), (b"x509", b"CN=ann"))
     ann.send(TXN, TxnRequest(bob.id, (), (TxnOp(Kind.PUT, b"/a", b"", OPEN_ACL, 0, -1, None, False),), ()).encode())
@@ -48,9 +48,9 @@ def test_each_command_of_one_batch_has_its_own_author(house):
     bob.multi(create(b"/c"), create(b"/c"))
     bob.close()
     ann.create(b"/e", flags=EPHEMERAL)
-    house.expire(ann)
+    tree.expire(ann)
     as_bob = 2, HOME, ["sasl:bob", "super"]
-    assert authors(house) == [
+    assert authors(tree) == [
         Author(Cause.CLIENT, 1, HOME, ["digest:ann"]),
         Author(Cause.API, 2, "10.0.0.7", ["x509:CN=ann"]),
         Author(Cause.CLIENT, 1, "10.0.0.7", ["x509:CN=ann"]),
@@ -59,125 +59,125 @@ def test_each_command_of_one_batch_has_its_own_author(house):
         Author(Cause.CLIENT, 1, "10.0.0.7", ["x509:CN=ann"]),
         Author(Cause.EXPIRY, 1, None, []),
     ]
-    batched = World(house.tree.options)
-    batched.tree.level = Level.HEALING
-    list(batched.tree.apply_batch(2, house.log[1:]))
-    assert authors(batched) == authors(house)
+    batched = TreeHarness(tree.raw.options)
+    batched.raw.level = Level.HEALING
+    list(batched.raw.apply_batch(2, tree.log[1:]))
+    assert authors(batched) == authors(tree)
 
 
-def test_sweeps_name_their_cause_and_the_past_keeps_the_kind(house):
-    client = house.session()
+def test_sweeps_name_their_cause_and_the_past_keeps_the_kind(tree):
+    client = tree.session()
     client.create_container(b"/box")
     client.create_ttl(b"/ttl", 5000)
     client.create(b"/plain")
-    then = house.tree.zxid
+    then = tree.raw.zxid
     kinds = {b"/box": CONTAINER, b"/ttl": 5000, b"/plain": None}
-    assert {path: house.tree.history.node_at(path, then).kind for path in kinds} == kinds
+    assert {path: tree.raw.history.node_at(path, then).kind for path in kinds} == kinds
     client.set(b"/ttl")
-    sweep(house, b"/box")
-    sweep(house, b"/ttl")
-    assert [each.cause for each in authors(house)[-2:]] == [Cause.CONTAINER, Cause.TTL]
+    sweep(tree, b"/box")
+    sweep(tree, b"/ttl")
+    assert [each.cause for each in authors(tree)[-2:]] == [Cause.CONTAINER, Cause.TTL]
     client.delete(b"/plain")
     client.create_container(b"/plain")
     for path in b"/box", b"/ttl", b"/zookeeper/lock_delay":
         client.create(path)
-    assert {path: house.tree.history.node_at(path, then).kind for path in kinds} == kinds
+    assert {path: tree.raw.history.node_at(path, then).kind for path in kinds} == kinds
 
     client.create(b"/zookeeper/lock_delay/box", b"1000")
     held = client.create(b"/box/lock-", flags=EPHEMERAL_SEQUENTIAL)
-    house.expire(client)
-    sweep(house, held.replace(b"/lock", b"/kept-lock"))
-    assert [each.cause for each in authors(house)[-3:]] == [Cause.EXPIRY, Cause.EXPIRY, Cause.LOCK_DELAY]
+    tree.expire(client)
+    sweep(tree, held.replace(b"/lock", b"/kept-lock"))
+    assert [each.cause for each in authors(tree)[-3:]] == [Cause.EXPIRY, Cause.EXPIRY, Cause.LOCK_DELAY]
 
 
 def test_no_password_or_hash_is_stored():
-    house, _, checkpoint = kept()
-    house.tree.level = Level.HEALING
+    tree, _, checkpoint = kept()
+    tree.raw.level = Level.HEALING
     token = (b"digest", digest_id(b"a-token-without-a-user"))
-    house.session(1 << 56 | 0x200, ANN, token).create(b"/a", acl=only(b"ip", b"127.0.0.1"))
-    assert authors(house)[0].logins == ["digest:ann", "digest"]
-    stored = repr(house.tree.take_changes())
+    tree.session(1 << 56 | 0x200, ANN, token).create(b"/a", acl=only(b"ip", b"127.0.0.1"))
+    assert authors(tree)[0].logins == ["digest:ann", "digest"]
+    stored = repr(tree.raw.take_changes())
     assert "ann" in stored
     for secret in ANN[1][4:], *token[1].split(b":"):
         assert secret.decode() not in stored
 
 
-def test_an_author_is_bounded_and_proven_logins_come_first(house):
+def test_an_author_is_bounded_and_proven_logins_come_first(tree):
     claimed = [(b"digest", b"%d%s:hash" % (number, b"x" * 1000)) for number in range(7)]
-    house.session(1, *claimed, (b"sasl", b"bob")).create(b"/a")
-    logins = authors(house)[0].logins
+    tree.session(1, *claimed, (b"sasl", b"bob")).create(b"/a")
+    logins = authors(tree)[0].logins
     assert (logins[0], len(logins), len(logins[1])) == ("sasl:bob", MAX_LOGINS, len("digest:") + MAX_LOGIN_BYTES)
 
 
-def test_identities_that_cannot_be_decoded_are_left_out(house):
-    client = house.session(1)
+def test_identities_that_cannot_be_decoded_are_left_out(tree):
+    client = tree.session(1)
     record = CreateRequest(b"/a", b"", OPEN_ACL, 0).encode()
-    assert house.apply(encode_command(1, 1, client.attach, 1, Op.CREATE, b"\0\0\0\5", record))[0] == 0
-    assert authors(house) == [Author(Cause.CLIENT, 1, None, [])]
+    assert tree.apply(encode_command(1, 1, client.attach, 1, Op.CREATE, b"\0\0\0\5", record))[0] == 0
+    assert authors(tree) == [Author(Cause.CLIENT, 1, None, [])]
 
 
 def test_a_block_of_an_earlier_level_has_unknown_authors():
-    house, client, _ = kept()
+    tree, client, _ = kept()
     client.create(b"/a", b"value")
-    block = PackedBlock(house.tree.history.log.kept()[1][0].data)
-    assert (block.after(0), decode_author(block.author(0)), block.lifetime(0)) == (house.tree.nodes[b"/a"], None, None)
+    block = PackedBlock(tree.raw.history.log.kept()[1][0].data)
+    assert (block.after(0), decode_author(block.author(0)), block.lifetime(0)) == (tree.raw.nodes[b"/a"], None, None)
 
 
 def written(count, **limits):
     """Revisions by the time of their change, over several stored segments, blocks in memory and unpacked changes."""
-    house, client, checkpoint = kept(**limits)
-    house.tree.level = Level.HEALING
-    house.tree.history.log.block_changes, house.tree.history.log.segment_bytes = 3, 1500
+    tree, client, checkpoint = kept(**limits)
+    tree.raw.level = Level.HEALING
+    tree.raw.history.log.block_changes, tree.raw.history.log.segment_bytes = 3, 1500
     revisions = {}
     for number in range(count):
-        house.now_ms += 9
+        tree.now_ms += 9
         client.create(b"/%s%d" % (b"ab"[number % 2 : number % 2 + 1], number))
-        revisions[house.now_ms] = house.tree.zxid
+        revisions[tree.now_ms] = tree.raw.zxid
         if number == count - 12:
-            store(house, checkpoint)
-    return house, checkpoint, revisions
+            store(tree, checkpoint)
+    return tree, checkpoint, revisions
 
 
 def test_a_time_gives_the_revision_before_the_first_later_change():
-    house, _, revisions = written(50)
-    history = house.tree.history
+    tree, _, revisions = written(50)
+    history = tree.raw.history
     assert history.oldest_time_ms() == min(revisions)
     for time_ms, revision in revisions.items():
         assert (history.revision_at(time_ms - 1), history.revision_at(time_ms)) == (revision - 1, revision)
         assert decode_author(history.log.author_at(revision)).cause is Cause.CLIENT
-    assert history.log.author_at(1) is history.log.author_at(house.tree.zxid + 1) is None
+    assert history.log.author_at(1) is history.log.author_at(tree.raw.zxid + 1) is None
 
 
 def test_a_quiet_tree_knows_since_when_it_is_unchanged_also_after_a_restart():
-    house, checkpoint, revisions = written(20, retention_ms=60_000)
-    house.now_ms += 3_600_000
-    client = house.session(1 << 56 | 0x200)
-    house.tree.history.log.drop_all(house.tree.zxid)
-    assert house.tree.history.oldest_time_ms() == house.now_ms
-    store(house, checkpoint)
-    quiet_since = house.now_ms
-    house.now_ms += 600_000
+    tree, checkpoint, revisions = written(20, retention_ms=60_000)
+    tree.now_ms += 3_600_000
+    client = tree.session(1 << 56 | 0x200)
+    tree.raw.history.log.drop_all(tree.raw.zxid)
+    assert tree.raw.history.oldest_time_ms() == tree.now_ms
+    store(tree, checkpoint)
+    quiet_since = tree.now_ms
+    tree.now_ms += 600_000
     client.delete(b"/a0")
-    store(house, checkpoint)
-    restarted = Tree(house.tree.options, read_stored=checkpoint.read_stored)
+    store(tree, checkpoint)
+    restarted = Tree(tree.raw.options, read_stored=checkpoint.read_stored)
     restarted.load(checkpoint.read)
     assert restarted.history.oldest_time_ms() == quiet_since > max(revisions) > START_MS
-    assert restarted.history.revision_at(quiet_since + 1000) == house.tree.zxid - 1
+    assert restarted.history.revision_at(quiet_since + 1000) == tree.raw.zxid - 1
 
 
 def test_a_proxys_shorter_history_begins_later():
-    house, _, revisions = written(50)
+    tree, _, revisions = written(50)
     rows = {}
-    for table, key, value in copy_rows(house.tree, 4000):
+    for table, key, value in copy_rows(tree.raw, 4000):
         rows.setdefault(table, {})[key] = value
-    copy = Tree(house.tree.options, read_stored=lambda table, key, part: rows[table][key][part])
+    copy = Tree(tree.raw.options, read_stored=lambda table, key, part: rows[table][key][part])
     copy.load(lambda table: sorted(rows.get(table, {}).items()))
     assert revisions[copy.history.oldest_time_ms()] == copy.history.oldest > 0
 
 
 def test_blocks_come_newest_first_and_end_where_the_history_was_dropped_meanwhile():
-    house, checkpoint, revisions = written(50)
-    history, last = house.tree.history, house.tree.zxid
+    tree, checkpoint, revisions = written(50)
+    history, last = tree.raw.history, tree.raw.zxid
 
     def seen(blocks):
         return [revision for block in blocks if block for revision in reversed(block.revisions)]
@@ -185,23 +185,23 @@ def test_blocks_come_newest_first_and_end_where_the_history_was_dropped_meanwhil
     assert seen(history.log.newest_first(b"/", last + 1)) == sorted(revisions.values(), reverse=True)
     assert len(seen(history.log.newest_first(b"/a0", 10))) < 10
     for begun in 1, 8:
-        house, checkpoint, _ = written(50)
-        blocks = house.tree.history.log.newest_first(b"/", last + 1)
+        tree, checkpoint, _ = written(50)
+        blocks = tree.raw.history.log.newest_first(b"/", last + 1)
         assert seen(next(blocks) for _ in range(begun))
-        house.tree.history.log.drop_all(last)
-        store(house, checkpoint)
+        tree.raw.history.log.drop_all(last)
+        store(tree, checkpoint)
         assert seen(blocks) == []
-    assert seen(house.tree.history.log.newest_first(b"/", last + 1)) == []
+    assert seen(tree.raw.history.log.newest_first(b"/", last + 1)) == []
 
 
-def test_authors_are_right_beyond_the_limits_of_their_cache(house, monkeypatch):
+def test_authors_are_right_beyond_the_limits_of_their_cache(tree, monkeypatch):
     monkeypatch.setattr("znoded.tree.tables.CACHED_SHORT_IDENTITIES", 1)
     names = ["x" * MAX_LOGIN_BYTES, "ann", "bob"]
-    clients = [house.session(number, (b"sasl", name.encode())) for number, name in enumerate(names, 1)]
+    clients = [tree.session(number, (b"sasl", name.encode())) for number, name in enumerate(names, 1)]
     for number, client in enumerate(clients * 2):
         client.create(b"/%d" % number)
-    assert [author.logins for author in authors(house)] == [[f"sasl:{name}"] for name in names * 2]
-    assert list(house.tree.dirty.writers) == [2]
-    house.tree.take_changes()
+    assert [author.logins for author in authors(tree)] == [[f"sasl:{name}"] for name in names * 2]
+    assert list(tree.raw.dirty.writers) == [2]
+    tree.raw.take_changes()
     clients[1].create(b"/later")
-    assert house.tree.dirty.sessions == {2}
+    assert tree.raw.dirty.sessions == {2}

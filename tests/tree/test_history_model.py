@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from tests.tree.past import range_at
 from tests.tree.tables import Checkpoint
-from tests.tree.world import CHILDREN, EPHEMERAL, Client, World, create, delete, set_data, world
+from tests.tree.world import CHILDREN, EPHEMERAL, Client, TreeHarness, create, delete, set_data, world
 from znoded.jute.fields import Record
 from znoded.jute.ops import Op, Perm
 from znoded.tree.acl import Acls, allowed
@@ -55,20 +55,20 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         self.splits_revisions = split_at < BLOCK_CHANGES
         self.small = block_changes, segment_bytes
         self.options = TreeOptions(history_bytes=kept, history_retention_ms=1_000_000)
-        self.house = World(self.options)
+        self.tree = TreeHarness(self.options)
         self.shrink()
-        self.client = self.house.session()
+        self.client = self.tree.session()
         self.checkpoint = Checkpoint()
-        self.house.tree.history.log.read_stored = self.checkpoint.read_stored
+        self.tree.raw.history.log.read_stored = self.checkpoint.read_stored
         self.copies: dict[int, Copy] = {}
         self.remember()
 
     def shrink(self) -> None:
-        history = self.house.tree.history
+        history = self.tree.raw.history
         history.log.block_changes, history.log.segment_bytes = self.small
 
     def remember(self) -> None:
-        tree = self.house.tree
+        tree = self.tree.raw
         nodes = {path: node for path, node in tree.nodes.items() if path != STATS}
         self.copies[tree.zxid] = Copy(nodes, dict(tree.acls))
 
@@ -85,11 +85,11 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
 
     @rule(young=st.integers(0, 40))
     def expire(self, young: int) -> None:
-        self.house.tree.history.expire(1 << 62, self.house.tree.zxid - young)
+        self.tree.raw.history.expire(1 << 62, self.tree.raw.zxid - young)
 
     @rule()
     def pack_ahead(self) -> None:
-        self.house.tree.history.log.pack_ahead()
+        self.tree.raw.history.log.pack_ahead()
 
     @rule(path=paths)
     def delete_one(self, path: bytes) -> None:
@@ -101,7 +101,7 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         for path, how in some:
             if how == 0:
                 self.client.delete(path)
-            elif path in self.house.tree.nodes:
+            elif path in self.tree.raw.nodes:
                 self.client.set(path, b"d" * size)
             else:
                 self.client.create(path)
@@ -149,8 +149,8 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         if self.splits_revisions:  # a long one may exceed the size limit until the next checkpoint
             self.every_revision_is_as_it_was()
             self.store()
-        self.client = Client(self.house, self.client.id + 2)
-        self.client = self.house.session(self.client.id)
+        self.client = Client(self.tree, self.client.id + 2)
+        self.client = self.tree.session(self.client.id)
         self.remember()
 
     @rule()
@@ -161,7 +161,7 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
 
     @rule()
     def store(self) -> None:
-        self.checkpoint.write(self.house.tree.take_changes())
+        self.checkpoint.write(self.tree.raw.take_changes())
 
     @rule()
     def store_and_see_it_stored(self) -> None:
@@ -170,13 +170,13 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
 
     @rule(stored=st.sets(st.sampled_from([b"history_tail", b"history", b"history_paths", b"history_segments"])))
     def fail_to_store(self, stored: set[bytes]) -> None:
-        changes = self.house.tree.take_changes()
+        changes = self.tree.raw.take_changes()
         self.checkpoint.write({table: items for table, items in changes.items() if table in stored})
-        self.house.tree.restore_changes(changes)
+        self.tree.raw.restore_changes(changes)
 
     @invariant()
     def it_is_not_too_large(self) -> None:
-        assert self.house.tree.history.log.size_bytes <= self.options.history_bytes
+        assert self.tree.raw.history.log.size_bytes <= self.options.history_bytes
 
     @rule()
     def the_checkpoint_holds_what_is_kept_and_nothing_else(self) -> None:
@@ -184,8 +184,8 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         tables = self.checkpoint.tables
         segments = [decode_segment(value) for value in tables[b"history_segments"].values()]
         assert set(tables[b"history"]) == set(tables[b"history_paths"]) == {segment.key for segment in segments}
-        assert all(segment.last_revision > self.house.tree.history.oldest for segment in segments)
-        kept = {key for key in tables[b"history_tail"] if first_revision(key) <= self.house.tree.history.oldest}
+        assert all(segment.last_revision > self.tree.raw.history.oldest for segment in segments)
+        kept = {key for key in tables[b"history_tail"] if first_revision(key) <= self.tree.raw.history.oldest}
         assert not kept
 
     @rule()
@@ -194,13 +194,13 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
         tree = Tree(self.options)
         tree.history.log.read_stored = self.checkpoint.read_stored
         tree.load(self.checkpoint.read)
-        assert tree.history.oldest >= self.house.tree.history.oldest
-        self.house.tree = tree
+        assert tree.history.oldest >= self.tree.raw.history.oldest
+        self.tree.raw = tree
         self.shrink()
 
     @invariant()
     def every_revision_is_as_it_was(self) -> None:
-        history = self.house.tree.history
+        history = self.tree.raw.history
         for revision, (nodes, acls) in self.copies.items():
             if revision < history.oldest:
                 continue
@@ -215,7 +215,7 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
             self.check_range(prefix, limit, data)
 
     def check_range(self, prefix: bytes, limit: int, data: st.DataObject) -> None:
-        history = self.house.tree.history
+        history = self.tree.raw.history
         kept = [revision for revision in self.copies if revision >= history.oldest]
         revision = data.draw(st.sampled_from(kept))
         below = prefix.rstrip(b"/") + b"/"
@@ -234,7 +234,7 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
 
     @rule(limit=st.integers(1, 5), data=st.data())
     def changes_lead_from_one_revision_to_the_next(self, limit: int, data: st.DataObject) -> None:
-        tree = self.house.tree
+        tree = self.tree.raw
         kept = [revision for revision in self.copies if revision >= tree.history.oldest]
         begin = after = data.draw(st.sampled_from(kept))
         end = data.draw(st.sampled_from([revision for revision in kept if revision >= begin]))
@@ -270,14 +270,14 @@ class HistoryAgainstCopies(RuleBasedStateMachine):
 
     @rule(data=st.data())
     def events_are_those_of_the_changes(self, data: st.DataObject) -> None:
-        history = self.house.tree.history
+        history = self.tree.raw.history
         kept = [revision for revision in self.copies if revision >= history.oldest]
         after = data.draw(st.sampled_from(kept))
         events = history.since(after, PATHS)
         assert events is not None
         assert [event for event in events if event[1] != CHILDREN] == [
             (change.revision, change.kind, change.path, allowed(change.acl, Perm.READ, ()))
-            for change in history.changes(after, self.house.tree.zxid, 1_000_000)
+            for change in history.changes(after, self.tree.raw.zxid, 1_000_000)
             if change.kind != ChangeKind.ACL_CHANGED
         ]
         path = data.draw(paths)

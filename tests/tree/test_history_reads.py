@@ -10,7 +10,7 @@ from tests.support.effort import no_more_work_than
 from tests.tree.past import MIB, kept, range_at, store, value_at
 from tests.tree.world import (
     Client,
-    World,
+    TreeHarness,
     create,
     world,
 )
@@ -23,22 +23,22 @@ from znoded.tree.znode import data_of, parsed_stat
 
 def test_a_revision_of_very_many_changes_is_told_and_looked_into_quickly() -> None:
     """Everybody waits: it took some seconds when each change looked through all behind it."""
-    house, client, _ = kept()
+    tree, client, _ = kept()
     client.create(b"/a")
-    before = house.tree.zxid
+    before = tree.raw.zxid
     client.multi(*[create(b"/a/%05d" % number) for number in range(10_000)])
-    history = house.tree.history
+    history = tree.raw.history
     with no_more_work_than(steps=20_000_000):
-        changes = list(chain.from_iterable(history.changes_of(house.tree.zxid, b"/a", bool)))
-        found = history.range_slice(b"/a", before, b"", 200, {b"/a": sorted(house.tree.children[b"/a"])}).nodes
+        changes = list(chain.from_iterable(history.changes_of(tree.raw.zxid, b"/a", bool)))
+        found = history.range_slice(b"/a", before, b"", 200, {b"/a": sorted(tree.raw.children[b"/a"])}).nodes
     assert len(changes) == 10_000
-    assert all(change.current == house.tree.nodes[change.path] for change in changes)
+    assert all(change.current == tree.raw.nodes[change.path] for change in changes)
     assert [past.path for past in found] == [b"/a"]
 
 
 def test_a_large_revision_is_read_in_steps_while_the_history_goes_on() -> None:
-    house, client, _ = kept(64 * MIB)
-    begin, history = house.tree.zxid, house.tree.history
+    tree, client, _ = kept(64 * MIB)
+    begin, history = tree.raw.zxid, tree.raw.history
     client.create(b"/a")
     paths = [b"/a/%d" % number for number in range(EXTRA_CHANGES + 11)]
     client.multi(*map(create, paths))
@@ -56,72 +56,72 @@ def test_a_large_revision_is_read_in_steps_while_the_history_goes_on() -> None:
 
 @pytest.mark.parametrize("error", [Compacted, Unreadable])
 def test_steps_end_with_an_error_if_the_history_is_dropped_or_replaced(error: type[Exception]) -> None:
-    house, client, _ = kept()
+    tree, client, _ = kept()
     client.create(b"/a")
-    steps = house.tree.history.changes_of(house.tree.zxid, b"/", bool)
+    steps = tree.raw.history.changes_of(tree.raw.zxid, b"/", bool)
     next(steps)
     if error is Compacted:
-        house.tree.history.log.drop_all(house.tree.zxid)
+        tree.raw.history.log.drop_all(tree.raw.zxid)
     else:
-        house.tree.nodes = dict(house.tree.nodes)
+        tree.raw.nodes = dict(tree.raw.nodes)
     with pytest.raises(error):
         list(steps)
 
 
 def test_changes_come_in_portions_of_a_bounded_size() -> None:
-    house, client, _ = kept(64 * MIB)
+    tree, client, _ = kept(64 * MIB)
     client.create(b"/a", b"x" * 500_000)
-    begin = house.tree.zxid
+    begin = tree.raw.zxid
     for _ in range(40):
         client.set(b"/a", b"x" * 500_000)
-    portion = house.tree.history.changes(begin, house.tree.zxid, 1_000)
+    portion = tree.raw.history.changes(begin, tree.raw.zxid, 1_000)
     size_bytes = sum(len(change.previous or b"") + len(change.current or b"") for change in portion)
     assert CHANGES_BYTES <= size_bytes < CHANGES_BYTES + 1_100_000
 
 
 def test_a_slice_of_a_range_ends_although_nothing_was_found() -> None:
-    house, client, _ = kept()
-    begin = house.tree.zxid
+    tree, client, _ = kept()
+    begin = tree.raw.zxid
     for number in range(1_500):
         client.create(b"/%04d" % number)
-    found = house.tree.history.range_slice(b"/", begin, b"/zookeeper", 10, {})
+    found = tree.raw.history.range_slice(b"/", begin, b"/zookeeper", 10, {})
     assert [node.path for node in found.nodes] == [b"/zookeeper/config", b"/zookeeper/quota"]
     assert found.resume_after is None
-    found = house.tree.history.range_slice(b"/", begin, b"/", 10, {})
+    found = tree.raw.history.range_slice(b"/", begin, b"/", 10, {})
     assert (found.nodes, found.resume_after) == ([], b"/0238")
-    assert len(range_at(house.tree.history, b"/", begin, b"", 10)) == 4
+    assert len(range_at(tree.raw.history, b"/", begin, b"", 10)) == 4
 
 
 def test_a_range_lacks_what_a_stored_segment_knows_to_be_created_later() -> None:
-    house, client, checkpoint = kept()
-    history = house.tree.history
+    tree, client, checkpoint = kept()
+    history = tree.raw.history
     history.log.block_changes = history.log.segment_bytes = 1
     client.create(b"/a")
-    begin = house.tree.zxid
+    begin = tree.raw.zxid
     client.create(b"/a/later")
     client.set(b"/a")
-    store(house, checkpoint)
+    store(tree, checkpoint)
     assert [path for path, _ in range_at(history, b"/a", begin, b"", 10)] == [b"/a"]
 
 
 def test_a_range_asks_for_very_many_children_sorted_and_goes_on_below_any_of_them() -> None:
-    house, client, _ = kept()
+    tree, client, _ = kept()
     client.multi(*[create(b"/%04d" % number) for number in range(WIDE)])
     for path in (b"/a", b"/a/x", b"/a/y", b"/a-b", b"/b"):
         client.create(path)
-    history, revision = house.tree.history, house.tree.zxid
+    history, revision = tree.raw.history, tree.raw.zxid
     assert history.range_slice(b"/", revision, b"/a/x", 2, {}) == ([], b"/a/x", b"/")
     assert [path for path, _ in range_at(history, b"/", revision, b"/a/x", 2)] == [b"/a/y", b"/b"]
 
 
 def test_a_slice_of_a_range_ends_earlier_where_each_path_was_touched_often() -> None:
-    house, client, _ = kept()
-    history = house.tree.history
+    tree, client, _ = kept()
+    history = tree.raw.history
     history.log.block_changes = 20
     paths = [b"/a/%02d" % number for number in range(20)]
     for path in (b"/a", *paths):
         client.create(path)
-    begin = house.tree.zxid
+    begin = tree.raw.zxid
     for _ in range(300):
         for path in paths:
             client.set(path)
@@ -131,32 +131,32 @@ def test_a_slice_of_a_range_ends_earlier_where_each_path_was_touched_often() -> 
 
 
 def test_watches_that_missed_too_much_of_what_is_stored_are_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
-    house, client, checkpoint = kept(MIB)
-    begin = house.tree.zxid
+    tree, client, checkpoint = kept(MIB)
+    begin = tree.raw.zxid
     client.create(b"/a")
     for _ in range(2_000):
         client.set(b"/a", b"x" * 100)
-    store(house, checkpoint)
-    assert house.tree.history.since(begin) is not None
+    store(tree, checkpoint)
+    assert tree.raw.history.since(begin) is not None
     monkeypatch.setattr("znoded.tree.history.history.CATCH_UP_BYTES", 1)
-    assert house.tree.history.since(begin) is None
+    assert tree.raw.history.since(begin) is None
 
 
 def test_stored_changes_are_told_in_order_also_the_second_time() -> None:
-    house, client, checkpoint = kept()
-    history, begin = house.tree.history, house.tree.zxid
+    tree, client, checkpoint = kept()
+    history, begin = tree.raw.history, tree.raw.zxid
     history.log.block_changes = history.log.segment_bytes = 1
     paths = [b"/a", b"/b", b"/c"]
     for path in paths:
         client.create(path)
-    store(house, checkpoint)
+    store(tree, checkpoint)
     for _ in range(2):
-        assert [change.path for change in history.changes(begin, house.tree.zxid, 10)] == paths
+        assert [change.path for change in history.changes(begin, tree.raw.zxid, 10)] == paths
 
 
 def test_the_deletions_of_a_znodes_children_are_told_the_last_one_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    house, client, _ = kept()
-    history, begin = house.tree.history, house.tree.zxid
+    tree, client, _ = kept()
+    history, begin = tree.raw.history, tree.raw.zxid
     history.log.block_changes = 1
     paths = [b"/other", b"/p", b"/p/a", b"/p/b", b"/p/b/below"]
     for path in paths:
@@ -169,24 +169,24 @@ def test_the_deletions_of_a_znodes_children_are_told_the_last_one_first(monkeypa
 
 
 def test_a_znode_is_taken_back_over_several_blocks_of_its_children() -> None:
-    house, client, checkpoint = kept()
-    history = house.tree.history
+    tree, client, checkpoint = kept()
+    history = tree.raw.history
     history.log.block_changes = history.log.segment_bytes = 1
     client.create(b"/p", b"old")
-    revision, old = house.tree.zxid, house.tree.nodes[b"/p"]
+    revision, old = tree.raw.zxid, tree.raw.nodes[b"/p"]
     for path in (b"/p/a", b"/p/b"):
         client.create(path)
     client.set(b"/p", b"new")
-    store(house, checkpoint)
+    store(tree, checkpoint)
     assert value_at(history, b"/p", revision) == old
 
 
 def test_a_znode_and_a_range_are_taken_back_when_every_change_is_packed() -> None:
-    house, client, _ = kept()
-    history = house.tree.history
+    tree, client, _ = kept()
+    history = tree.raw.history
     history.log.block_changes = 1
     client.create(b"/p")
-    revision, old = house.tree.zxid, house.tree.nodes[b"/p"]
+    revision, old = tree.raw.zxid, tree.raw.nodes[b"/p"]
     client.create(b"/p/c")
     client.create(b"/other")
     client.set_acl(b"/other", world(Perm.READ))
@@ -196,42 +196,44 @@ def test_a_znode_and_a_range_are_taken_back_when_every_change_is_packed() -> Non
 
 
 def test_a_path_is_found_among_those_of_many_pages() -> None:
-    house, client, checkpoint = kept(2 * MIB)
-    begin = house.tree.zxid
+    tree, client, checkpoint = kept(2 * MIB)
+    begin = tree.raw.zxid
     paths = [b"/a-znode-with-a-long-name-%04d" % number for number in range(600)]
     for path in paths:
         client.create(path, b"old")
-    revision = house.tree.zxid
+    revision = tree.raw.zxid
     for path in paths * 3:
         client.set(path, b"x" * 100)
-    store(house, checkpoint)
-    missed = house.tree.history.since(begin)
+    store(tree, checkpoint)
+    missed = tree.raw.history.since(begin)
     assert missed is not None
     assert {path for _, _, path, _ in missed} == {b"/", *paths}
     for path in paths[:2] + paths[-2:]:
-        old = value_at(house.tree.history, path, revision)
+        old = value_at(tree.raw.history, path, revision)
         assert old is not None
         assert old[4:7] == b"old"
-    found = range_at(house.tree.history, b"/", revision, paths[9], 3)
+    found = range_at(tree.raw.history, b"/", revision, paths[9], 3)
     assert [(path, old[4:7]) for path, old in found] == [(path, b"old") for path in paths[10:13]]
 
 
 @pytest.mark.parametrize("more", [0, BLOCK_CHANGES])
-def test_a_change_has_the_znode_as_it_was_before_a_childs_and_its_own(house: World, client: Client, more: int) -> None:
-    begin = house.tree.zxid
+def test_a_change_has_the_znode_as_it_was_before_a_childs_and_its_own(
+    tree: TreeHarness, client: Client, more: int
+) -> None:
+    begin = tree.raw.zxid
     client.create(b"/p", b"1")
     client.create(b"/p/c")
     client.set(b"/p", b"2")
     for _ in range(more):
         client.set(b"/p/c")
-    made = house.tree.history.changes(begin, house.tree.zxid, 100)[0]
+    made = tree.raw.history.changes(begin, tree.raw.zxid, 100)[0]
     assert made.current is not None
     assert (data_of(made.current), parsed_stat(made.current).num_children) == (b"1", 0)
 
 
 def test_the_past_is_found_over_many_blocks() -> None:
-    house, client, _ = kept()
-    history = house.tree.history
+    tree, client, _ = kept()
+    history = tree.raw.history
     names = [b"/a", b"/b", b"/c", b"/d"]
 
     def close_block() -> None:
@@ -242,7 +244,7 @@ def test_the_past_is_found_over_many_blocks() -> None:
         client.create(name, b"old")
     close_block()
     client.create(b"/b/early")
-    revision = house.tree.zxid
+    revision = tree.raw.zxid
     close_block()
     close_block()
     client.create(b"/a/x")

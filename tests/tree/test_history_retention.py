@@ -11,12 +11,12 @@ RETENTION_MS = 10_000
 
 
 def overwritten():
-    house, client, checkpoint = kept(retention_ms=RETENTION_MS)
+    tree, client, checkpoint = kept(retention_ms=RETENTION_MS)
     client.create(b"/a", b"secret")
     client.set(b"/a", b"other")
-    store(house, checkpoint)
+    store(tree, checkpoint)
     assert has_secret(checkpoint)
-    return house, client, checkpoint
+    return tree, client, checkpoint
 
 
 def has_secret(checkpoint):
@@ -24,45 +24,45 @@ def has_secret(checkpoint):
 
 
 def test_a_quiet_tree_forgets_old_values_and_keeps_the_revision_of_its_last_change():
-    house, client, checkpoint = overwritten()
-    tree, last = house.tree, house.tree.zxid
+    tree, client, checkpoint = overwritten()
+    raw, last = tree.raw, tree.raw.zxid
     client.close()
-    store(house, checkpoint)
-    tree.history.expire(house.now_ms, tree.zxid)
-    assert not tree.dirty_bytes
-    tree.history.expire(house.now_ms + RETENTION_MS, tree.zxid)
-    assert tree.history.changes(last, tree.zxid, 1) == tree.history.since(last) == []
+    store(tree, checkpoint)
+    raw.history.expire(tree.now_ms, raw.zxid)
+    assert not raw.dirty_bytes
+    raw.history.expire(tree.now_ms + RETENTION_MS, raw.zxid)
+    assert raw.history.changes(last, raw.zxid, 1) == raw.history.since(last) == []
     with pytest.raises(Compacted):
-        tree.history.node_at(b"/a", last - 1)
-    assert tree.dirty_bytes
-    tree.restore_changes(tree.take_changes())
-    assert tree.dirty_bytes, "a checkpoint that failed is tried again"
-    store(house, checkpoint)
+        raw.history.node_at(b"/a", last - 1)
+    assert raw.dirty_bytes
+    raw.restore_changes(raw.take_changes())
+    assert raw.dirty_bytes, "a checkpoint that failed is tried again"
+    store(tree, checkpoint)
     assert not has_secret(checkpoint)
 
 
 def test_with_few_writes_a_value_is_hidden_after_the_retention_and_deleted_after_twice_that():
-    house, client, checkpoint = overwritten()
-    tree, revision = house.tree, house.tree.zxid
+    tree, client, checkpoint = overwritten()
+    raw, revision = tree.raw, tree.raw.zxid
     for second in range(1, 21):
-        house.now_ms += 1_000
+        tree.now_ms += 1_000
         client.set(b"/a")
-        tree.history.expire(house.now_ms, tree.zxid)
-        store(house, checkpoint)
-        assert tree.history.oldest == (revision + second - 10 if second >= 10 else 0)
-    assert tree.history.oldest_time_ms() == house.now_ms - 10_010
+        raw.history.expire(tree.now_ms, raw.zxid)
+        store(tree, checkpoint)
+        assert raw.history.oldest == (revision + second - 10 if second >= 10 else 0)
+    assert raw.history.oldest_time_ms() == tree.now_ms - 10_010
     assert not has_secret(checkpoint)
 
 
 def test_no_change_follows_the_last_one():
-    house, _, _ = overwritten()
-    history, last = house.tree.history, house.tree.zxid
-    assert (history.next_change_ms(last - 1), history.next_change_ms(last)) == (house.now_ms, None)
+    tree, _, _ = overwritten()
+    history, last = tree.raw.history, tree.raw.zxid
+    assert (history.next_change_ms(last - 1), history.next_change_ms(last)) == (tree.now_ms, None)
 
 
 def test_a_checkpoint_that_has_expired_changes_does_not_bring_them_back():
-    house, client, checkpoint = overwritten()
+    tree, client, checkpoint = overwritten()
     client.close()
-    log = house.tree.history.log
-    log.load(checkpoint.read, house.tree.zxid)
-    assert (log.oldest, log.size_bytes) == (house.tree.zxid, 0)
+    log = tree.raw.history.log
+    log.load(checkpoint.read, tree.raw.zxid)
+    assert (log.oldest, log.size_bytes) == (tree.raw.zxid, 0)

@@ -17,9 +17,9 @@ LONG_ACL = only(*ANN) + only(b"digest", b"n:" + b"x" * SUMMARY_ACL_BYTES)
 
 
 def small_blocks():
-    house, _, checkpoint = kept()
-    house.tree.history.log.block_changes, house.tree.history.log.segment_bytes = 2, 2_000
-    return house, house.session(1 << 56 | 0x200, SUPER), checkpoint
+    tree, _, checkpoint = kept()
+    tree.raw.history.log.block_changes, tree.raw.history.log.segment_bytes = 2, 2_000
+    return tree, tree.session(1 << 56 | 0x200, SUPER), checkpoint
 
 
 def looked_up(tree, identity, versions):
@@ -30,43 +30,43 @@ def looked_up(tree, identity, versions):
 
 @pytest.mark.parametrize("seed", range(5))
 def test_a_version_needs_its_own_acl_the_present_one_and_that_of_each_later_deletion(seed):
-    (house, client, checkpoint), chance = small_blocks(), random.Random(seed)
-    tree, needed = house.tree, {}
+    (tree, client, checkpoint), chance = small_blocks(), random.Random(seed)
+    raw, needed = tree.raw, {}
     for step in range(120):
         path = chance.choice([b"/a", b"/a/b", b"/ab", b"/c"])
-        acl, last = chance.choice([OPEN_ACL] * 6 + [only(*ANN), only(*BOB), LONG_ACL]), tree.acls.get(path)
-        if path not in tree.nodes:
+        acl, last = chance.choice([OPEN_ACL] * 6 + [only(*ANN), only(*BOB), LONG_ACL]), raw.acls.get(path)
+        if path not in raw.nodes:
             client.create(path, acl=acl)
         elif chance.random() < 0.5:
             client.set_acl(path, acl)
         elif not client.delete(path):
             for version in needed:
                 needed[version] += [last] * (version[0] == path)
-        if path in tree.nodes:
-            needed[path, tree.zxid] = [tree.acls.get(path)]
+        if path in raw.nodes:
+            needed[path, raw.zxid] = [raw.acls.get(path)]
         if step == 100:
-            store(house, checkpoint)
+            store(tree, checkpoint)
     for identity in ANN, BOB, SUPER:
-        together = looked_up(tree, identity, needed)
+        together = looked_up(raw, identity, needed)
         for version, acls in needed.items():
-            expected = all(allowed(acl, READ, (identity,)) for acl in [*acls, tree.acls.get(version[0])])
+            expected = all(allowed(acl, READ, (identity,)) for acl in [*acls, raw.acls.get(version[0])])
             assert together.allow(*version, acls[0]) == expected
-            assert looked_up(tree, identity, [version]).allow(*version, acls[0]) == expected
+            assert looked_up(raw, identity, [version]).allow(*version, acls[0]) == expected
 
 
 def many_lives():
     """An open version of /a that only Ann may read by now, behind many blocks."""
-    house, client, checkpoint = small_blocks()
+    tree, client, checkpoint = small_blocks()
     client.create(b"/a")
-    version = b"/a", house.tree.zxid
+    version = b"/a", tree.raw.zxid
     client.set_acl(b"/a", only(*ANN))
     for _ in range(4 * STEP_READS):
         client.delete(b"/a")
         client.create(b"/a")
         client.create(b"/lock", acl=only(*BOB))
         client.delete(b"/lock")
-    store(house, checkpoint)
-    return house.tree, checkpoint, version
+    store(tree, checkpoint)
+    return tree.raw, checkpoint, version
 
 
 def test_a_search_takes_steps_and_the_next_one_skips_what_cannot_matter():
@@ -101,8 +101,8 @@ def test_what_a_move_has_deleted_is_closed():
 
 
 def test_new_acls_are_noticed_and_assumed_after_many_changes():
-    house, client, _ = small_blocks()
-    history, after = house.tree.history, house.tree.zxid
+    tree, client, _ = small_blocks()
+    history, after = tree.raw.history, tree.raw.zxid
     client.create(b"/open")
     client.create(b"/closed", acl=only(*ANN))
     assert history.may_have_protected(after, b"/closed".__eq__)
@@ -111,4 +111,4 @@ def test_new_acls_are_noticed_and_assumed_after_many_changes():
         client.set(b"/open")
     assert history.may_have_protected(after, b"/open".__eq__)
     client.set_acl(b"/open", only(*ANN))
-    assert history.may_have_protected(house.tree.zxid - 1, b"/open".__eq__)
+    assert history.may_have_protected(tree.raw.zxid - 1, b"/open".__eq__)

@@ -8,7 +8,7 @@ import pytest
 
 from tests.tree.moves import freeze, step
 from tests.tree.tenants import text, user
-from tests.tree.world import EPHEMERAL, OPEN, World, check, create, delete, only, set_data, set_limit, world
+from tests.tree.world import EPHEMERAL, OPEN, TreeHarness, check, create, delete, only, set_data, set_limit, world
 from znoded.common.lock_queue import distance, is_shared, sequence_of
 from znoded.jute.errors import ErrorCode
 from znoded.jute.primitives import Reader, encode_int
@@ -39,14 +39,14 @@ def counted(tree, top):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_totals_follow_every_kind_of_change(house, client, kept_from, seed):
-    rng, tree = random.Random(seed), house.tree
+def test_totals_follow_every_kind_of_change(tree, client, kept_from, seed):
+    rng, raw = random.Random(seed), tree.raw
     stats = b"/zookeeper/quota/a/zookeeper_stats"
     client.create(b"/zookeeper/quota/a")
     client.create(stats)
 
     def some():
-        return rng.choice([b"/a", *(path for path in tree.nodes if path.startswith(b"/a"))])
+        return rng.choice([b"/a", *(path for path in raw.nodes if path.startswith(b"/a"))])
 
     def operation():
         data, path = rng.choice((None, bytes(rng.randrange(9)))), some()
@@ -62,50 +62,50 @@ def test_totals_follow_every_kind_of_change(house, client, kept_from, seed):
                 client.set_acl(some(), rng.choice(ACLS))
             case 2 if turn % 5 == 0:
                 client.close()
-                client = user(house, "next")
-            case 3 if (path := some()) in tree.nodes and path not in tree.children:
-                load_piece(tree, Reader(removal_item(path)))
+                client = user(tree, "next")
+            case 3 if (path := some()) in raw.nodes and path not in raw.children:
+                load_piece(raw, Reader(removal_item(path)))
             case 4 if turn == 300:
                 client.create(b"/zookeeper/quota/a/zookeeper_limits")
             case _:
                 op, request = operation()
                 client.send(op, request.encode())
-        was_kept += tree.indexes.credit > 0
+        was_kept += raw.indexes.credit > 0
         top = rng.choice((b"/", b"/a", b"/missing", some()))
-        assert tree.indexes.totals(top) == counted(tree, top)
+        assert raw.indexes.totals(top) == counted(raw, top)
     assert was_kept > 100
 
 
-def filled(house, client, count=100):
+def filled(tree, client, count=100):
     client.create(b"/a")
     client.multi(*(create(b"/a/%d" % n) for n in range(count)))
-    assert house.tree.indexes.totals(b"/a").nodes == count + 1
+    assert tree.raw.indexes.totals(b"/a").nodes == count + 1
 
 
-def test_writes_stop_paying_for_totals_that_nobody_asks_for(house, client):
-    filled(house, client)
-    assert 100 <= house.tree.indexes.credit <= 200
+def test_writes_stop_paying_for_totals_that_nobody_asks_for(tree, client):
+    filled(tree, client)
+    assert 100 <= tree.raw.indexes.credit <= 200
     for n in range(200):
         client.set(b"/a/0", bytes(n + 1))
-    assert house.tree.indexes.credit == 0
-    assert house.tree.indexes.totals(b"/a") == counted(house.tree, b"/a")
+    assert tree.raw.indexes.credit == 0
+    assert tree.raw.indexes.totals(b"/a") == counted(tree.raw, b"/a")
 
 
-def test_a_short_walk_is_not_kept_unless_deleted_children_make_it_long(house, client):
-    filled(house, client, 10)
-    assert house.tree.indexes.credit == 0
+def test_a_short_walk_is_not_kept_unless_deleted_children_make_it_long(tree, client):
+    filled(tree, client, 10)
+    assert tree.raw.indexes.credit == 0
     client.multi(*(create(b"/a/n%d" % n) for n in range(200)), *(delete(b"/a/n%d" % n) for n in range(200)))
-    assert house.tree.indexes.totals(b"/a").nodes == 11
-    assert house.tree.indexes.credit > 0
+    assert tree.raw.indexes.totals(b"/a").nodes == 11
+    assert tree.raw.indexes.credit > 0
 
 
-def test_a_loaded_checkpoint_drops_the_totals(house, client):
-    filled(house, client)
-    other = World()
+def test_a_loaded_checkpoint_drops_the_totals(tree, client):
+    filled(tree, client)
+    other = TreeHarness()
     other.session().create(b"/a")
-    stored = take_everything(other.tree)
-    house.tree.load(lambda table: [item for item in stored.get(table, {}).items() if item[1] is not None])
-    assert house.tree.indexes.totals(b"/a").nodes == 1
+    stored = take_everything(other.raw)
+    tree.raw.load(lambda table: [item for item in stored.get(table, {}).items() if item[1] is not None])
+    assert tree.raw.indexes.totals(b"/a").nodes == 1
 
 
 def visible_below(tree, path, identities):
@@ -114,11 +114,11 @@ def visible_below(tree, path, identities):
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_the_number_of_descendants_leaves_out_what_the_roles_hide(house, client, seed):
-    rng, tree = random.Random(seed), house.tree
+def test_the_number_of_descendants_leaves_out_what_the_roles_hide(tree, client, seed):
+    rng, raw = random.Random(seed), tree.raw
     for path in b"", b"/t", b"/t/old", b"/t/old/x", b"/junk", b"/junk/x":
         client.create(ROOT + path)
-    root = onboard_over(house)
+    root = onboard_over(tree)
     inner = [b"/t" + rest for rest in (b"/a", b"/a-", b"/a/b", b"/a/b/c", b"/a/b/c/d", b"/a-/b", b"/e")]
     root.create(b"/zookeeper/lock_delay")
     for area in b"", b"/zookeeper/quota", b"/zookeeper/lock_delay":
@@ -132,20 +132,20 @@ def test_the_number_of_descendants_leaves_out_what_the_roles_hide(house, client,
     assert root.set(ROOT + b"/t", text(roles=roles(), prefixes=prefixes)).version == 1
     assert root.create(ROOT + b"/u", text(roles=roles())) == ROOT + b"/u"
     if seed % 3 == 0:
-        freeze(house)
-        assert step(house, Command.MOVE_RELEASE) == 0
+        freeze(tree)
+        assert step(tree, Command.MOVE_RELEASE) == 0
     for identities in (), (SUPER,), *(((b"sasl", name),) for name in (b"x", b"y", b"z")):
-        for path in tree.nodes:
-            expected = ErrorCode.OK, encode_int(visible_below(tree, path, identities))
-            if not tree.roles_let_read(path, identities):
+        for path in raw.nodes:
+            expected = ErrorCode.OK, encode_int(visible_below(raw, path, identities))
+            if not raw.roles_let_read(path, identities):
                 expected = ErrorCode.NO_AUTH, b""
-            assert reads.get_all_children_number(tree, path, identities) == expected, path
+            assert reads.get_all_children_number(raw, path, identities) == expected, path
 
 
-def onboard_over(house):
+def onboard_over(tree):
     """Tenants begin with the policy of another tenant, so that /t keeps what clients had put below its own."""
-    set_limit(house, None)
-    root = user(house, "super")
+    set_limit(tree, None)
+    root = user(tree, "super")
     root.create(ROOT + b"/first")
     return root
 
@@ -167,12 +167,12 @@ def holding(tree, session):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_contenders_follow_creates_deletes_and_expiries(house, client, kept_from, seed):
-    rng, tree = random.Random(seed), house.tree
+def test_contenders_follow_creates_deletes_and_expiries(tree, client, kept_from, seed):
+    rng, raw = random.Random(seed), tree.raw
     for path, data in (b"/l", b""), (lock_delay.ROOT, b""), (lock_delay.ROOT + b"/l", b"1000"):
         client.create(path, data)
     client.multi(*(create(b"/l/plain%d" % n) for n in range(50)))
-    clients = [user(house, "c") for _ in range(4)]
+    clients = [user(tree, "c") for _ in range(4)]
     holders = 0
     for _ in range(300):
         one = rng.choice(clients)
@@ -180,17 +180,17 @@ def test_contenders_follow_creates_deletes_and_expiries(house, client, kept_from
         path = b"/l/" + rng.choice((b"lock-%010d", b"__READ__-%010d", b"__READ__-%010d", b"%dx")) % number
         match rng.randrange(8):
             case 0:
-                house.expire(one)
-                clients[clients.index(one)] = user(house, "c")
+                tree.expire(one)
+                clients[clients.index(one)] = user(tree, "c")
             case 1 | 2:
-                one.delete(rng.choice([*(each for each in house.children(b"/l") if b"plain" not in each), path]))
+                one.delete(rng.choice([*(each for each in tree.children(b"/l") if b"plain" not in each), path]))
             case 3:
                 one.multi(create(path), check(b"/missing"))
             case _:
                 one.create(path, flags=EPHEMERAL)
-        session = tree.sessions[rng.choice(clients).id]
-        assert lock_delay.to_keep(tree, session) == holding(tree, session)
-        holders += bool(holding(tree, session))
+        session = raw.sessions[rng.choice(clients).id]
+        assert lock_delay.to_keep(raw, session) == holding(raw, session)
+        holders += bool(holding(raw, session))
     assert holders > 5
 
 

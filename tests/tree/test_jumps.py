@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.tree.tables import Checkpoint
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.tree import tree as tree_module
 from znoded.tree.commands import encode_command
 from znoded.tree.jumps import GAPS_LIMIT, Jumps
@@ -27,7 +27,7 @@ def reloaded(tree: Tree) -> Tree:
 
 
 def test_a_command_may_move_the_zxid_in_the_middle_of_a_batch(monkeypatch: pytest.MonkeyPatch) -> None:
-    world = World()
+    world = TreeHarness()
     client = world.session()
     client.create(b"/a")
     client.set(b"/a", b"1")

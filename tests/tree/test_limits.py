@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.tree.world import SEQUENTIAL, World, create, delete
+from tests.tree.world import SEQUENTIAL, TreeHarness, create, delete
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.jute.records import Acl
 from znoded.tree.acl import fix_acl
@@ -15,7 +15,7 @@ TEN_BYTES = TreeOptions(children_bytes=10)
 
 
 def test_the_names_of_the_children_of_a_znode_have_a_limit_together() -> None:
-    client = World(TreeOptions(children_bytes=11)).session()
+    client = TreeHarness(TreeOptions(children_bytes=11)).session()
     assert client.create(b"/p") == b"/p"
     assert client.create(b"/123") == ErrorCode.QUOTA_EXCEEDED  # beside `zookeeper` and `p`
     assert client.create(b"/1") == b"/1"
@@ -25,7 +25,7 @@ def test_the_names_of_the_children_of_a_znode_have_a_limit_together() -> None:
 
 
 def test_a_deleted_child_makes_room() -> None:
-    client = World(TEN_BYTES).session()
+    client = TreeHarness(TEN_BYTES).session()
     # `zookeeper` takes nine bytes, so that the root has one left.
     assert client.create(b"/p") == b"/p"
     assert client.create(b"/q") == ErrorCode.QUOTA_EXCEEDED
@@ -38,38 +38,38 @@ def test_a_deleted_child_makes_room() -> None:
 
 
 def test_the_number_of_a_sequential_node_counts_as_part_of_its_name() -> None:
-    client = World(TEN_BYTES).session()
+    client = TreeHarness(TEN_BYTES).session()
     client.create(b"/p")
     assert client.create(b"/p/n", flags=SEQUENTIAL) == ErrorCode.QUOTA_EXCEEDED
     assert client.create(b"/p/", flags=SEQUENTIAL) == b"/p/0000000000"
 
 
 def test_a_multi_that_fails_gives_back_the_room_it_took() -> None:
-    house = World(TEN_BYTES)
-    client = house.session()
+    tree = TreeHarness(TEN_BYTES)
+    client = tree.session()
     client.create(b"/p")
     client.create(b"/p/123")
-    before = dict(house.tree.children_bytes)
+    before = dict(tree.raw.children_bytes)
     assert client.multi_errors(delete(b"/p/123"), create(b"/p/1234567890"), create(b"/p/1"), create(b"/p/2")) == [
         0,
         0,
         ErrorCode.QUOTA_EXCEEDED,
         ErrorCode.RUNTIME_INCONSISTENCY,
     ]
-    assert house.tree.children_bytes == before
+    assert tree.raw.children_bytes == before
     assert client.create(b"/p/1234567") == b"/p/1234567"
 
 
 def test_a_tree_that_is_loaded_knows_how_much_room_is_taken() -> None:
-    house = World()
-    client = house.session()
+    tree = TreeHarness()
+    client = tree.session()
     for path in (b"/p", b"/p/123", b"/p/4567", b"/p/123/deep", b"/q", b"/p/gone"):
         client.create(path)
     client.delete(b"/p/gone")
-    stored = house.tree.take_changes()
+    stored = tree.raw.take_changes()
     loaded = Tree()
     loaded.load(lambda table: [(key, value) for key, value in stored[table].items() if value is not None])
-    assert loaded.children_bytes == house.tree.children_bytes == {b"/": 11, b"/zookeeper": 11, b"/p": 7, b"/p/123": 4}
+    assert loaded.children_bytes == tree.raw.children_bytes == {b"/": 11, b"/zookeeper": 11, b"/p": 7, b"/p/123": 4}
 
 
 def test_an_acl_may_have_only_so_many_entries() -> None:

@@ -7,7 +7,7 @@ import tracemalloc
 import pytest
 
 from tests.tree.tables import loaded
-from tests.tree.world import EPHEMERAL, OPEN, SECRET, World, only
+from tests.tree.world import EPHEMERAL, OPEN, SECRET, TreeHarness, only
 from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
@@ -20,75 +20,75 @@ FULL = ErrorCode.QUOTA_EXCEEDED
 
 
 def at_level(level=Level.HEALING):
-    house = World()
-    assert house.apply(new_term(1, 1, SECRET, house.tree.options, level)) == (0, b"")
-    return house
+    tree = TreeHarness()
+    assert tree.apply(new_term(1, 1, SECRET, tree.raw.options, level)) == (0, b"")
+    return tree
 
 
-def leave_room(house, room_bytes):
-    limit_bytes = memory.estimate(house.tree) + room_bytes
-    assert house.apply(memory.command(1, 1, {1: 1 << 40, 2: limit_bytes})) == (0, b"")
+def leave_room(tree, room_bytes):
+    limit_bytes = memory.estimate(tree.raw) + room_bytes
+    assert tree.apply(memory.command(1, 1, {1: 1 << 40, 2: limit_bytes})) == (0, b"")
 
 
 def test_growth_past_the_smallest_voter_is_refused_until_something_is_deleted():
-    house = at_level()
-    client = house.session()
-    leave_room(house, len(b"/a") * 2 + 72 + memory.ZNODE_BYTES + 10)
+    tree = at_level()
+    client = tree.session()
+    leave_room(tree, len(b"/a") * 2 + 72 + memory.ZNODE_BYTES + 10)
     assert client.create(b"/a", bytes(11)) == FULL
     assert client.create(b"/a", bytes(10)) == b"/a"
     assert client.create(b"/b") == client.set(b"/a", bytes(11)) == FULL
     assert client.set_acl(b"/a", only(b"ip", b"10.0.0.1")) == FULL
-    assert (house.tree.refusals["memory_bytes"], house.tree.keyspace_refusals) == (4, 0)
+    assert (tree.raw.refusals["memory_bytes"], tree.raw.keyspace_refusals) == (4, 0)
     client.set(b"/a", b"0123456789")
-    assert house.data(b"/a") == b"0123456789"
-    other = house.session(1 << 56 | 0x200)
+    assert tree.data(b"/a") == b"0123456789"
+    other = tree.session(1 << 56 | 0x200)
     other.delete(b"/a")
     assert other.create(b"/b") == b"/b"
 
 
 def test_above_a_lowered_limit_a_multi_may_use_what_it_frees():
-    house = at_level()
-    client = house.session()
+    tree = at_level()
+    client = tree.session()
     client.create(b"/a", bytes(50))
-    leave_room(house, -1000)
-    before_bytes = memory.estimate(house.tree)
+    leave_room(tree, -1000)
+    before_bytes = memory.estimate(tree.raw)
     for size_bytes, survivor in ((51, b"/a"), (50, b"/b")):
         client.multi(
             (Op.DELETE, DeleteRequest(b"/a", -1)), (Op.CREATE, CreateRequest(b"/b", bytes(size_bytes), OPEN, 0))
         )
-        assert (house.data(survivor), memory.estimate(house.tree)) == (bytes(50), before_bytes)
+        assert (tree.data(survivor), memory.estimate(tree.raw)) == (bytes(50), before_bytes)
 
 
 @pytest.mark.parametrize("room_bytes", [481, 482, 485, 486, 487, 585, 586, 1382, 1383, 1384, 1482, 1483])
 def test_a_write_is_refused_exactly_if_it_would_pass_the_limit(room_bytes):
-    house, free = at_level(), at_level()
-    client, unlimited = house.session(), free.session()
-    leave_room(house, room_bytes)
+    tree, free = at_level(), at_level()
+    client, unlimited = tree.session(), free.session()
+    leave_room(tree, room_bytes)
     for write in (
         lambda c: c.create(b"/parent"),
         lambda c: c.create(b"/parent/a"),
         lambda c: c.set(b"/parent", bytes(100)),
     ):
         write(unlimited)
-        fits = memory.estimate(free.tree) <= house.tree.memory_limit_bytes
+        fits = memory.estimate(free.raw) <= tree.raw.memory_limit_bytes
         assert (write(client) != FULL) == fits
         if not fits:
             break
 
 
 def test_the_limit_outlives_a_term_and_a_checkpoint_and_ends_with_its_voter():
-    house = at_level()
-    client = house.session()
-    leave_room(house, 0)
-    house.apply(new_term(1, 2, SECRET, house.tree.options, Level.HEALING))
-    house.tree = loaded(house.tree.take_changes())
-    house.apply(memory.command(1, 1, {}))  # a late one of the former leader
+    tree = at_level()
+    client = tree.session()
+    leave_room(tree, 0)
+    tree.apply(new_term(1, 2, SECRET, tree.raw.options, Level.HEALING))
+    tree.raw = loaded(tree.raw.take_changes())
+    tree.apply(memory.command(1, 1, {}))  # a late one of the former leader
     assert client.create(b"/a") == FULL
-    assert memory.smallest_voter(house.tree) == 2
-    house.apply(memory.command(1, 2, {}))
-    assert memory.smallest_voter(house.tree) == -1
+    assert memory.smallest_voter(tree.raw) == 2
+    tree.apply(memory.command(1, 2, {}))
+    assert memory.smallest_voter(tree.raw) == -1
     assert client.create(b"/a") == b"/a"
-    assert tables.meta_of(house.tree)[b"voter_memory"] is None
+    assert tables.meta_of(tree.raw)[b"voter_memory"] is None
 
 
 def test_the_command_needs_level_5_and_whole_pairs():
@@ -101,15 +101,15 @@ def own_acl(n, entries):
 
 
 def test_at_the_limit_a_znode_may_change_its_acl_unless_that_adds_one_to_the_tree():
-    house = at_level()
-    client = house.session()
+    tree = at_level()
+    client = tree.session()
     for path, n in (b"/a", 1), (b"/b", 1), (b"/c", 2):
         client.create(path, acl=own_acl(n, 1))
-    leave_room(house, 0)
+    leave_room(tree, 0)
     assert client.set_acl(b"/a", own_acl(3, 1)) == FULL
     assert client.set_acl(b"/a", own_acl(2, 1)).aversion == 1
     assert client.set_acl(b"/b", own_acl(3, 1)).aversion == 1
-    assert house.tree.overhead_bytes == memory.measure_overhead(house.tree)
+    assert tree.raw.overhead_bytes == memory.measure_overhead(tree.raw)
 
 
 def copy(data):
@@ -140,15 +140,15 @@ SHAPES = {
 @pytest.mark.no_cover
 def test_the_estimate_covers_what_a_tree_allocates(shape):
     """With so many znodes that the hash tables have just grown."""
-    house = at_level()
-    client = house.session()
+    tree = at_level()
+    client = tree.session()
     for n in range(1366):
         SHAPES[shape](client, n)
-    stored = {table: dict(rows) for table, rows in tables.take_everything(house.tree).items()}
-    tree = Tree()
+    stored = {table: dict(rows) for table, rows in tables.take_everything(tree.raw).items()}
+    raw = Tree()
     tracemalloc.start()
-    tree.load(lambda table: ((copy(k), copy(v)) for k, v in stored[table].items() if v is not None))
+    raw.load(lambda table: ((copy(k), copy(v)) for k, v in stored[table].items() if v is not None))
     allocated_bytes, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
-    assert len(tree.nodes) > 1366
-    assert memory.estimate(tree) / 3 < allocated_bytes < memory.estimate(tree)
+    assert len(raw.nodes) > 1366
+    assert memory.estimate(raw) / 3 < allocated_bytes < memory.estimate(raw)

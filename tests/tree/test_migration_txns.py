@@ -9,7 +9,7 @@ import pytest
 from tests.migrate.zookeeper_files import create, delete, set_acl, set_data
 from tests.tree import world
 from tests.tree.following import CHECK, FIRST, NEW, OLD, Following, failed, multi
-from tests.tree.world import CHANGED, CHILDREN, CREATED, DELETED, World, only
+from tests.tree.world import CHANGED, CHILDREN, CREATED, DELETED, TreeHarness, only
 from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MultiReply
 from znoded.jute.ops import Op
@@ -46,7 +46,7 @@ def results_of(reply):
 
 
 def test_stats_events_and_history_are_those_of_the_same_writes_at_the_cell(cell):
-    own = World()
+    own = TreeHarness()
     client = own.session(OLD)
     client.create(b"/a", b"1"), client.create(b"/a/e", flags=1), client.set(b"/a", b"22")
     client.set_acl(b"/a", only(b"ip", b"127.0.0.1")), client.delete(b"/a/e")
@@ -158,13 +158,13 @@ def test_a_txn_for_another_tree_changes_nothing_and_ends_the_following(cell, cha
 
 
 def snapshot_of(source, *paths):
-    return b"".join(node_item(source.tree, path) for path in paths)
+    return b"".join(node_item(source.raw, path) for path in paths)
 
 
 def test_a_snapshot_in_pieces_replaces_what_differs(cell):
     cell.txn(multi(create(b"/gone", acl=KERBEROS), extended(Op.CREATE_CONTAINER, b"/gone/child")))
     cell.txn(create(b"/e", ephemeral=True))
-    source = World()
+    source = TreeHarness()
     client = source.session(NEW)
     client.create(b"/e", flags=1), client.create_ttl(b"/ttl", 70), client.create(b"/ttl/a", acl=world.world(1))
     cell.begin_term()
@@ -177,7 +177,7 @@ def test_a_snapshot_in_pieces_replaces_what_differs(cell):
     cell.begin_term()
     cell.begin_link(snapshot_of(source, b"/ttl/a") + session_item(Item.REMOVED_SESSION, OLD))
     cell.link_up(FIRST + 99)
-    assert (cell.tree.nodes, cell.tree.acls, cell.tree.kinds) == (source.tree.nodes, source.tree.acls, {b"/ttl": 70})
+    assert (cell.tree.nodes, cell.tree.acls, cell.tree.kinds) == (source.raw.nodes, source.raw.acls, {b"/ttl": 70})
     assert {each.id: each.ephemerals for each in cell.tree.sessions.values()} == {NEW: {b"/e"}}
     assert (cell.tree.zxid, cell.tree.history.oldest, cell.calls("sessions_loaded")) == (FIRST + 99, FIRST + 99, [[]])
     assert not cell.tree.history.log.size_bytes
@@ -189,7 +189,7 @@ def test_a_snapshot_in_pieces_replaces_what_differs(cell):
         b"\x09",
         removal_item(b"/zookeeper"),
         session_item(Item.REMOVED_SESSION, NEW),
-        node_item(World().tree, CONFIG).replace(b"/zookeeper", b"/no-parent"),
+        node_item(TreeHarness().raw, CONFIG).replace(b"/zookeeper", b"/no-parent"),
     ],
 )
 def test_a_piece_that_does_not_fit_ends_the_link(cell, piece):

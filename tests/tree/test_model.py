@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from tests.tree.tables import Checkpoint, state
-from tests.tree.world import OPEN, Client, World, check, create, delete, set_data, world
+from tests.tree.world import OPEN, Client, TreeHarness, check, create, delete, set_data, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.fields import Record
 from znoded.jute.ops import CreateFlags, Op, Perm
@@ -191,17 +191,17 @@ wishes_of_a_multi = st.tuples(st.one_of(creates, creates, deletes, sets, checks)
 class TreeAndModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        self.house = World()
+        self.tree = TreeHarness()
         self.model = Model()
         for path in RESERVED[1:]:
             self.model.nodes[path] = Node()
         self.model.nodes["/zookeeper/config"] = Node(aversion=-1, acl=world(Perm.READ))
-        self.clients = [self.house.session(1), self.house.session(2)]
+        self.clients = [self.tree.session(1), self.tree.session(2)]
         self.checkpoint = Checkpoint()
 
     def begin(self, client: Client) -> Model:
         """The model, ready for the client's next command."""
-        self.model.zxid, self.model.now_ms = self.house.tree.zxid + 1, self.house.now_ms + 1
+        self.model.zxid, self.model.now_ms = self.tree.raw.zxid + 1, self.tree.now_ms + 1
         self.model.session = client.id
         return self.model
 
@@ -269,33 +269,33 @@ class TreeAndModel(RuleBasedStateMachine):
     def end_session(self, who: int, expire: bool) -> None:
         client = self.clients[who]
         self.begin(client).end_of(client.id)
-        assert (self.house.expire(client) if expire else client.close()) == 0
-        self.clients[who] = self.house.session(max(each.id for each in self.clients) + 1)
+        assert (self.tree.expire(client) if expire else client.close()) == 0
+        self.clients[who] = self.tree.session(max(each.id for each in self.clients) + 1)
 
     @rule()
     def store(self) -> None:
-        self.checkpoint.write(self.house.tree.take_changes())
+        self.checkpoint.write(self.tree.raw.take_changes())
 
     @rule()
     def fail_to_store(self) -> None:
-        self.house.tree.restore_changes(self.house.tree.take_changes())
+        self.tree.raw.restore_changes(self.tree.raw.take_changes())
 
     @rule()
     def restart(self) -> None:
         self.store()
         loaded = self.checkpoint.load()
-        assert state(loaded) == state(self.house.tree)
-        self.house.tree = loaded
+        assert state(loaded) == state(self.tree.raw)
+        self.tree.raw = loaded
 
     @invariant()
     def nodes_are_the_same(self) -> None:
-        tree: Tree = self.house.tree
+        tree: Tree = self.tree.raw
         assert {path.decode() for path in tree.nodes} == set(self.model.nodes)
         for path, node in self.model.nodes.items():
             raw = path.encode()
-            assert self.house.stat(raw) == self.model.stat(path)
-            assert self.house.data(raw) == node.data
-            assert self.house.acl(raw) == node.acl
+            assert self.tree.stat(raw) == self.model.stat(path)
+            assert self.tree.data(raw) == node.data
+            assert self.tree.acl(raw) == node.acl
             assert {child.decode() for child in tree.children.get(raw, ())} == set(self.model.children(path))
             assert tree.created.get(raw, 0) == node.created
         for session in tree.sessions.values():
@@ -304,7 +304,7 @@ class TreeAndModel(RuleBasedStateMachine):
 
     @invariant()
     def nothing_is_kept_of_what_is_gone(self) -> None:
-        tree = self.house.tree
+        tree = self.tree.raw
         for table in (tree.created, tree.acls, tree.kinds, tree.children):
             assert set(table) <= set(tree.nodes)
         assert all(tree.children.values())

@@ -6,7 +6,7 @@ import pytest
 
 from tests.jute.factory import i8, string
 from tests.tree.tables import state
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.config import parse
 from znoded.jute.errors import ErrorCode, Refused
 from znoded.tree.commands import Command
@@ -26,23 +26,23 @@ OTHERS = TreeOptions(
 
 
 def test_a_log_is_replayed_under_its_own_options() -> None:
-    house = World()
-    client = house.session()
+    tree = TreeHarness()
+    client = tree.session()
     assert client.create_ttl(b"/ttl", 1000) == b"/ttl"
     for number in range(5):
         assert client.create(b"/n%d" % number) == b"/n%d" % number
     replayed = Tree(OTHERS)
-    for zxid, command in enumerate(house.log, 1):
+    for zxid, command in enumerate(tree.log, 1):
         replayed.apply(zxid, command)
-    assert state(replayed) == state(house.tree)
+    assert state(replayed) == state(tree.raw)
 
 
 def test_new_options_count_from_the_next_term_on() -> None:
-    house = World()
-    client = house.session()
-    house.begin_term(2, options=OTHERS)
+    tree = TreeHarness()
+    client = tree.session()
+    tree.begin_term(2, options=OTHERS)
     assert client.create_ttl(b"/ttl", 1000) == ErrorCode.UNIMPLEMENTED
-    assert house.tree.options == OTHERS
+    assert tree.raw.options == OTHERS
 
 
 def test_how_much_of_the_history_is_kept_is_everybodys_own_choice() -> None:
@@ -51,11 +51,11 @@ def test_how_much_of_the_history_is_kept_is_everybodys_own_choice() -> None:
 
 
 def test_a_term_with_undecodable_options_is_a_marshalling_error() -> None:
-    house = World()
+    tree = TreeHarness()
     for options in (string(b""), string(None), string(OTHERS.encode()[:-1])):
-        assert house.command(Command.NEW_TERM, i8(5) + string(b"secret") + options) == ErrorCode.MARSHALLING_ERROR
-    assert house.tree.term == 1
-    assert house.tree.options == TreeOptions()
+        assert tree.command(Command.NEW_TERM, i8(5) + string(b"secret") + options) == ErrorCode.MARSHALLING_ERROR
+    assert tree.raw.term == 1
+    assert tree.raw.options == TreeOptions()
 
 
 def test_the_replicated_options_are_taken_from_the_configuration() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.tree.world import EPHEMERAL, SEQUENTIAL, Client, World, create, delete
+from tests.tree.world import EPHEMERAL, SEQUENTIAL, Client, TreeHarness, create, delete
 from znoded.jute.errors import ErrorCode
 from znoded.jute.stat import Stat
 from znoded.tree.options import TreeOptions
@@ -32,47 +32,47 @@ def hard(nodes: int = -1, data_bytes: int = -1) -> bytes:
     return b"count=-1,bytes=-1=;byteHardLimit=%d;countHardLimit=%d" % (data_bytes, nodes)
 
 
-def usage(house: World, path: bytes) -> bytes | None:
-    return house.data(Q + path + STATS)
+def usage(tree: TreeHarness, path: bytes) -> bytes | None:
+    return tree.data(Q + path + STATS)
 
 
-def test_new_stats_are_filled_in_with_the_usage_of_the_whole_subtree(house: World, client: Client) -> None:
+def test_new_stats_are_filled_in_with_the_usage_of_the_whole_subtree(tree: TreeHarness, client: Client) -> None:
     for path in (b"/q", b"/q/a", b"/q/a/b", b"/q/c"):
         client.create(path, b"xy")
     client.create(b"/q/null", None)
     put_quota(client, b"/q")
-    assert usage(house, b"/q") == b"count=5,bytes=8"
+    assert usage(tree, b"/q") == b"count=5,bytes=8"
 
 
-def test_the_reply_to_creating_stats_has_the_length_that_was_sent(house: World, client: Client) -> None:
+def test_the_reply_to_creating_stats_has_the_length_that_was_sent(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q")
     put_quota(client, b"/q", stats=False)
     made = client.create2(Q + b"/q" + STATS, b"zzz")
     assert isinstance(made, Stat)
-    assert (made.data_length, house.stat(Q + b"/q" + STATS).data_length) == (3, 15)
+    assert (made.data_length, tree.stat(Q + b"/q" + STATS).data_length) == (3, 15)
 
 
-def test_every_change_below_is_counted_in_place(house: World, client: Client) -> None:
+def test_every_change_below_is_counted_in_place(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q", b"1")
     put_quota(client, b"/q")
-    before = house.stat(Q + b"/q" + STATS)
+    before = tree.stat(Q + b"/q" + STATS)
     client.create(b"/q/a", b"234")
     client.set(b"/q/a", b"2")
     client.create(b"/q/e", b"56", flags=EPHEMERAL)
-    assert usage(house, b"/q") == b"count=3,bytes=4"
+    assert usage(tree, b"/q") == b"count=3,bytes=4"
     client.delete(b"/q/a")
-    assert usage(house, b"/q") == b"count=2,bytes=3"
+    assert usage(tree, b"/q") == b"count=2,bytes=3"
     client.close()
-    assert usage(house, b"/q") == b"count=1,bytes=1"
-    assert house.stat(Q + b"/q" + STATS) == before
+    assert usage(tree, b"/q") == b"count=1,bytes=1"
+    assert tree.stat(Q + b"/q" + STATS) == before
 
 
-def test_counting_fires_nothing(house: World, client: Client) -> None:
+def test_counting_fires_nothing(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q")
     put_quota(client, b"/q")
-    house.events()
+    tree.events()
     client.create(b"/q/a", b"234")
-    assert len(house.events()) == 2
+    assert len(tree.events()) == 2
 
 
 def test_soft_limits_refuse_nothing(client: Client) -> None:
@@ -120,12 +120,12 @@ def test_a_quota_is_checked_before_the_version_and_after_existence(client: Clien
 
 
 def test_enforcement_can_be_switched_off() -> None:
-    house = World(TreeOptions(enforce_quota=False))
-    client = house.session()
+    tree = TreeHarness(TreeOptions(enforce_quota=False))
+    client = tree.session()
     client.create(b"/q")
     put_quota(client, b"/q", hard(nodes=1))
     assert client.create(b"/q/a", b"xy") == b"/q/a"
-    assert usage(house, b"/q") == b"count=2,bytes=2"
+    assert usage(tree, b"/q") == b"count=2,bytes=2"
 
 
 def test_without_stats_nothing_is_counted_or_refused(client: Client) -> None:
@@ -134,12 +134,12 @@ def test_without_stats_nothing_is_counted_or_refused(client: Client) -> None:
     assert client.create(b"/q/a") == b"/q/a"
 
 
-def test_without_limits_stats_are_filled_in_once(house: World, client: Client) -> None:
+def test_without_limits_stats_are_filled_in_once(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q")
     client.create(Q + b"/q", None)
     client.create(Q + b"/q" + STATS)
     client.create(b"/q/a")
-    assert usage(house, b"/q") == b"count=1,bytes=0"
+    assert usage(tree, b"/q") == b"count=1,bytes=0"
 
 
 def test_limits_that_are_set_anew_count_at_once(client: Client) -> None:
@@ -150,64 +150,64 @@ def test_limits_that_are_set_anew_count_at_once(client: Client) -> None:
     assert client.create(b"/q/b") == EXCEEDED
 
 
-def test_deleting_the_limits_ends_the_quota(house: World, client: Client) -> None:
+def test_deleting_the_limits_ends_the_quota(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q")
     node = put_quota(client, b"/q", hard(nodes=1))
     client.delete(node + LIMITS)
     assert client.create(b"/q/a") == b"/q/a"
-    assert usage(house, b"/q") == b"count=1,bytes=0"
+    assert usage(tree, b"/q") == b"count=1,bytes=0"
 
 
-def test_only_the_deepest_quota_counts_a_change(house: World, client: Client) -> None:
+def test_only_the_deepest_quota_counts_a_change(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q")
     client.create(b"/q/in")
     put_quota(client, b"/q")
     put_quota(client, b"/q/in")
     client.create(b"/q/in/a", b"123")
-    assert (usage(house, b"/q"), usage(house, b"/q/in")) == (b"count=2,bytes=0", b"count=2,bytes=3")
+    assert (usage(tree, b"/q"), usage(tree, b"/q/in")) == (b"count=2,bytes=0", b"count=2,bytes=3")
 
 
-def test_a_quota_on_a_node_that_is_not_there_yet(house: World, client: Client) -> None:
+def test_a_quota_on_a_node_that_is_not_there_yet(tree: TreeHarness, client: Client) -> None:
     put_quota(client, b"/later")
-    assert usage(house, b"/later") == b"count=0,bytes=0"
+    assert usage(tree, b"/later") == b"count=0,bytes=0"
     client.create(b"/later", b"123")
-    assert usage(house, b"/later") == b"count=1,bytes=3"
+    assert usage(tree, b"/later") == b"count=1,bytes=3"
 
 
-def test_the_root_and_the_reserved_subtree_have_no_quota(house: World, client: Client) -> None:
+def test_the_root_and_the_reserved_subtree_have_no_quota(tree: TreeHarness, client: Client) -> None:
     client.create(Q + LIMITS, hard(nodes=1))
     client.create(Q + STATS, b"as it is")
-    assert house.data(Q + STATS) == b"as it is"
+    assert tree.data(Q + STATS) == b"as it is"
     put_quota(client, b"/zookeeper", hard(nodes=1))
     assert client.create(b"/zookeeper/x") == b"/zookeeper/x"
     assert client.create(b"/y") == b"/y"
 
 
-def test_stats_that_a_client_sets_are_counted_on_from(house: World, client: Client) -> None:
+def test_stats_that_a_client_sets_are_counted_on_from(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q")
     node = put_quota(client, b"/q")
     client.set(node + STATS, b"count=10,bytes=20")
     client.create(b"/q/a", b"1")
-    assert usage(house, b"/q") == b"count=11,bytes=21"
+    assert usage(tree, b"/q") == b"count=11,bytes=21"
 
 
-def test_stats_that_a_client_set_too_low_go_below_zero(house: World, client: Client) -> None:
+def test_stats_that_a_client_set_too_low_go_below_zero(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q")
     client.create(b"/q/a", b"123")
     node = put_quota(client, b"/q")
     client.set(node + STATS, b"count=0,bytes=0")
     client.delete(b"/q/a")
-    assert usage(house, b"/q") == b"count=-1,bytes=-3"
+    assert usage(tree, b"/q") == b"count=-1,bytes=-3"
     client.create(b"/q/b", b"1234")
-    assert usage(house, b"/q") == b"count=0,bytes=1"
+    assert usage(tree, b"/q") == b"count=0,bytes=1"
 
 
-def test_stats_that_make_no_sense_are_replaced(house: World, client: Client) -> None:
+def test_stats_that_make_no_sense_are_replaced(tree: TreeHarness, client: Client) -> None:
     client.create(b"/q", b"12")
     node = put_quota(client, b"/q")
     for text in (b"garbage", None, b"count=1", b"count=,bytes=1"):
         client.set(node + STATS, text)
-        assert usage(house, b"/q") == b"count=1,bytes=2"
+        assert usage(tree, b"/q") == b"count=1,bytes=2"
 
 
 @pytest.mark.parametrize("text", [b"garbage", b"count=abc,bytes=5", b"count=99999999999999999999,bytes=1", None, b""])
@@ -249,6 +249,6 @@ def test_a_multi_is_judged_with_what_it_has_done_so_far(client: Client) -> None:
 @pytest.mark.parametrize(
     ("text", "limits"), [(b"count=3,bytes=7=;countHardLimit=4", (3, 7)), (None, (-1, -1)), (b"count=3,x", (-1, -1))]
 )
-def test_soft_limits_are_read_from_the_limits_znode(house: World, client: Client, text, limits) -> None:
+def test_soft_limits_are_read_from_the_limits_znode(tree: TreeHarness, client: Client, text, limits) -> None:
     put_quota(client, b"/q", text)
-    assert (soft_limits(house.tree, b"/q"), soft_limits(house.tree, b"/other")) == (limits, (-1, -1))
+    assert (soft_limits(tree.raw, b"/q"), soft_limits(tree.raw, b"/other")) == (limits, (-1, -1))

@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.jute.errors import ErrorCode
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
@@ -73,14 +73,14 @@ def test_a_write_has_the_fields_of_its_record(write):
 @given(sets)
 def test_a_set_data_does_what_its_record_says(write):
     for record in variants(write.encode()):
-        house = World()
-        client = house.session()
+        tree = TreeHarness()
+        client = tree.session()
         client.create(b"/a", b"before")
         err, _ = client.send(Op.SET_DATA, record)
         request = outcome(SetDataRequest.decode, Reader(record))
         assert (err == ErrorCode.MARSHALLING_ERROR) == (request is JuteError)
         is_set = request is not JuteError and request.path == b"/a" and request.version in (-1, 0)
-        assert (not err, house.data(b"/a")) == (is_set, request.data if is_set else b"before")
+        assert (not err, tree.data(b"/a")) == (is_set, request.data if is_set else b"before")
 
 
 def by_multi_record(record):

@@ -2,7 +2,7 @@
 
 from tests.tree.past import MIB, kept, store, value_at
 from tests.tree.tables import Checkpoint, state
-from tests.tree.world import EPHEMERAL, SEQUENTIAL, World, world
+from tests.tree.world import EPHEMERAL, SEQUENTIAL, TreeHarness, world
 from znoded.jute.ops import Op, Perm
 from znoded.tree import reads
 from znoded.tree.reconfig import CONFIG
@@ -20,7 +20,7 @@ def loaded(rows):
 
 def busy(sets=600):
     """A tree with something in each table, and history in the checkpoint, in blocks and unpacked."""
-    house, client, checkpoint = kept(MIB)
+    tree, client, checkpoint = kept(MIB)
     client.create(b"/a", acl=world(Perm.ALL & ~Perm.ADMIN))
     client.create(b"/a/e", flags=EPHEMERAL)
     client.create(b"/a/s", flags=SEQUENTIAL)
@@ -28,15 +28,15 @@ def busy(sets=600):
     for number in range(sets):
         client.set(b"/a", b"%500d" % number)
         if number == sets * 2 // 3:
-            store(house, checkpoint)
-    return house, client, checkpoint
+            store(tree, checkpoint)
+    return tree, client, checkpoint
 
 
 def test_the_copy_is_the_tree_as_it_was_when_it_was_taken():
-    house, client, _ = busy()
-    expected = state(loaded(copy_rows(house.tree, MIB)))
-    assert expected == state(house.tree)
-    rows = copy_rows(house.tree, MIB)
+    tree, client, _ = busy()
+    expected = state(loaded(copy_rows(tree.raw, MIB)))
+    assert expected == state(tree.raw)
+    rows = copy_rows(tree.raw, MIB)
     client.set(b"/a", b"later")
     client.create(b"/a/later", flags=SEQUENTIAL)
     client.close()
@@ -44,46 +44,46 @@ def test_the_copy_is_the_tree_as_it_was_when_it_was_taken():
 
 
 def test_it_has_every_table_of_a_checkpoint():
-    house, _, _ = busy()
-    assert {table for table, _, _ in copy_rows(house.tree, MIB)} == set(take_everything(house.tree))
+    tree, _, _ = busy()
+    assert {table for table, _, _ in copy_rows(tree.raw, MIB)} == set(take_everything(tree.raw))
 
 
 def test_history_beyond_the_proxys_limit_is_left_out():
-    house, _, _ = busy()
-    tree = house.tree
-    copy = loaded(copy_rows(tree, 0))
-    assert tree.history.oldest < copy.history.oldest < tree.zxid
-    assert state(copy) == state(tree, copy.history.oldest)
+    tree, _, _ = busy()
+    raw = tree.raw
+    copy = loaded(copy_rows(raw, 0))
+    assert raw.history.oldest < copy.history.oldest < raw.zxid
+    assert state(copy) == state(raw, copy.history.oldest)
 
 
 def test_history_that_is_dropped_meanwhile_is_left_out():
-    house, _, checkpoint = busy()
-    rows = copy_rows(house.tree, MIB)
-    expected = value_at(house.tree.history, b"/a", house.tree.zxid - 1)
+    tree, _, checkpoint = busy()
+    rows = copy_rows(tree.raw, MIB)
+    expected = value_at(tree.raw.history, b"/a", tree.raw.zxid - 1)
     checkpoint.tables.clear()
     copy = loaded(rows)
-    assert copy.history.oldest > house.tree.history.oldest
+    assert copy.history.oldest > tree.raw.history.oldest
     assert value_at(copy.history, b"/a", copy.zxid - 1) == expected
 
 
 def test_a_tree_without_history_is_copied():
-    tree = World().tree
+    tree = TreeHarness().raw
     assert state(loaded(copy_rows(tree, MIB))) == state(tree)
 
 
 def test_a_tree_without_a_checkpoint_stores_its_history_alone():
-    house, client, checkpoint = kept(MIB)
+    tree, client, checkpoint = kept(MIB)
     client.create(b"/a", b"first")
-    revision = house.tree.zxid
+    revision = tree.raw.zxid
     for number in range(600):
         client.set(b"/a", b"%500d" % number)
-        checkpoint.write(house.tree.take_history())
-    assert (house.tree.dirty.nodes, house.tree.dirty_bytes) == ({}, 0)
-    assert b"first" in value_at(house.tree.history, b"/a", revision)
+        checkpoint.write(tree.raw.take_history())
+    assert (tree.raw.dirty.nodes, tree.raw.dirty_bytes) == ({}, 0)
+    assert b"first" in value_at(tree.raw.history, b"/a", revision)
 
 
 def test_a_proxy_shows_another_config_than_it_has():
-    tree = World().tree
+    tree = TreeHarness().raw
     tree.shown_config = tree.nodes[b"/"]
     assert reads.read(tree, Op.GET_DATA, CONFIG, ()) == (0, tree.nodes[b"/"], b"")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.tree.world import EPHEMERAL_SEQUENTIAL, SEQUENTIAL, Client, World
+from tests.tree.world import EPHEMERAL_SEQUENTIAL, SEQUENTIAL, Client, TreeHarness
 
 INT32_MAX = 2**31 - 1
 
@@ -42,12 +42,12 @@ def test_a_parent_created_again_counts_from_zero(client: Client) -> None:
         client.delete(b"/p")
 
 
-def test_behind_the_largest_number_comes_the_smallest(house: World, client: Client) -> None:
+def test_behind_the_largest_number_comes_the_smallest(tree: TreeHarness, client: Client) -> None:
     client.create(b"/p")
-    house.tree.created[b"/p"] = INT32_MAX
+    tree.raw.created[b"/p"] = INT32_MAX
     assert client.create(b"/p/s-", flags=SEQUENTIAL) == b"/p/s-2147483647"
     assert client.create(b"/p/s-", flags=SEQUENTIAL) == b"/p/s--2147483648"
     assert client.create(b"/p/s-", flags=SEQUENTIAL) == b"/p/s--2147483647"
-    house.tree.created[b"/p"] = -1
+    tree.raw.created[b"/p"] = -1
     assert client.create(b"/p/s-", flags=SEQUENTIAL) == b"/p/s--000000001"
     assert client.create(b"/p/s-", flags=SEQUENTIAL) == b"/p/s-0000000000"

@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from tests.tree.world import CHANGED, Client, World, world
+from tests.tree.world import CHANGED, Client, TreeHarness, world
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op, Perm
 from znoded.jute.records import SetDataRequest
@@ -14,48 +14,48 @@ from znoded.jute.stat import Stat
 from znoded.tree.znode import last_zxid_of
 
 
-def set_version(house: World, path: bytes, version: int) -> None:
-    house.tree.nodes[path] = house.tree.nodes[path][:-68] + house.stat(path)._replace(version=version).encode()
+def set_version(tree: TreeHarness, path: bytes, version: int) -> None:
+    tree.raw.nodes[path] = tree.raw.nodes[path][:-68] + tree.stat(path)._replace(version=version).encode()
 
 
-def test_a_set_moves_version_mzxid_mtime_and_length_only(house: World, client: Client) -> None:
+def test_a_set_moves_version_mzxid_mtime_and_length_only(tree: TreeHarness, client: Client) -> None:
     client.create(b"/a")
     client.create(b"/a/b")
-    before = house.stat(b"/a")
+    before = tree.stat(b"/a")
     after = client.set(b"/a", b"12")
-    assert after == before._replace(version=1, mzxid=house.tree.zxid, mtime=house.now_ms, data_length=2)
-    assert after == house.stat(b"/a")
-    assert house.data(b"/a") == b"12"
+    assert after == before._replace(version=1, mzxid=tree.raw.zxid, mtime=tree.now_ms, data_length=2)
+    assert after == tree.stat(b"/a")
+    assert tree.data(b"/a") == b"12"
 
 
-def test_the_last_zxid_of_a_znode_is_that_of_its_data_or_of_its_children(house: World, client: Client) -> None:
+def test_the_last_zxid_of_a_znode_is_that_of_its_data_or_of_its_children(tree: TreeHarness, client: Client) -> None:
     client.create(b"/a")
     client.set(b"/a")
-    assert last_zxid_of(house.tree.nodes[b"/a"]) == house.tree.zxid
+    assert last_zxid_of(tree.raw.nodes[b"/a"]) == tree.raw.zxid
     client.create(b"/a/b")
     client.set(b"/a/b")
-    assert last_zxid_of(house.tree.nodes[b"/a"]) == house.tree.zxid - 1
+    assert last_zxid_of(tree.raw.nodes[b"/a"]) == tree.raw.zxid - 1
 
 
-def test_a_set_of_the_same_bytes_counts(house: World, client: Client) -> None:
+def test_a_set_of_the_same_bytes_counts(tree: TreeHarness, client: Client) -> None:
     client.create(b"/a", b"x")
     client.set(b"/a", b"x")
-    assert house.stat(b"/a").version == 1
+    assert tree.stat(b"/a").version == 1
 
 
-def test_null_and_empty_are_kept_apart(house: World, client: Client) -> None:
+def test_null_and_empty_are_kept_apart(tree: TreeHarness, client: Client) -> None:
     client.create(b"/a", b"x")
     client.set(b"/a", None)
-    assert (house.data(b"/a"), house.stat(b"/a").data_length) == (None, 0)
+    assert (tree.data(b"/a"), tree.stat(b"/a").data_length) == (None, 0)
     client.set(b"/a", b"")
-    assert house.data(b"/a") == b""
+    assert tree.data(b"/a") == b""
 
 
-def test_a_set_fires_data_changed(house: World, client: Client) -> None:
+def test_a_set_fires_data_changed(tree: TreeHarness, client: Client) -> None:
     client.create(b"/a", acl=world(Perm.WRITE))
-    house.events()
+    tree.events()
     client.set(b"/a")
-    assert house.events_with_acls() == [(CHANGED, b"/a", world(Perm.WRITE))]
+    assert tree.events_with_acls() == [(CHANGED, b"/a", world(Perm.WRITE))]
 
 
 def test_the_version_has_to_match(client: Client) -> None:
@@ -66,14 +66,14 @@ def test_the_version_has_to_match(client: Client) -> None:
     assert client.set(b"/a", version=-2) == ErrorCode.BAD_VERSION
 
 
-def test_versions_wrap_and_leave_out_minus_one(house: World, client: Client) -> None:
+def test_versions_wrap_and_leave_out_minus_one(tree: TreeHarness, client: Client) -> None:
     client.create(b"/a")
-    set_version(house, b"/a", 2**31 - 1)
+    set_version(tree, b"/a", 2**31 - 1)
     client.set(b"/a")
-    assert house.stat(b"/a").version == -(2**31)
-    set_version(house, b"/a", -2)
+    assert tree.stat(b"/a").version == -(2**31)
+    set_version(tree, b"/a", -2)
     client.set(b"/a", version=-2)
-    assert house.stat(b"/a").version == 0
+    assert tree.stat(b"/a").version == 0
 
 
 def test_setting_takes_the_right_before_the_version(client: Client) -> None:

@@ -23,9 +23,9 @@ WAYS = {
 }
 
 
-def tenant(house, **policy):
-    root = onboard(house, **policy)
-    set_limit(house, KEYSPACE_BYTES)
+def tenant(tree, **policy):
+    root = onboard(tree, **policy)
+    set_limit(tree, KEYSPACE_BYTES)
     for path in b"/t", b"/zookeeper/lock_delay", DELAY, b"/zookeeper/quota/t":
         assert root.create(path) == path
     return root
@@ -41,31 +41,31 @@ def tenant(house, **policy):
         ({"max_bytes": 1000}, KEYSPACE_BYTES // 2),
     ],
 )
-def test_bulk_is_refused_before_the_cluster_is_full(house, way, policy, limit_bytes):
-    root = tenant(house, **policy)
+def test_bulk_is_refused_before_the_cluster_is_full(tree, way, policy, limit_bytes):
+    root = tenant(tree, **policy)
     assert FULL in (WAYS[way](root, b"%d" % number) for number in range(40))
-    assert limit_bytes - len(BULK) - 2000 < house.tree.tenants.by_name[b"t"].overhead_bytes <= limit_bytes
+    assert limit_bytes - len(BULK) - 2000 < tree.raw.tenants.by_name[b"t"].overhead_bytes <= limit_bytes
     assert root.create(b"/neighbour", BULK) == b"/neighbour"
-    usage(house.tree)
+    usage(tree.raw)
 
 
-def test_long_paths_and_acls_of_an_ordinary_size_reach_max_znodes(house):
-    root = tenant(house, max_znodes=200, max_bytes=1000)
+def test_long_paths_and_acls_of_an_ordinary_size_reach_max_znodes(tree):
+    root = tenant(tree, max_znodes=200, max_bytes=1000)
     acl = tuple(Acl(31, b"digest", b"user-%d:%s" % (n, b"h" * 28)) for n in range(30))
     for number in range(199):
         path = b"/t/%d" % number + b"n" * 1000
         assert root.create(path, acl=acl) == path
-    assert usage(house.tree) == {b"t": (200, 0)}
+    assert usage(tree.raw) == {b"t": (200, 0)}
 
 
-def test_a_lock_delay_or_quota_of_a_tenant_has_a_short_value(house):
-    root = tenant(house, max_bytes=1000)
+def test_a_lock_delay_or_quota_of_a_tenant_has_a_short_value(tree):
+    root = tenant(tree, max_bytes=1000)
     assert root.set(DELAY, bytes(SETTING_BYTES + 1)) == root.create(DELAY + b"/a", BULK) == FULL
     assert root.set(DELAY, b"5000").version == 1
 
 
-def test_a_tenant_above_the_limit_can_shrink_and_a_failed_multi_counts_nothing(house):
-    root = tenant(house)
+def test_a_tenant_above_the_limit_can_shrink_and_a_failed_multi_counts_nothing(tree):
+    root = tenant(tree)
     paths = [root.create(b"/t/%d" % number + BULK, acl=BULKY_ACL) for number in range(3)]
     root.set(POLICY, text(max_znodes=10))
     assert root.multi_errors(delete(paths[0]), check(b"/missing"))
@@ -73,18 +73,18 @@ def test_a_tenant_above_the_limit_can_shrink_and_a_failed_multi_counts_nothing(h
     assert root.set(paths[0], b"x").version == root.set_acl(paths[0], BULKY_ACL[:1]).aversion == 1
     assert [root.delete(path) for path in paths] == [0, 0, 0]
     assert root.create(b"/t/a") == b"/t/a"
-    usage(house.tree)
+    usage(tree.raw)
 
 
-def test_there_is_no_limit_while_a_member_of_an_older_release_may_apply_the_log(house):
-    root = tenant(house, max_znodes=10)
-    house.tree.level = Level.TENANT_MOVES
+def test_there_is_no_limit_while_a_member_of_an_older_release_may_apply_the_log(tree):
+    root = tenant(tree, max_znodes=10)
+    tree.raw.level = Level.TENANT_MOVES
     assert FULL not in [WAYS["names"](root, b"%d" % number) for number in range(5)]
 
 
-def test_paths_of_one_scope_get_the_same_verdicts(house):
-    onboard(house, roles={"reader": ["sasl:ann"]})
-    tenants = house.tree.tenants
+def test_paths_of_one_scope_get_the_same_verdicts(tree):
+    onboard(tree, roles={"reader": ["sasl:ann"]})
+    tenants = tree.raw.tenants
     tenants.hidden.add(b"gone")
     paths = b"/t/a", b"/t/b", b"/gone/a", b"/gone/b", b"/a", b"/b", POLICY, DELAY, b"/zookeeper/config"
     scopes = {tenants.scope(path) for path in paths}
@@ -93,9 +93,9 @@ def test_paths_of_one_scope_get_the_same_verdicts(house):
         assert len({(tenants.scope(path), tenants.allows(1, path, identities)) for path in paths}) == len(scopes)
 
 
-def test_no_role_counts_in_a_hidden_tenant(house):
-    onboard(house, roles={"reader": ["sasl:ann"]})
-    tenants, ann = house.tree.tenants, ((b"sasl", b"ann"),)
+def test_no_role_counts_in_a_hidden_tenant(tree):
+    onboard(tree, roles={"reader": ["sasl:ann"]})
+    tenants, ann = tree.raw.tenants, ((b"sasl", b"ann"),)
     assert tenants.grants(tenants.by_name[b"t"], 1, b"/t/a", ann)
     tenants.hidden.add(b"t")
     assert not tenants.grants(tenants.by_name[b"t"], 1, b"/t/a", ann)
@@ -113,14 +113,14 @@ def many_entries(name, count):
 
 
 @pytest.mark.parametrize("way", WAYS | SMALL_WAYS)
-def test_a_tenant_leaves_memory_for_the_others(house, way):
-    root = tenant(house, max_bytes=1000)
-    set_limit(house, 1 << 30)
-    house.tree.level = Level.HEALING
-    assert house.apply(memory.command(1, house.tree.term, {1: 3 << 20})) == (0, b"")
+def test_a_tenant_leaves_memory_for_the_others(tree, way):
+    root = tenant(tree, max_bytes=1000)
+    set_limit(tree, 1 << 30)
+    tree.raw.level = Level.HEALING
+    assert tree.apply(memory.command(1, tree.raw.term, {1: 3 << 20})) == (0, b"")
     write = (WAYS | SMALL_WAYS)[way]
     assert write(root, b"first") != FULL
     assert FULL in (write(root, b"%d" % number) for number in range(10_000))
     assert root.create(b"/neighbour", BULK) == b"/neighbour"
-    assert house.apply(memory.command(1, house.tree.term, {1: 9 << 20})) == (0, b"")
+    assert tree.apply(memory.command(1, tree.raw.term, {1: 9 << 20})) == (0, b"")
     assert write(root, b"again") != FULL

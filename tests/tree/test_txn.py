@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.jute.factory import request
-from tests.server.harness import House
+from tests.server.harness import ServerHarness
 from tests.tree.tables import state
-from tests.tree.world import EPHEMERAL, EPHEMERAL_SEQUENTIAL, SEQUENTIAL, Client, World, only, world
+from tests.tree.world import EPHEMERAL, EPHEMERAL_SEQUENTIAL, SEQUENTIAL, Client, TreeHarness, only, world
 from znoded.common.feature_level import Level
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Perm
@@ -26,18 +26,18 @@ EQUAL, NOT_EQUAL, LESS, GREATER = Relation
 
 
 @pytest.fixture
-def house() -> World:
-    return World()
+def tree() -> TreeHarness:
+    return TreeHarness()
 
 
 @pytest.fixture
-def carrier(house: World) -> Client:
-    return house.session(0x1)
+def carrier(tree: TreeHarness) -> Client:
+    return tree.session(0x1)
 
 
 @pytest.fixture
-def owner(house: World) -> Client:
-    return house.session(0x2)
+def owner(tree: TreeHarness) -> Client:
+    return tree.session(0x2)
 
 
 def op(
@@ -113,14 +113,14 @@ def test_the_other_ops_are_carried_out_when_a_compare_does_not_hold(carrier: Cli
     assert done(reply) == [(b"/a", b"else")]
 
 
-def test_an_op_that_is_refused_undoes_all(house: World, carrier: Client) -> None:
+def test_an_op_that_is_refused_undoes_all(tree: TreeHarness, carrier: Client) -> None:
     carrier.create(b"/a", b"before")
-    before = copy.deepcopy(state(house.tree))
-    house.events()
+    before = copy.deepcopy(state(tree.raw))
+    tree.events()
     reply = txn(carrier, op(Kind.PUT, b"/a", b"x"), op(Kind.CREATE, b"/b"), op(Kind.DELETE, b"/c"), op(Kind.GET, b"/a"))
     assert refused(reply) == (2, ErrorCode.NO_NODE)
-    assert house.events() == []
-    after = state(house.tree)
+    assert tree.events() == []
+    after = state(tree.raw)
     assert {name: after[name] for name in ("nodes", "created", "children")} == {
         name: before[name] for name in ("nodes", "created", "children")
     }
@@ -141,10 +141,10 @@ def test_a_znode_that_is_not_there_has_another_value_than_any(carrier: Client) -
         assert not holds(carrier, value(b"/none", relation, b""))
 
 
-def test_numbers_are_compared(house: World, carrier: Client) -> None:
+def test_numbers_are_compared(tree: TreeHarness, carrier: Client) -> None:
     carrier.create(b"/a")
     carrier.set(b"/a")
-    stat = house.stat(b"/a")
+    stat = tree.stat(b"/a")
     assert holds(carrier, number(b"/a", Target.VERSION, EQUAL, 1))
     assert holds(carrier, number(b"/a", Target.CREATE_REVISION, EQUAL, stat.czxid))
     assert holds(carrier, number(b"/a", Target.MOD_REVISION, EQUAL, stat.mzxid))
@@ -166,26 +166,26 @@ def test_a_put_creates_and_sets(carrier: Client) -> None:
     assert refused(txn(carrier, op(Kind.PUT, b"/a", version=7))) == (0, ErrorCode.BAD_VERSION)
 
 
-def test_missing_parents_are_created_when_asked_for(house: World, carrier: Client) -> None:
+def test_missing_parents_are_created_when_asked_for(tree: TreeHarness, carrier: Client) -> None:
     acl = world(Perm.ALL & ~Perm.ADMIN)
     assert refused(txn(carrier, op(Kind.PUT, b"/a/b/c"))) == (0, ErrorCode.NO_NODE)
     done(txn(carrier, op(Kind.PUT, b"/a/b/c", acl=acl, parents=True)))
     done(txn(carrier, op(Kind.PUT, b"/a/b/d", parents=True)))
-    assert house.children(b"/a/b") == [b"/a/b/c", b"/a/b/d"]
-    assert house.acl(b"/a") == house.acl(b"/a/b") == acl
+    assert tree.children(b"/a/b") == [b"/a/b/c", b"/a/b/d"]
+    assert tree.acl(b"/a") == tree.acl(b"/a/b") == acl
 
 
-def test_only_so_many_levels_may_be_created_by_one(house: World, carrier: Client) -> None:
+def test_only_so_many_levels_may_be_created_by_one(tree: TreeHarness, carrier: Client) -> None:
     """A short record would make very many znodes, and everybody wait for them."""
     deep = [op(Kind.PUT, b"/%d" % number + b"/a" * (LEVELS_MOST // 4 - 1), parents=True) for number in range(5)]
     assert len(done(txn(carrier, *deep[:4]))) == 4
-    before = dict(house.tree.nodes)
+    before = dict(tree.raw.nodes)
     assert refused(txn(carrier, *deep)) == (4, ErrorCode.QUOTA_EXCEEDED)
     assert refused(txn(carrier, op(Kind.CREATE, b"/b"), *deep[:4], op(Kind.PUT, b"/c", parents=True))) == (
         5,
         ErrorCode.QUOTA_EXCEEDED,
     )
-    assert dict(house.tree.nodes) == before
+    assert dict(tree.raw.nodes) == before
 
 
 def test_the_answer_to_one_is_bounded(carrier: Client) -> None:
@@ -196,21 +196,21 @@ def test_the_answer_to_one_is_bounded(carrier: Client) -> None:
     assert refused(txn(carrier, get, get, get)) == (2, ErrorCode.QUOTA_EXCEEDED)
 
 
-def test_an_ephemeral_belongs_to_the_owner(house: World, carrier: Client, owner: Client) -> None:
+def test_an_ephemeral_belongs_to_the_owner(tree: TreeHarness, carrier: Client, owner: Client) -> None:
     done(txn(carrier, op(Kind.CREATE, b"/e", flags=EPHEMERAL), owner=owner.id))
-    assert owner_of(house.tree.nodes[b"/e"]) == owner.id
+    assert owner_of(tree.raw.nodes[b"/e"]) == owner.id
     owner.close()
-    assert b"/e" not in house.tree.nodes
+    assert b"/e" not in tree.raw.nodes
 
 
 def test_without_an_owner_there_is_no_ephemeral(carrier: Client) -> None:
     assert refused(txn(carrier, op(Kind.CREATE, b"/e", flags=EPHEMERAL))) == (0, ErrorCode.BAD_ARGUMENTS)
 
 
-def test_nothing_is_done_for_an_owner_that_is_gone(house: World, carrier: Client, owner: Client) -> None:
-    house.expire(owner)
+def test_nothing_is_done_for_an_owner_that_is_gone(tree: TreeHarness, carrier: Client, owner: Client) -> None:
+    tree.expire(owner)
     assert txn(carrier, op(Kind.PUT, b"/a"), owner=owner.id) == ErrorCode.SESSION_EXPIRED
-    assert b"/a" not in house.tree.nodes
+    assert b"/a" not in tree.raw.nodes
 
 
 def test_an_infix_repeats_the_number(carrier: Client, owner: Client) -> None:
@@ -229,14 +229,14 @@ def test_an_infix_means_nothing_without_a_number(carrier: Client) -> None:
     assert done(txn(carrier, op(Kind.CREATE, b"/b", flags=SEQUENTIAL))) == [(b"/b0000000001", b"")]
 
 
-def test_rights_apply(house: World, carrier: Client) -> None:
+def test_rights_apply(tree: TreeHarness, carrier: Client) -> None:
     carrier.create(b"/secret", acl=only(b"digest", b"a:b"))
     for then in (op(Kind.GET, b"/secret"), op(Kind.SET, b"/secret"), op(Kind.CREATE, b"/secret/x")):
         assert refused(txn(carrier, then)) == (0, ErrorCode.NO_AUTH)
     # Whatever the first compare says: else an answer would tell what may not be read.
     guess = value(b"/none", EQUAL, b""), value(b"/secret", EQUAL, b"")
     assert txn(carrier, compares=guess) == ErrorCode.NO_AUTH
-    friend = house.session(0x3, (b"digest", b"a:b"))
+    friend = tree.session(0x3, (b"digest", b"a:b"))
     assert done(txn(friend, op(Kind.GET, b"/secret"))) == [(b"/secret", b"")]
 
 
@@ -251,10 +251,10 @@ def test_rights_apply(house: World, carrier: Client) -> None:
     ],
     ids=["empty", "target", "relation", "kind", "kind behind a write"],
 )
-def test_a_record_that_makes_no_sense_changes_nothing(house: World, carrier: Client, record: bytes) -> None:
-    nodes = dict(house.tree.nodes)
+def test_a_record_that_makes_no_sense_changes_nothing(tree: TreeHarness, carrier: Client, record: bytes) -> None:
+    nodes = dict(tree.raw.nodes)
     assert carrier.send(TXN, record) == (ErrorCode.MARSHALLING_ERROR, b"")
-    assert house.tree.nodes == nodes
+    assert tree.raw.nodes == nodes
 
 
 def test_null_lists_and_paths_are_taken_for_empty(carrier: Client) -> None:
@@ -266,32 +266,32 @@ def test_null_lists_and_paths_are_taken_for_empty(carrier: Client) -> None:
 
 @given(st.binary(max_size=200))
 def test_it_takes_any_bytes(record: bytes) -> None:
-    house = World()
-    house.session(0x1).send(TXN, record)
+    tree = TreeHarness()
+    tree.session(0x1).send(TXN, record)
 
 
 @given(st.lists(st.tuples(st.integers(0, 4), st.sampled_from([b"/a", b"/a/b", b"/a/b/c", b"a", b""]), st.booleans())))
 def test_members_that_apply_the_same_are_alike(ops: list[tuple[int, bytes, bool]]) -> None:
-    first, second = World(), World()
+    first, second = TreeHarness(), TreeHarness()
     client = first.session(0x1)
     for kind, path, parents in ops:
         txn(client, op(Kind.PUT, b"/x"), op(kind, path, b"v", parents=parents))
     for zxid, command in enumerate(first.log, 1):
-        second.tree.apply(zxid, command)
-    assert state(first.tree) == state(second.tree)
+        second.raw.apply(zxid, command)
+    assert state(first.raw) == state(second.raw)
 
 
 def test_no_client_can_send_it() -> None:
-    house = House()
-    client = house.client()
+    server = ServerHarness()
+    client = server.client()
     client.send(request(1, TXN, TxnRequest(0, (), (op(Kind.PUT, b"/a"),), ()).encode()))
-    assert not house.replica.collected
+    assert not server.replica.collected
     assert client.replies() == [(1, ErrorCode.UNIMPLEMENTED)]
     assert client.is_closed
 
 
-def test_an_ephemeral_put_sets_only_a_znode_of_its_owner(house: World, carrier: Client, owner: Client) -> None:
-    house.tree.level = Level.LINEAGE
+def test_an_ephemeral_put_sets_only_a_znode_of_its_owner(tree: TreeHarness, carrier: Client, owner: Client) -> None:
+    tree.raw.level = Level.LINEAGE
     for data in b"new", b"again":
         assert done(txn(carrier, op(Kind.PUT, b"/own", data, EPHEMERAL), owner=owner.id)) == [(b"/own", data)]
     done(txn(carrier, op(Kind.PUT, b"/persistent"), op(Kind.PUT, b"/foreign", flags=EPHEMERAL), owner=carrier.id))
@@ -299,11 +299,13 @@ def test_an_ephemeral_put_sets_only_a_znode_of_its_owner(house: World, carrier: 
         put = op(Kind.PUT, path, b"x", EPHEMERAL)
         assert refused(txn(carrier, put, owner=owner.id)) == (0, ErrorCode.NODE_EXISTS)
         assert refused(txn(carrier, put)) == (0, ErrorCode.BAD_ARGUMENTS)
-        assert data_of(house.tree.nodes[path]) == b""
+        assert data_of(tree.raw.nodes[path]) == b""
     owner.close()
-    assert b"/own" not in house.tree.nodes
+    assert b"/own" not in tree.raw.nodes
 
 
-def test_below_its_level_an_ephemeral_put_is_applied_as_released(house: World, carrier: Client, owner: Client) -> None:
-    house.tree.level = Level.HEALING
+def test_below_its_level_an_ephemeral_put_is_applied_as_released(
+    tree: TreeHarness, carrier: Client, owner: Client
+) -> None:
+    tree.raw.level = Level.HEALING
     done(txn(carrier, op(Kind.PUT, b"/a"), op(Kind.PUT, b"/a", flags=EPHEMERAL), owner=owner.id))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.tree.acl import OPEN_ACL, SUPER
 from znoded.tree.reconfig import CONFIG
 
@@ -12,10 +12,10 @@ from znoded.tree.reconfig import CONFIG
 @pytest.mark.parametrize("path", [b"/", b"/zookeeper", b"/zookeeper/quota", CONFIG])
 @pytest.mark.parametrize("write", ["set", "set_acl", "create and delete"])
 def test_a_tree_is_unused_until_any_write(path: bytes, write: str) -> None:
-    world = World()
+    world = TreeHarness()
     client, child = world.session(1 << 56 | 0x100, SUPER), path.rstrip(b"/") + b"/a"
     client.delete(b"/missing")
-    assert world.tree.is_unused
+    assert world.raw.is_unused
     if write == "set":
         client.set(path, b"")
     elif write == "set_acl":
@@ -23,17 +23,17 @@ def test_a_tree_is_unused_until_any_write(path: bytes, write: str) -> None:
     else:
         client.create(child)
         client.delete(child)
-    assert not world.tree.is_unused
+    assert not world.raw.is_unused
 
 
 def test_a_tree_whose_zxids_have_jumped_is_used():
-    tree = World().tree
+    tree = TreeHarness().raw
     tree.base = 1 << 32
     assert not tree.is_unused
 
 
 def test_a_migration_counts_as_a_write():
-    tree = World().tree
+    tree = TreeHarness().raw
     assert not tree.has_writes
     tree.migration = object()
     assert tree.has_writes

@@ -51,11 +51,11 @@ def only(scheme: bytes, acl_id: bytes, perms: int = Perm.ALL) -> tuple[Acl, ...]
     return (Acl(int(perms), scheme, acl_id),)
 
 
-class World:
-    """A tree with a clock of one ms a command; zxids count the commands."""
+class TreeHarness:
+    """Wraps a `Tree`, `raw`, with a clock that advances 1 ms per command. Zxids count the commands."""
 
     def __init__(self, options: TreeOptions = TreeOptions()) -> None:
-        self.tree = Tree(options)
+        self.raw = Tree(options)
         self.log: list[bytes] = []
         self.now_ms = START_MS
         self.begin_term(1)
@@ -63,7 +63,7 @@ class World:
     def apply(self, command: bytes) -> tuple[int, bytes]:
         """Apply the next command: its error and its reply record."""
         self.log.append(command)
-        [(_, _, _, err, body)] = self.tree.apply_batch(self.tree.zxid - self.tree.base + 1, [command])
+        [(_, _, _, err, body)] = self.raw.apply_batch(self.raw.zxid - self.raw.base + 1, [command])
         return err, body
 
     def command(self, op: int, record: bytes, session: int = 0, attach: int = 0, sequence: int = 0) -> int:
@@ -73,7 +73,7 @@ class World:
 
     def begin_term(self, term: int, secret: bytes = SECRET, options: TreeOptions | None = None) -> None:
         self.now_ms += 1
-        assert self.apply(new_term(self.now_ms, term, secret, options or self.tree.options)) == (0, b"")
+        assert self.apply(new_term(self.now_ms, term, secret, options or self.raw.options)) == (0, b"")
 
     def session(self, session_id: int = 1 << 56 | 0x100, *identities: Identity, timeout_ms: int = 10_000) -> Client:
         """A new session."""
@@ -85,7 +85,7 @@ class World:
     def expire(self, client: Client, term: int | None = None) -> int:
         """The leader finds a session silent too long: the error."""
         self.now_ms += 1
-        decided_in = self.tree.term if term is None else term
+        decided_in = self.raw.term if term is None else term
         return self.apply(expire_session(self.now_ms, client.id, client.attach, decided_in))[0]
 
     def sweep(self, path: bytes, mzxid: int, pzxid: int) -> int:
@@ -98,50 +98,50 @@ class World:
         return [(event_type, path) for event_type, path, _ in self.events_with_acls()]
 
     def events_with_acls(self) -> list[Event]:
-        events = list(self.tree.events)
-        self.tree.events.clear()
+        events = list(self.raw.events)
+        self.raw.events.clear()
         return events
 
     def stat(self, path: bytes) -> Stat:
         """The Stat of a znode that is there."""
-        return Stat.decode(Reader(self.tree.nodes[path][-68:]))
+        return Stat.decode(Reader(self.raw.nodes[path][-68:]))
 
     def data(self, path: bytes) -> bytes | None:
         """The data of a znode that is there."""
-        return Reader(self.tree.nodes[path]).buffer()
+        return Reader(self.raw.nodes[path]).buffer()
 
     def acl(self, path: bytes) -> tuple[Acl, ...]:
         """The ACL of a znode."""
-        return self.tree.acls.get(path, OPEN_ACL)
+        return self.raw.acls.get(path, OPEN_ACL)
 
     def children(self, path: bytes) -> list[bytes]:
         """The paths of the children."""
-        return sorted(self.tree.children.get(path, ()))
+        return sorted(self.raw.children.get(path, ()))
 
 
 class Client:
     """A session, on one connection after the other."""
 
-    def __init__(self, house: World, session_id: int, *identities: Identity) -> None:
-        self.house = house
+    def __init__(self, tree: TreeHarness, session_id: int, *identities: Identity) -> None:
+        self.tree = tree
         self.id = session_id
         self.identities: tuple[Identity, ...] = ((b"ip", b"127.0.0.1"), *identities)
         self.reconnect()
 
     def reconnect(self) -> None:
         """Take the session over by a new connection, if there is a session."""
-        session = self.house.tree.sessions.get(self.id)
+        session = self.tree.raw.sessions.get(self.id)
         self.attach = next_attach(session.attach if session else 0, MEMBER, 0)
         self.sequence = 0
         if session:
-            assert self.house.apply(attach_session(self.house.now_ms, self.id, self.attach, TIMEOUT_MS)) == (0, b"")
+            assert self.tree.apply(attach_session(self.tree.now_ms, self.id, self.attach, TIMEOUT_MS)) == (0, b"")
 
     def send(self, op: int, record: bytes) -> tuple[int, bytes]:
         """Send a write: its error and its reply record."""
         self.sequence += 1
-        self.house.now_ms += 1
-        head = self.house.now_ms, self.id, self.attach, self.sequence, op
-        return self.house.apply(encode_command(*head, encode_identities(self.identities), record))
+        self.tree.now_ms += 1
+        head = self.tree.now_ms, self.id, self.attach, self.sequence, op
+        return self.tree.apply(encode_command(*head, encode_identities(self.identities), record))
 
     def create(
         self, path: bytes | None, data: bytes | None = b"", flags: int = 0, acl: tuple[Acl, ...] | None = OPEN_ACL
@@ -194,7 +194,7 @@ class Client:
         return self.send(Op.CLOSE_SESSION, b"")[0]
 
     def ephemerals(self, prefix: bytes | None = None) -> list[bytes]:
-        err, body = reads.get_ephemerals(self.house.tree, self.id, prefix)
+        err, body = reads.get_ephemerals(self.tree.raw, self.id, prefix)
         assert err == ErrorCode.OK
         return sorted(Reader(body).strings() or ())
 
@@ -236,5 +236,5 @@ def check(path: bytes | None, version: int = -1) -> tuple[Op, Record]:
     return Op.CHECK, CheckRequest(path, version)
 
 
-def set_limit(house: World, limit_bytes: int | None) -> None:
-    assert house.apply(new_term(1, 1, SECRET, TreeOptions(keyspace_bytes=limit_bytes), CURRENT)) == (0, b"")
+def set_limit(tree: TreeHarness, limit_bytes: int | None) -> None:
+    assert tree.apply(new_term(1, 1, SECRET, TreeOptions(keyspace_bytes=limit_bytes), CURRENT)) == (0, b"")

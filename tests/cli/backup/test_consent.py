@@ -9,7 +9,7 @@ import click
 import pytest
 
 from tests.cli.running import Znoded
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from tests.zab_raft.damage import flip_text
 from tests.zab_raft.members import JournalMember
 from znoded.cli.backup.other_members import Sign
@@ -31,7 +31,7 @@ MEMBERS = Membership({number + 4: Member(number, f"127.0.0.1:{number}", "") for 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory):
     """The directory of member 1, with all of its data in the log."""
-    data, world = tmp_path_factory.mktemp("member"), World()
+    data, world = tmp_path_factory.mktemp("member"), TreeHarness()
     client = world.session()
     for path in (b"/kept", b"/damaged", b"/later", b"/last"):
         client.create(path)

@@ -20,7 +20,7 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess, free_port
 from tests.support.waiting import WAIT_TIMEOUT_S, wait_for_text, wait_for_value
 from tests.tree.tables import Checkpoint
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.cli.backup.other_members import look_for, signs_of
 from znoded.command import main
 from znoded.member.offline_tree import OfflineTree
@@ -240,25 +240,25 @@ def test_the_history_is_kept_for_as_long_as_the_member_was_told_to() -> None:
     """Who recovers may want to see what happened."""
     hour_ms = 3_600_000
     options = TreeOptions(history_retention_ms=48 * hour_ms)
-    house = World(options)
-    client = house.session()
+    tree = TreeHarness(options)
+    client = tree.session()
     client.create(b"/a")
     for _ in range(2_000):
         client.set(b"/a", b"x" * 600)
-    house.now_ms += 5 * hour_ms
+    tree.now_ms += 5 * hour_ms
     client.set(b"/a", b"later")
     store = Checkpoint()
-    house.tree.history.log.read_stored = store.read_stored
+    tree.raw.history.log.read_stored = store.read_stored
     for _ in range(2):
-        store.write(house.tree.take_changes())
+        store.write(tree.raw.take_changes())
     stopped = OfflineTree()
     stopped.load(store.read)
-    stopped.apply_batch(stopped.tree.zxid + 1, [house.log[-1]])
+    stopped.apply_batch(stopped.tree.zxid + 1, [tree.log[-1]])
     store.write(stopped.take_changes())
     again = Tree(options)
     again.history.log.read_stored = store.read_stored
     again.load(store.read)
-    assert again.history.oldest == house.tree.history.oldest
+    assert again.history.oldest == tree.raw.history.oldest
 
 
 def test_every_member_is_looked_for_and_either_address_is_enough(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -249,7 +249,7 @@ def test_a_quiet_watch_needs_only_the_history_since_its_last_reply(scene, script
 
 
 def test_it_goes_on_at_a_cluster_that_has_replaced_its_own(scene, script):
-    script.recover = partial(setattr, scene.server.house.replica, "cluster_id", "ff" * 16)
+    script.recover = partial(setattr, scene.server.api.replica, "cluster_id", "ff" * 16)
     assert script.events("/a", "down recover /a=1 up") == "absent /a, created /a=1"
 
 

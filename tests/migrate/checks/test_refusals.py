@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from tests.tree import world
 from tests.tree.tenants import KEY, POLICY, onboard
-from tests.tree.world import OPEN, World, only
+from tests.tree.world import OPEN, TreeHarness, only
 from znoded.config import parse
 from znoded.jute.multi import MultiRequest
 from znoded.jute.ops import Op
@@ -25,11 +25,11 @@ def broken(tree, change, /, **table):
 
 
 def populated():
-    place = World()
+    place = TreeHarness()
     client = onboard(place, max_bytes=50, max_value_bytes=30, max_znodes=3, secrets="refuse")
     for path, data in ((b"/large", bytes(5000)), (b"/t", bytes(25)), (b"/t/a", bytes(10))):
         client.create(path, data, acl=ONE)
-    return place.tree, client
+    return place.raw, client
 
 
 def test_a_write_may_fill_the_tree_and_a_tenants_overhead_to_the_last_byte():
@@ -91,7 +91,7 @@ def test_each_change_breaks_its_own_rule():
 
 def test_without_tenants_every_write_to_the_path_of_policies_is_refused():
     changes = create(POLICY), SetData(POLICY, b"", 1), SetAcl(POLICY, OPEN, 1), Delete(POLICY), Check(POLICY, 1)
-    assert [broken(World().tree, change) for change in changes] == [["tenant_policy"]] * 4 + [[]]
+    assert [broken(TreeHarness().raw, change) for change in changes] == [["tenant_policy"]] * 4 + [[]]
 
 
 def test_the_size_is_that_of_the_smallest_request_that_gives_the_txn():

@@ -15,7 +15,7 @@ from tests.server.harness import HandReplica, set_data
 from tests.support.naming import Naming
 from tests.tree.following import CHECK, OLD, failed, multi
 from tests.tree.tenants import KEY, onboard
-from tests.tree.world import World, only
+from tests.tree.world import TreeHarness, only
 from znoded.cli.migrate.client import rehearsal_lines
 from znoded.config import parse
 from znoded.config.schema import MigrateConfig
@@ -40,9 +40,9 @@ ACLS += (only(b"ip", b"::1") + only(b"ip", b"::2") + OPEN_ACL,)
 def test_the_rules_refuse_what_the_tree_refuses_and_nothing_else():
     config, seen = parse({"limits": LIMITS, "tree": {"ttl_nodes": False}}), set()
     for seed in range(5):
-        chance, house, rules = random.Random(seed), World(), Rules(config)
-        client = onboard(house, max_znodes=4, max_value_bytes=500, secrets="refuse")
-        house.tree.options, house.tree.keyspace_limit_bytes = tree_options(config), LIMITS["keyspace_bytes"]
+        chance, tree, rules = random.Random(seed), TreeHarness(), Rules(config)
+        client = onboard(tree, max_znodes=4, max_value_bytes=500, secrets="refuse")
+        tree.raw.options, tree.raw.keyspace_limit_bytes = tree_options(config), LIMITS["keyspace_bytes"]
         for path in (b"/q", b"/t", b"/u", QUOTA, QUOTA + b"/zookeeper_stats"):
             client.create(path)
         client.create(QUOTA + b"/zookeeper_limits", b"countHardLimit=4,byteHardLimit=1500")
@@ -50,9 +50,9 @@ def test_the_rules_refuse_what_the_tree_refuses_and_nothing_else():
             path = b"/%c/%d" % (chance.choice(b"qtu"), chance.randrange(8)) + chance.choice((b"", b"n" * 300, b"\x1f"))
             data, acl = chance.choice((b"", bytes(400), bytes(1200), KEY)), chance.choice(ACLS)
             is_rare = chance.random() < 0.2
-            if path not in house.tree.nodes and is_rare:
+            if path not in tree.raw.nodes and is_rare:
                 change, write = Create(Op.CREATE_TTL, path, b"", OPEN_ACL, False, 0, 1), (client.create_ttl, path, 1)
-            elif path not in house.tree.nodes:
+            elif path not in tree.raw.nodes:
                 change, write = Create(Op.CREATE, path, data, acl, False, 0, 0), (client.create, path, data, 0, acl)
             elif is_rare:
                 change, write = Delete(path), (client.delete, path)
@@ -60,18 +60,18 @@ def test_the_rules_refuse_what_the_tree_refuses_and_nothing_else():
                 change, write = SetAcl(path, acl, 0), (client.set_acl, path, acl)
             else:
                 change, write = SetData(path, data, 0), (client.set, path, data)
-            broken, result = set(rules.broken_by(house.tree, change)), write[0](*write[1:])
+            broken, result = set(rules.broken_by(tree.raw, change)), write[0](*write[1:])
             assert bool(broken) == (isinstance(result, int) and result != 0), (seed, change, result)
             seen |= broken
     assert RULES.keys() - seen == {"frame_bytes", "sessions", "tenant_policy"}
 
 
 def test_sessions_and_the_path_of_policies_are_judged_too():
-    house, rules = World(), Rules(parse({"limits": {"sessions": 1}}))
-    assert list(rules.broken_by(house.tree, CreateSession(10_000))) == []
-    house.session()
-    assert list(rules.broken_by(house.tree, CreateSession(10_000))) == ["sessions"]
-    assert list(rules.broken_by(house.tree, Delete(b"/zookeeper/tenants/mine"))) == ["tenant_policy"]
+    tree, rules = TreeHarness(), Rules(parse({"limits": {"sessions": 1}}))
+    assert list(rules.broken_by(tree.raw, CreateSession(10_000))) == []
+    tree.session()
+    assert list(rules.broken_by(tree.raw, CreateSession(10_000))) == ["sessions"]
+    assert list(rules.broken_by(tree.raw, Delete(b"/zookeeper/tenants/mine"))) == ["tenant_policy"]
 
 
 def test_a_write_that_would_be_refused_is_applied_and_blocks_the_cutover_until_it_is_waived():
@@ -125,7 +125,7 @@ def report_of(tree, table, times_ms=()):
 
 
 def test_the_strictest_member_and_the_highest_load_count():
-    tree = World().tree
+    tree = TreeHarness().raw
     reports = {
         1: report_of(tree, {}, (1_000, 2_000, 2_500, 2_999, 3_000)),
         2: report_of(tree, {"limits": {"frame_bytes": 1024}}, (1_000, 2_000, 2_500)),
@@ -138,10 +138,10 @@ def test_the_strictest_member_and_the_highest_load_count():
 
 
 def test_a_member_counts_each_write_once_and_keeps_the_last_that_broke_each_rule():
-    place, service = World(), Translation("", {}, table={"tick_ms": 2000, "auth": {"skip_acl": True}})
+    place, service = TreeHarness(), Translation("", {}, table={"tick_ms": 2000, "auth": {"skip_acl": True}})
     place.session()
     limits = {"frame_bytes": 1024, "sessions": 1, "connections": 70, "connections_per_address": 60}
-    rehearsal = Rehearsal(place.tree, parse({"limits": limits}), service)
+    rehearsal = Rehearsal(place.raw, parse({"limits": limits}), service)
     writes = [
         (4_999, Op.SET_DATA, SetData(b"/a", bytes(1002), 1)),
         (5_000, Op.SET_DATA, SetData(b"/b", bytes(2000), 1)),
@@ -175,7 +175,7 @@ def refusals(writes, path, zxid):
 
 
 def test_reports_are_merged_by_their_maxima_and_name_the_members_that_differ():
-    tree, worst = World().tree, {"later rule": refusals(2, "/c", 7), "quota": refusals(9, "/a", 0x1F)}
+    tree, worst = TreeHarness().raw, {"later rule": refusals(2, "/c", 7), "quota": refusals(9, "/a", 0x1F)}
     plain, some = report_of(tree, {}) | {"notes": ["all"]}, {"problems": [("tls", "two")], "notes": ["all", "some"]}
     reports = {
         6: plain | some | {"load": load(5, 300, 40, 11, "/x"), "refused": worst},
@@ -194,11 +194,11 @@ def test_reports_are_merged_by_their_maxima_and_name_the_members_that_differ():
 
 
 def test_the_twenty_busiest_addresses_and_shortest_timeouts_are_shown_and_all_are_counted():
-    place = World()
+    place = TreeHarness()
     for number in range(30, 0, -1):
         place.session(-number, timeout_ms=15_007 - number)
     hosts = {-number: f"host{min(number, 22)}" for number in range(1, 28)} | {5: "ended"}
-    problems, notes, figures = judge_rehearsal(place.tree, {}, hosts)
+    problems, notes, figures = judge_rehearsal(place.raw, {}, hosts)
     assert (problems, notes) == ([], [Naming(23, 15_000)])
     assert figures == load(0, 0, 0, 0, "") | {
         "refused": {},
@@ -214,10 +214,10 @@ def test_the_twenty_busiest_addresses_and_shortest_timeouts_are_shown_and_all_ar
 
 
 def test_the_clients_must_fit_at_the_members_together():
-    place = World()
+    place = TreeHarness()
     for number in range(1, 13):
         place.session(number)
-    hosts, plain = {number: "busy" if number > 3 else "quiet" for number in range(1, 11)}, report_of(place.tree, {})
+    hosts, plain = {number: "busy" if number > 3 else "quiet" for number in range(1, 11)}, report_of(place.raw, {})
     for key, limits, *named in [
         ("connections_per_address", (1, 1), "busy", 7, 2),
         ("connections_per_address", (2, 4), "busy", 7, 6),
@@ -228,7 +228,7 @@ def test_the_clients_must_fit_at_the_members_together():
     ]:
         reports = {member: plain | {key: limit} for member, limit in enumerate(limits)}
         expected = [(Check.CONNECTIONS, Naming(*named, f"limits.{key}"))] * bool(named)
-        assert judge_rehearsal(place.tree, reports, hosts).problems == expected
+        assert judge_rehearsal(place.raw, reports, hosts).problems == expected
 
 
 def test_a_member_without_a_report_of_its_settings_fails_the_verification(monkeypatch):
@@ -248,11 +248,11 @@ def test_a_member_tells_the_other_founders_whether_it_has_migrate():
 def test_a_member_with_migrate_serves_nobody_in_an_empty_cluster_that_was_founded_without():
     config = replace(parse({}), migrate=MigrateConfig("zoo.cfg"))
     member = assemble_member(config, MemoryReactorClock(), HandReplica).server.front_end
-    house = World()
-    house.tree = member.tree
-    house.begin_term(1)
+    tree = TreeHarness()
+    tree.raw = member.tree
+    tree.begin_term(1)
     member.availability.serving = member.backend.has_leader = True
     assert member.availability.turns_clients_away
     assert member.role.readiness().result.startswith("this member has [migrate]")
-    house.session().create(b"/data")  # then [migrate] is for `export --live`
+    tree.session().create(b"/data")  # then [migrate] is for `export --live`
     assert not member.availability.turns_clients_away

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.naming import Naming
 from tests.support.pki import PASSWORD, Pki
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.config import kerberos as kerberos_config
 from znoded.config import load_zoo_cfg, parse, zoo_cfg
 from znoded.config.old_ensemble import read_ensemble
@@ -119,7 +119,7 @@ def derived(directory, text):
 
 
 def compared(directory, text, config, tree=None):
-    found = list(differences(config, read_ensemble(written(directory, text)).service, tree or World().tree))
+    found = list(differences(config, read_ensemble(written(directory, text)).service, tree or TreeHarness().raw))
     return [each for each in found if isinstance(each, Problem)], [each for each in found if isinstance(each, str)]
 
 
@@ -200,13 +200,13 @@ def test_the_same_cas_in_another_file_pass(directory):
     [(b"count=3", []), (b"countHardLimit=3", [Check.QUOTAS]), (b"byteHardLimit=3", [Check.QUOTAS])],
 )
 def test_a_quota_that_zookeeper_never_enforced_fails_only_if_it_is_hard(directory, limits, checks):
-    house = World()
-    client = house.session()
+    tree = TreeHarness()
+    client = tree.session()
     client.create(b"/zookeeper/quota/soft")
     client.create(b"/zookeeper/quota/soft/zookeeper_limits", b"bytes=9")
     client.create(b"/zookeeper/quota/app")
     client.create(b"/zookeeper/quota/app/zookeeper_limits", limits)
-    assert [each.check for each in compared(directory, "", parse(MEMBERS), house.tree)[0]] == checks
+    assert [each.check for each in compared(directory, "", parse(MEMBERS), tree.raw)[0]] == checks
 
 
 def test_a_setting_without_a_counterpart_is_named_only_if_it_is_in_use(directory):

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.migrate.checks.members import Members
-from tests.tree.world import EPHEMERAL, World
+from tests.tree.world import EPHEMERAL, TreeHarness
 from znoded.access.viewer import Viewer
 from znoded.config.old_ensemble import OldServer
 from znoded.migrate.checks import whereabouts
@@ -63,17 +63,17 @@ def test_of_too_many_sessions_those_with_ephemerals_that_no_proxy_hears_are_aske
 
 
 def test_a_hundred_stragglers_are_described_with_the_owners_of_ephemerals_first():
-    world, negative, owner_id = World(), as_long(200 << 56 | 3), 12 << 56 | 7
+    world, negative, owner_id = TreeHarness(), as_long(200 << 56 | 3), 12 << 56 | 7
     for session_id in (*range(1, 111), negative):
         world.session(session_id, timeout_ms=6_000)
     owner = world.session(owner_id, timeout_ms=9_000)
     for name in b"gfedcba":
         owner.create(b"/%c" % name, flags=EPHEMERAL)
-    world.tree.sessions[2].own(b"/\xff")
-    strays = Strays([*reversed(world.tree.sessions), 999], {owner_id: "earlier:1", negative: "last:2"})
+    world.raw.sessions[2].own(b"/\xff")
+    strays = Strays([*reversed(world.raw.sessions), 999], {owner_id: "earlier:1", negative: "last:2"})
     strays.sessions.remove(1)
     servers = [OldServer(256 + 12, "[fd00::1]:2888"), OldServer(200, "zk:2888")]
-    found = stragglers_of(world.tree, strays, {owner_id: ("client:3", "old:2181")}, servers, Viewer(()))
+    found = stragglers_of(world.raw, strays, {owner_id: ("client:3", "old:2181")}, servers, Viewer(()))
     assert found == [
         Straggler("0x2", "", "", "", 6_000, 1, ["/\ufffd"]),
         Straggler(

@@ -7,7 +7,7 @@ from tests.migrate.files.clients import assert_serves, connected
 from tests.migrate.files.data_dirs import load, newest, offsets, overwrite
 from tests.support.cluster_processes import CellProcesses
 from tests.support.server_process import ServerProcess
-from tests.tenants.harness import TenantHouse
+from tests.tenants.harness import TenantHarness
 from znoded.command import main
 from znoded.migrate.files.convert import to_snapshot
 from znoded.migrate.files.exporter import export_report, write_export
@@ -47,10 +47,10 @@ def test_an_import_is_served_and_can_be_exported_again(tmp_path, capsys):
 
 
 def test_export_and_import_say_that_tenant_policies_are_not_enforced(tmp_path, capsys):
-    house = TenantHouse()
-    assert "tenants" not in "".join(export_report(house.member.tree))
-    house.policy(roles={"reader": []})
-    tree = house.member.tree
+    server = TenantHarness()
+    assert "tenants" not in "".join(export_report(server.member.tree))
+    server.policy(roles={"reader": []})
+    tree = server.member.tree
     assert "ZooKeeper ignores the policies of 1 tenants" in "".join(export_report(tree))
     write_export(str(tmp_path / "out"), 1 << 32, to_snapshot(tree, 1 << 32))
     assert main(["import", str(tmp_path / "out"), "--dry-run", "--snapshot-only"]) == 0

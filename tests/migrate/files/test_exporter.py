@@ -11,7 +11,7 @@ from tests.migrate.checks.states import state_after
 from tests.migrate.files.histories import container, ephemeral, opened, timed
 from tests.support.naming import Naming
 from tests.tree.tenants import POLICY, onboard
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.convert import to_tree
 from znoded.migrate.files.exporter import check_writable, export_report, requirements, why_not_exportable, write_export
@@ -87,10 +87,10 @@ def test_zookeeper_is_asked_only_for_what_the_tree_uses():
 
 
 def test_policies_are_counted_while_there_are_any():
-    root = onboard(place := World())
+    root = onboard(place := TreeHarness())
     root.create(POLICY + b"2", b"{}")
-    assert list(requirements(place.tree)) == [Naming(2)]
-    assert (root.delete(POLICY), root.delete(POLICY + b"2"), list(requirements(place.tree))) == (0, 0, [])
+    assert list(requirements(place.raw)) == [Naming(2)]
+    assert (root.delete(POLICY), root.delete(POLICY + b"2"), list(requirements(place.raw))) == (0, 0, [])
 
 
 def test_a_finished_move_is_a_note_and_an_unfinished_one_a_refusal():

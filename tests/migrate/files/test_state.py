@@ -10,7 +10,7 @@ from tests.migrate.checks.states import SECRET_ACL, shift, state_after
 from tests.migrate.files.histories import ACLS, PATHS, container, dump, ephemeral, opened, timed, valid_history
 from tests.support.naming import Naming
 from tests.tree.following import CHECK, failed, multi
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.jute.ops import Op
 from znoded.jute.primitives import encode_buffer
 from znoded.jute.txns import decode_txn
@@ -153,7 +153,7 @@ def test_a_tree_keeps_owners_and_kinds_and_gives_out_no_session_id_again():
 
 
 def test_a_tree_has_the_totals_of_one_that_took_the_same_writes():
-    place, quota = World(), b"/zookeeper/quota/a"
+    place, quota = TreeHarness(), b"/zookeeper/quota/a"
     writes = [(b"/a", b"12345"), (quota, b""), (quota + b"/zookeeper_limits", b"countHardLimit=9")]
     writes += [(quota + b"/zookeeper_stats", b"count=0,bytes=0"), (b"/a/b", b"67"), (b"/a/b/gone", b"")]
     client = place.session(ONE + 1, (b"digest", b"user:hash"))
@@ -163,7 +163,7 @@ def test_a_tree_has_the_totals_of_one_that_took_the_same_writes():
     creates = (files.create(*each, acl=SECRET_ACL) for each in writes)
     tree = to_tree(state_after(opened(ONE + 1), *creates, files.delete(b"/a/b/gone")))
     for name in ("children", "children_bytes", "created", "acls", "quotas", "keyspace_bytes", "overhead_bytes"):
-        assert getattr(tree, name) == getattr(place.tree, name), name
+        assert getattr(tree, name) == getattr(place.raw, name), name
     assert data_of(tree.nodes[quota + b"/zookeeper_stats"]) == b"count=2,bytes=7"
 
 

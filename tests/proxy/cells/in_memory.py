@@ -32,13 +32,13 @@ TABLE = {
 
 
 class Server:
-    """A cell, which the steps of tests/tree/test_moves.py take for a tree."""
+    """A cell that stands in for a `TreeHarness` in the steps of tests/tree/moves.py."""
 
     now_ms = 0
 
     def __init__(self, network, name, **keys):
         self.site = network.server(f"{name}:1", cluster_id=name * 32, **(SUPER | keys))
-        self.tree = self.site.member.tree
+        self.raw = self.site.member.tree
 
     def apply(self, command):
         self.site.member.backend.propose([command])
@@ -98,10 +98,10 @@ class Front:
 
 def steps_of_a_move(source, target):
     return [
-        lambda: moves.freeze(source, source.tree.zxid),
+        lambda: moves.freeze(source, source.raw.zxid),
         lambda: moves.receive(source, target),
         lambda: moves.load(source, target),
         lambda: moves.step(source, Command.MOVE_RELEASE),
-        lambda: moves.step(target, Command.MOVE_ACTIVATE, zxid=source.tree.zxid),
+        lambda: moves.step(target, Command.MOVE_ACTIVATE, zxid=source.raw.zxid),
         lambda: moves.purge(source),
     ]

@@ -186,4 +186,4 @@ def test_the_page_of_a_cell_edits_nothing_that_belongs_or_may_belong_to_another(
     assert [error("a", "/t"), error("b", "/t"), error("b", "/new")] == ["cross_cell", None, None]
     front.silence("b")
     assert error("a", "/new") == "placement_unknown"
-    assert [{b"/t", b"/new"} & each.tree.nodes.keys() for each in cells] == [set(), {b"/t", b"/new"}]
+    assert [{b"/t", b"/new"} & each.raw.nodes.keys() for each in cells] == [set(), {b"/t", b"/new"}]

@@ -29,7 +29,7 @@ def test_a_create_waits_to_hear_of_a_tenant_that_another_cell_has_just_got(netwo
     front.pipe("b").is_held = False
     network.wait(0.1)
     assert client.replies() == [(1, ErrorCode.NO_AUTH), (2, 0), (3, 0)]
-    assert b"/t" not in a.tree.nodes
+    assert b"/t" not in a.raw.nodes
 
 
 def test_only_a_new_top_level_name_depends_on_a_silent_cell(network, cells):
@@ -186,5 +186,5 @@ def test_moves_under_lagging_proxies_lose_no_write_and_serve_no_old_value(networ
     else:
         pytest.fail(f"the client never got to the new cell, with the seed {seed}")
     assert not [reply for stranger in strangers for reply in stranger.replies() if reply == (1, 0)]
-    assert b"/t" not in a.tree.nodes
-    assert data_of(b.tree.nodes[b"/t"]) == b"%d" % sent
+    assert b"/t" not in a.raw.nodes
+    assert data_of(b.raw.nodes[b"/t"]) == b"%d" % sent

@@ -9,9 +9,9 @@ import pytest
 
 from tests.jute.factory import i4, i8, request, string
 from tests.server.delivery.written import MIB, OPTIONS, PATHS, Written
-from tests.server.harness import OPEN_ACL, Client, House, create, set_data
+from tests.server.harness import OPEN_ACL, Client, ServerHarness, create, set_data
 from tests.tree.past import range_at, value_at
-from tests.tree.world import CHANGED, CREATED, DELETED, World
+from tests.tree.world import CHANGED, CREATED, DELETED, TreeHarness
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
 from znoded.server.delivery.set_watches import TreeAsSeen
@@ -53,23 +53,23 @@ def assert_as_it_was(history: History, copies: dict[int, dict[bytes, bytes]]) ->
 
 
 def test_it_is_read_from_the_disk(written: Written) -> None:
-    assert_as_it_was(written.house.tree.history, written.copies)
+    assert_as_it_was(written.tree.raw.history, written.copies)
 
 
 def test_a_restart_goes_on_with_it_and_with_the_log(written: Written) -> None:
-    begin = len(written.house.log)
-    stored_zxid = written.house.tree.zxid
+    begin = len(written.tree.log)
+    stored_zxid = written.tree.raw.zxid
     written.work(300)
     written.checkpoint.close()
     tree = loaded(Checkpoint(str(written.checkpoint.path)))
-    assert 0 < tree.history.oldest <= written.house.tree.history.oldest
-    oldest = written.house.tree.history.oldest
-    written.house.tree.history.log.read_stored = tree.history.log.read_stored
-    for zxid, command in enumerate(written.house.log[begin:], stored_zxid + 1):
+    assert 0 < tree.history.oldest <= written.tree.raw.history.oldest
+    oldest = written.tree.raw.history.oldest
+    written.tree.raw.history.log.read_stored = tree.history.log.read_stored
+    for zxid, command in enumerate(written.tree.log[begin:], stored_zxid + 1):
         tree.apply(zxid, command)
     assert_as_it_was(tree.history, written.copies)
     end = tree.zxid
-    assert tree.history.changes(oldest, end, 10**6) == written.house.tree.history.changes(oldest, end, 10**6)
+    assert tree.history.changes(oldest, end, 10**6) == written.tree.raw.history.changes(oldest, end, 10**6)
 
 
 def test_a_snapshot_brings_it(written: Written, tmp_path: Path) -> None:
@@ -84,7 +84,7 @@ def test_a_snapshot_brings_it(written: Written, tmp_path: Path) -> None:
     state.finish()
     (tmp_path / "other").mkdir()
     other = Checkpoint(str(tmp_path / "other"))
-    other.write(World(OPTIONS).tree.take_changes(), 1, 1)
+    other.write(TreeHarness(OPTIONS).raw.take_changes(), 1, 1)
     other.install(str(tmp_path / "incoming"))
     tree = loaded(other)
     assert tree.history.oldest > 0
@@ -120,15 +120,15 @@ def missed(client: Client, zxid: int, path: bytes) -> list[tuple[int, int, bytes
 
 
 @pytest.fixture
-def away(tmp_path: Path) -> tuple[House, int]:
+def away(tmp_path: Path) -> tuple[ServerHarness, int]:
     """A member with much of its history on the disk, and the zxid that a watch saw before it was away."""
-    house = House(**{"history.bytes": 2 * MIB})
-    member, client = house.member, World().session()
+    server = ServerHarness(**{"history.bytes": 2 * MIB})
+    member, client = server.member, TreeHarness().session()
     tree = member.tree
     checkpoint = Checkpoint(str(tmp_path))
     tree.history.log.read_stored = checkpoint.get
-    client.house.tree = tree
-    client.house.session(client.id)
+    client.tree.raw = tree
+    client.tree.session(client.id)
     for path in (b"/few", b"/many"):
         client.create(path)
     begin = tree.zxid
@@ -140,13 +140,13 @@ def away(tmp_path: Path) -> tuple[House, int]:
         checkpoint.write(tree.take_changes(), tree.zxid, 1)
     client.delete(b"/few/a")
     tree.events.clear()
-    house.replica._index = tree.zxid
-    return house, begin
+    server.replica._index = tree.zxid
+    return server, begin
 
 
-def test_a_watch_catches_up_from_the_disk(away: tuple[House, int]) -> None:
-    house, begin = away
-    client = house.client()
+def test_a_watch_catches_up_from_the_disk(away: tuple[ServerHarness, int]) -> None:
+    server, begin = away
+    client = server.client()
     assert missed(client, begin, b"/few") == [
         (begin + 1, CREATED, b"/few/a"),
         (begin + 5_002, CHANGED, b"/few/a"),
@@ -155,9 +155,9 @@ def test_a_watch_catches_up_from_the_disk(away: tuple[House, int]) -> None:
     assert len(missed(client, begin, b"/")) == 5_003
 
 
-def test_only_the_blocks_that_matter_are_read(away: tuple[House, int]) -> None:
-    house, begin = away
-    history = house.member.tree.history
+def test_only_the_blocks_that_matter_are_read(away: tuple[ServerHarness, int]) -> None:
+    server, begin = away
+    history = server.member.tree.history
     read = []
     get = history.log.read_stored
 
@@ -166,25 +166,25 @@ def test_only_the_blocks_that_matter_are_read(away: tuple[House, int]) -> None:
         return get(table, key, part)
 
     history.log.read_stored = read_stored
-    missed(house.client(), begin, b"/few")
+    missed(server.client(), begin, b"/few")
     assert read.count(b"history") <= 2
     assert read.count(b"history_paths") <= 2 * len(history.log._stored)
 
 
 def test_a_watch_that_missed_too_much_is_told_what_there_is_now(
-    away: tuple[House, int], monkeypatch: pytest.MonkeyPatch
+    away: tuple[ServerHarness, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(history_module, "CATCH_UP_BYTES", 300_000)
-    house, begin = away
-    client = house.client()
+    server, begin = away
+    client = server.client()
     assert missed(client, begin, b"/many") == [(-1, CHANGED, b"/many")]
     assert len(missed(client, begin, b"/few")) == 3, "it is what it missed itself that counts"
 
 
-def test_a_watch_is_told_what_there_is_now_when_the_disk_does_not_answer(away: tuple[House, int]) -> None:
-    house, begin = away
-    house.member.tree.history.log.read_stored = lambda table, key, part: None
-    assert missed(house.client(), begin, b"/many") == [(-1, CHANGED, b"/many")]
+def test_a_watch_is_told_what_there_is_now_when_the_disk_does_not_answer(away: tuple[ServerHarness, int]) -> None:
+    server, begin = away
+    server.member.tree.history.log.read_stored = lambda table, key, part: None
+    assert missed(server.client(), begin, b"/many") == [(-1, CHANGED, b"/many")]
 
 
 def test_only_nodes_that_changed_are_looked_at_when_the_history_is_too_short(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -196,26 +196,26 @@ def test_only_nodes_that_changed_are_looked_at_when_the_history_is_too_short(mon
         return zxids(view, path)
 
     monkeypatch.setattr(TreeAsSeen, "zxids", zxids_of)
-    house = House()
-    client = house.client()
+    server = ServerHarness()
+    client = server.client()
     paths = (b"/a", b"/a/b", b"/a/b/set", b"/a/b/same", b"/a/c", b"/a/c/gone", b"/a/d")
     client.send(*[create(1, path) for path in paths])
-    house.replica.commit()
-    begin = house.member.state.zxid
+    server.replica.commit()
+    begin = server.member.state.zxid
     client.send(set_data(1, b"/a/b/set"), request(1, Op.DELETE, string(b"/a/c/gone"), i4(-1)), create(1, b"/a/d/new"))
-    house.replica.commit()
-    house.member.tree.history.log.reset(house.member.state.zxid)
+    server.replica.commit()
+    server.member.tree.history.log.reset(server.member.state.zxid)
     expected = {b"/a/b/set": CHANGED, b"/a/c": CHANGED, b"/a/d": CHANGED, b"/a/d/new": CREATED}
     assert sorted(missed(client, begin, b"/a")) == sorted((-1, kind, path) for path, kind in expected.items())
     assert sorted(looked_at) == sorted([b"/a", *expected])
 
 
-def test_the_words_tell_how_much_is_kept(away: tuple[House, int]) -> None:
-    house, _ = away
-    client = house.connect()
+def test_the_words_tell_how_much_is_kept(away: tuple[ServerHarness, int]) -> None:
+    server, _ = away
+    client = server.connect()
     client.connection.dataReceived(b"mntr")
     lines = dict(line.split("\t") for line in client.transport.value().decode().splitlines())
-    history = house.member.tree.history
+    history = server.member.tree.history
     assert int(lines["zk_history_bytes"]) == history.log.size_bytes > 100_000
     assert int(lines["zk_history_oldest_revision"]) == history.oldest
 
@@ -228,15 +228,15 @@ FOLDERS, NAMES = (b"/a", b"/b"), (b"x", b"y")
 
 @pytest.mark.parametrize("seed", range(20))
 def test_a_watch_that_was_away_is_told_what_it_was_told_if_it_had_stayed(seed: int) -> None:
-    house, choose = House(), random.Random(seed)
-    house.member.tree.history.log.block_changes = choose.choice((1, 5, 256))
-    writer = house.client()
+    server, choose = ServerHarness(), random.Random(seed)
+    server.member.tree.history.log.block_changes = choose.choice((1, 5, 256))
+    writer = server.client()
     writer.connection.add_identities((ANN, SUPER))
     persistent, recursive = (b"/", b"/a", b"/a/x", b"/b/y"), (b"/b",)
-    stayed = house.client()
-    stayed.send(watch(persistent, recursive, house.member.state.zxid))
+    stayed = server.client()
+    stayed.send(watch(persistent, recursive, server.member.state.zxid))
     told(stayed)
-    begin = house.member.state.zxid
+    begin = server.member.state.zxid
     for number in range(200):
         folder = choose.choice(FOLDERS)
         path = choose.choice((folder, folder + b"/" + choose.choice(NAMES)))
@@ -250,26 +250,26 @@ def test_a_watch_that_was_away_is_told_what_it_was_told_if_it_had_stayed(seed: i
             )
         )
         writer.send(change)
-        house.replica.commit()
+        server.replica.commit()
     heard = told(stayed)
     assert len(heard) > 20
-    came_back = house.client()
+    came_back = server.client()
     came_back.send(watch(persistent, recursive, begin))
     assert told(came_back) == heard
-    knows_all = house.client()
+    knows_all = server.client()
     knows_all.connection.add_identities((ANN,))
     knows_all.send(watch(persistent, recursive, begin))
     assert len(told(knows_all)) > len(heard)
 
 
 def test_a_watch_that_missed_nothing_gets_no_event_when_the_history_has_expired() -> None:
-    house = House()
-    client = house.client()
+    server = ServerHarness()
+    client = server.client()
     client.send(create(1, b"/a"), create(1, b"/gone"))
-    house.replica.commit()
-    begin = house.member.state.zxid
+    server.replica.commit()
+    begin = server.member.state.zxid
     client.send(request(1, Op.DELETE, string(b"/gone"), i4(-1)))
-    house.replica.commit()
-    house.member.tree.history.expire(1 << 62, house.member.state.zxid)
+    server.replica.commit()
+    server.member.tree.history.expire(1 << 62, server.member.state.zxid)
     counts = {b"/a": 0, b"/a/absent": 0, b"/a/absent/below": 0, b"/gone": 1, b"/gone/below": 1}
-    assert {path: len(missed(house.client(), begin, path)) for path in counts} == counts
+    assert {path: len(missed(server.client(), begin, path)) for path in counts} == counts

@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.server.harness import OPEN_ACL, House, create, exists, get_children
-from tests.tenants.harness import TenantHouse, identity
+from tests.server.harness import OPEN_ACL, ServerHarness, create, exists, get_children
+from tests.tenants.harness import TenantHarness, identity
 from znoded.jute.ops import Op, Perm
 from znoded.server.delivery import delivery, notifications
 
@@ -58,13 +58,13 @@ def lines_run(action):
 @pytest.mark.parametrize("acl", [OPEN_ACL, ANNS_ACL], ids=["open", "ACL"])
 def test_the_work_for_an_event_does_not_grow_with_the_watchers(acl):
     def work(watchers, creates):
-        house = TenantHouse(**{"limits.connections_per_address": 0})
-        house.policy(b"p", roles={"reader": [identity("ann")]})
-        house.write(create(1, b"/p"))
-        clients = [watching(house.user("ann"), add_watch(b"/p", n % 2)) for n in range(watchers)]
+        server = TenantHarness(**{"limits.connections_per_address": 0})
+        server.policy(b"p", roles={"reader": [identity("ann")]})
+        server.write(create(1, b"/p"))
+        clients = [watching(server.user("ann"), add_watch(b"/p", n % 2)) for n in range(watchers)]
         watching(clients[0], *(exists(1, b"/p/%d" % n, watch=True) for n in range(0, creates, 2)))
-        house.root.send(multi(creating(b"/p/%d" % n, acl) for n in range(creates)))
-        count = lines_run(house.replica.commit)
+        server.root.send(multi(creating(b"/p/%d" % n, acl) for n in range(creates)))
+        count = lines_run(server.replica.commit)
         assert {len(client.frames()) for client in clients[1:]} == {creates}
         return count
 
@@ -75,22 +75,22 @@ def test_the_work_for_an_event_does_not_grow_with_the_watchers(acl):
 def test_each_gets_the_same_frames_and_counts_as_one_by_one(monkeypatch, seed):
     def outcome():
         rng = random.Random(seed)
-        house = TenantHouse(**{"limits.connections_per_address": 0})
-        house.policy(b"t", roles={"reader": [identity("bob")]})
+        server = TenantHarness(**{"limits.connections_per_address": 0})
+        server.policy(b"t", roles={"reader": [identity("bob")]})
         parents = [b"/p", b"/p/q", b"/t"]
-        house.write(*(create(1, path) for path in parents))
+        server.write(*(create(1, path) for path in parents))
         paths = [b"%s/%d" % (rng.choice(parents), n) for n in range(40)]
         requests = [add_watch(path, mode) for path in (b"/", *parents) for mode in (PERSISTENT, RECURSIVE)]
         requests += [get_children(1, path, watch=True) for path in parents]
         requests += [exists(1, path, watch=True) for path in paths[:5]]
-        clients = [watching(house.user(name), *rng.sample(requests, 3)) for name in ("ann", "bob", None) * 5]
-        clients += [watching(house.user("ann"), add_watch(b"/", RECURSIVE)) for _ in range(8)]
+        clients = [watching(server.user(name), *rng.sample(requests, 3)) for name in ("ann", "bob", None) * 5]
+        clients += [watching(server.user("ann"), add_watch(b"/", RECURSIVE)) for _ in range(8)]
         operations = [creating(path, rng.choice((OPEN_ACL, ANNS_ACL))) for path in paths]
-        before = house.member.stats.packets_sent
-        house.write(multi(operations + [deleting(path) for path in rng.sample(paths, 20)]))
+        before = server.member.stats.packets_sent
+        server.write(multi(operations + [deleting(path) for path in rng.sample(paths, 20)]))
         assert not any(client.connection.out_bytes for client in clients)
         told = [(client.frames(), client.connection.stats.packets_sent) for client in clients]
-        assert house.member.stats.packets_sent - before == 1 + sum(len(frames) for frames, _ in told) > 100
+        assert server.member.stats.packets_sent - before == 1 + sum(len(frames) for frames, _ in told) > 100
         return told
 
     monkeypatch.setattr(notifications, "BLOCK_EVENTS", 17)
@@ -100,11 +100,11 @@ def test_each_gets_the_same_frames_and_counts_as_one_by_one(monkeypatch, seed):
 
 
 def test_watchers_that_do_not_read_are_cut_off_and_one_that_reads_gets_all():
-    house = House(**{"limits.queued_bytes_per_connection": 65_536})
-    reader, *stuck = (watching(house.client(), add_watch(b"/", RECURSIVE)) for _ in range(4))
+    server = ServerHarness(**{"limits.queued_bytes_per_connection": 65_536})
+    reader, *stuck = (watching(server.client(), add_watch(b"/", RECURSIVE)) for _ in range(4))
     for client in stuck:
         client.transport.block()
-    house.client().send(multi(creating(b"/%d" % n + b"n" * 1000) for n in range(200)))
-    house.replica.commit()
+    server.client().send(multi(creating(b"/%d" % n + b"n" * 1000) for n in range(200)))
+    server.replica.commit()
     assert all(client.is_closed and client.connection.out_bytes < 140_000 for client in stuck)
     assert len(reader.frames()) == 200

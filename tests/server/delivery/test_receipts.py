@@ -3,7 +3,7 @@
 import pytest
 
 from tests.jute.factory import i4, i8, request, string, strings
-from tests.server.harness import House, create, exists, ping, set_data
+from tests.server.harness import ServerHarness, create, exists, ping, set_data
 from znoded.common.feature_level import Level
 from znoded.jute.ops import Op
 from znoded.net.reactor.interface import wall_ms
@@ -13,30 +13,30 @@ class Scene:
     watched = b"/"
 
     def __init__(self, events=1, **keys):
-        self.house = House(**keys)
-        self.now_ms = self.house.member.state.monotonic_ms()
-        self.house.member.state.monotonic_ms = lambda: self.now_ms
-        self.listener, self.writer = self.house.client(timeout_ms=9000), self.house.client(40_000)
+        self.server = ServerHarness(**keys)
+        self.now_ms = self.server.member.state.monotonic_ms()
+        self.server.member.state.monotonic_ms = lambda: self.now_ms
+        self.listener, self.writer = self.server.client(timeout_ms=9000), self.server.client(40_000)
         self.listener.send(request(1, Op.ADD_WATCH, string(self.watched), i4(1)))
-        self.seen_zxid = self.house.member.state.zxid
+        self.seen_zxid = self.server.member.state.zxid
         self.write(*(b"/%d" % number for number in range(events)))
 
     def write(self, *paths):
         self.writer.send(*(create(1, path) for path in paths))
-        self.house.replica.commit()
+        self.server.replica.commit()
 
     def pings(self, count, interval_ms=2000):
         for _ in range(count):
             self.now_ms += interval_ms
             self.listener.send(ping())
-        self.house.clock.advance(0.11)
-        if self.house.replica.collected:
-            self.house.replica.commit()
+        self.server.clock.advance(0.11)
+        if self.server.replica.collected:
+            self.server.replica.commit()
 
     def replayed(self):
         old = self.listener
         old.drop()
-        again = self.listener = self.house.connect()
+        again = self.listener = self.server.connect()
         again.resume(old.session_id, old.password)
         again.established()
         again.send(request(2, Op.SET_WATCHES2, i8(self.seen_zxid), *[strings()] * 4, strings(self.watched)))
@@ -62,7 +62,7 @@ def test_pings_of_a_client_that_may_have_read_nothing_prove_nothing(count, inter
 def test_a_backlog_takes_longer():
     scene = Scene(events=900)
     scene.pings(6)
-    assert not scene.house.member.tree.receipts
+    assert not scene.server.member.tree.receipts
     scene.pings(5)
     assert scene.replayed() == 0
 
@@ -76,7 +76,7 @@ def test_events_that_the_socket_has_not_taken_are_replayed():
 
 def test_no_receipt_goes_to_the_log_below_feature_level_2():
     scene = Scene()
-    scene.house.member.tree.level = Level.BASE
+    scene.server.member.tree.level = Level.BASE
     scene.pings(10)
     assert scene.replayed() == 1
 
@@ -84,9 +84,9 @@ def test_no_receipt_goes_to_the_log_below_feature_level_2():
 def test_an_idle_listener_causes_no_writes():
     scene = Scene()
     scene.pings(5)
-    zxid = scene.house.member.state.zxid
+    zxid = scene.server.member.state.zxid
     scene.pings(50)
-    assert scene.house.member.state.zxid == zxid
+    assert scene.server.member.state.zxid == zxid
 
 
 class QuietScene(Scene):
@@ -107,18 +107,18 @@ class QuietScene(Scene):
         for _ in range(steps):
             self.writer.send(set_data(1, b"/busy", value) if value else ping())
             self.now_ms += 200
-            self.house.clock.advance(0.2)
-            if self.house.replica.collected:
-                self.house.replica.commit()
+            self.server.clock.advance(0.2)
+            if self.server.replica.collected:
+                self.server.replica.commit()
 
 
 @pytest.mark.parametrize("keys", [{"history.retention_ms": 1000}, {"history.bytes": 1 << 20}], ids=str)
 def test_a_quiet_listener_catches_up_from_the_history_that_has_dropped_its_last_event(monkeypatch, keys):
     scene = QuietScene(monkeypatch, keys)
-    last_event_zxid = scene.house.member.state.zxid
+    last_event_zxid = scene.server.member.state.zxid
     scene.listener.send(*[exists(1, b"/quiet")] * 3000)  # as a cache that loads
     scene.run(20, bytes(100_000))
-    assert scene.house.member.tree.history.oldest > last_event_zxid
+    assert scene.server.member.tree.history.oldest > last_event_zxid
     scene.write(b"/quiet/a")
     assert scene.replayed() == 1  # events derived from the state would name the parent too
 
@@ -126,7 +126,7 @@ def test_a_quiet_listener_catches_up_from_the_history_that_has_dropped_its_last_
 @pytest.mark.parametrize(("missed", "pings"), [([], 0), ([b"/quiet/a"], 1)])
 def test_after_a_reconnect_renewals_wait_for_all_watches_and_replayed_events(monkeypatch, missed, pings):
     scene = QuietScene(monkeypatch)
-    tree = scene.house.member.tree
+    tree = scene.server.member.tree
     zxid = tree.zxid
     scene.write(b"/busy/a", *missed)
     assert scene.replayed() == len(missed)
@@ -142,15 +142,15 @@ def test_renewals_end_with_the_last_change(monkeypatch):
     scene = QuietScene(monkeypatch)
     scene.run(1, b"x")
     scene.run(2)
-    zxid = scene.house.member.state.zxid
+    zxid = scene.server.member.state.zxid
     scene.run(20)
-    assert scene.house.member.state.zxid == zxid
+    assert scene.server.member.state.zxid == zxid
 
 
 @pytest.mark.parametrize("case", ["no ping", "one ping", "blocked", "closing", "crst"])
 def test_no_renewal_passes_an_event_that_may_not_have_arrived(monkeypatch, case):
     scene = QuietScene(monkeypatch)
-    connection, zxid = scene.listener.connection, scene.house.member.state.zxid
+    connection, zxid = scene.listener.connection, scene.server.member.state.zxid
     paths = [b"/quiet/%d" % number for number in range(connection.stats.packets_sent)]
     if case == "blocked":
         scene.listener.transport.block()
@@ -161,4 +161,4 @@ def test_no_renewal_passes_an_event_that_may_not_have_arrived(monkeypatch, case)
     scene.write(*paths)
     scene.pings(case in ("one ping", "blocked"))
     scene.run(5, b"x")
-    assert scene.house.member.tree.receipts[connection.session_id] <= zxid
+    assert scene.server.member.tree.receipts[connection.session_id] <= zxid

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from pathlib import Path
 
-from tests.tree.world import World
+from tests.tree.world import TreeHarness
 from znoded.tree.options import TreeOptions
 from znoded.zab_raft.storage.checkpoint import Checkpoint
 
@@ -19,11 +19,11 @@ class Written:
 
     def __init__(self, path: Path) -> None:
         path.mkdir()
-        self.house = World(OPTIONS)
+        self.tree = TreeHarness(OPTIONS)
         self.checkpoint = Checkpoint(str(path))
-        self.house.tree.history.log.read_stored = self.checkpoint.get
+        self.tree.raw.history.log.read_stored = self.checkpoint.get
         self.copies: dict[int, dict[bytes, bytes]] = {}
-        self.client = self.house.session()
+        self.client = self.tree.session()
         self.random = random.Random(4)
 
     def work(self, count: int) -> None:
@@ -31,13 +31,13 @@ class Written:
             path = self.random.choice(PATHS)
             if self.random.random() < 0.1:
                 self.client.delete(path)
-            elif path in self.house.tree.nodes:
+            elif path in self.tree.raw.nodes:
                 self.client.set(path, b"d" * self.random.randrange(300))
             else:
                 self.client.create(path)
             if number % 100 == 0:
-                self.copies[self.house.tree.zxid] = dict(self.house.tree.nodes)
+                self.copies[self.tree.raw.zxid] = dict(self.tree.raw.nodes)
 
     def store(self) -> None:
-        tree = self.house.tree
+        tree = self.tree.raw
         self.checkpoint.write(tree.take_changes(), tree.zxid, 1)

@@ -3,7 +3,7 @@
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.server.harness import House, create, set_data
+from tests.server.harness import ServerHarness, create, set_data
 from znoded.jute.errors import ErrorCode
 from znoded.metrics.metric import monitor_values
 from znoded.server.monitors import tree as tree_monitor
@@ -16,13 +16,13 @@ HARD = b"count=-1,bytes=-1=;byteHardLimit=4;countHardLimit=2"
 
 class Scene:
     def __init__(self):
-        self.house = House()
-        self.client, self.tree, self.now_ms = self.house.client(), self.house.member.tree, 0
+        self.server = ServerHarness()
+        self.client, self.tree, self.now_ms = self.server.client(), self.server.member.tree, 0
         self.monitor = TreeMonitor(self.tree, lambda: self.now_ms)
 
     def send(self, frame):
         self.client.send(frame)
-        self.house.replica.commit()
+        self.server.replica.commit()
         return self.client.replies()[-1][1]
 
     def create(self, path, data=b""):
@@ -67,13 +67,13 @@ def test_the_running_server_warns_by_itself_and_exports_zookeeper_s_names(scene)
     scene.quota(b"/q/inner", HARD)
     scene.create(b"/q/a", b"123")
     with capturedLogs() as events:
-        scene.house.clock.advance(1)
+        scene.server.clock.advance(1)
     assert "Quota exceeded: /q count=3, soft limit 1" in map(formatEvent, events)
-    mntr = scene.house.member.words.render(b"mntr").decode()
+    mntr = scene.server.member.words.render(b"mntr").decode()
     for name, value in {"count_limit": 3, "bytes_limit": 4, "count_usage": 4, "bytes_usage": 3}.items():
         assert f"zk_q_quota_{name}_per_namespace\t{value}\n" in mntr
     scene.quota(b"/r", HARD)
-    families = ZooKeeperCollector(scene.house.member.words.server.metrics, float).collect()
+    families = ZooKeeperCollector(scene.server.member.words.server.metrics, float).collect()
     (family,) = (each for each in families if each.name == "quota_count_limit_per_namespace")
     assert [(each.labels, each.value) for each in family.samples] == [({"key": "q"}, 3), ({"key": "r"}, 2)]
 

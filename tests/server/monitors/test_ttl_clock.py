@@ -3,7 +3,7 @@
 import pytest
 
 from tests.jute.factory import request
-from tests.server.harness import OPEN_ACL, House, i4, string
+from tests.server.harness import OPEN_ACL, ServerHarness, i4, string
 from znoded.jute.ops import CreateFlags, Op
 from znoded.net.reactor.interface import wall_ms
 from znoded.server.monitors import housekeeping
@@ -13,14 +13,14 @@ HOUR_MS = 3_600_000
 
 @pytest.mark.parametrize(("down_ms", "step_ms", "expires"), [(2 * HOUR_MS, 0, True), (0, 2 * HOUR_MS, False)])
 def test_downtime_expires_a_ttl_node_and_a_later_step_of_the_clock_does_not(monkeypatch, down_ms, step_ms, expires):
-    house = House(**{"tree.sweep_interval_ms": 100})
+    server = ServerHarness(**{"tree.sweep_interval_ms": 100})
     flags = i4(CreateFlags.PERSISTENT_WITH_TTL)
-    house.client().send(request(1, Op.CREATE_TTL, string(b"/t"), string(b""), OPEN_ACL, flags, HOUR_MS.to_bytes(8)))
-    house.replica.commit()
-    house.member._housekeeping.stop()
+    server.client().send(request(1, Op.CREATE_TTL, string(b"/t"), string(b""), OPEN_ACL, flags, HOUR_MS.to_bytes(8)))
+    server.replica.commit()
+    server.member._housekeeping.stop()
     monkeypatch.setattr(housekeeping, "wall_ms", lambda: wall_ms() + down_ms)
-    house.member._housekeeping.start()
+    server.member._housekeeping.start()
     monkeypatch.setattr(housekeeping, "wall_ms", lambda: wall_ms() + down_ms + step_ms)
-    house.clock.advance(0.1)
-    house.replica.commit()
-    assert (b"/t" not in house.member.tree.nodes) == expires
+    server.clock.advance(0.1)
+    server.replica.commit()
+    assert (b"/t" not in server.member.tree.nodes) == expires

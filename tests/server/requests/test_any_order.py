@@ -7,7 +7,7 @@ import random
 import pytest
 
 from tests.jute.factory import i4, request, string
-from tests.server.harness import GatedHouse, House, create, exists, get_children, get_data, ping, set_data
+from tests.server.harness import GatedHarness, ServerHarness, create, exists, get_children, get_data, ping, set_data
 from znoded.jute.ops import PING_XID, Op
 
 SEEDS = 600
@@ -45,11 +45,11 @@ class Run:
 
     def __init__(self, seed: int, is_gated: bool) -> None:
         self.choose = random.Random(seed)
-        self.house = GatedHouse(**KEYS) if is_gated else House(**KEYS)
-        self.house.member.pipeline.kept_bytes_limit = self.choose.choice((300, 5_000, 1 << 20))
-        self.client = self.house.client()
+        self.server = GatedHarness(**KEYS) if is_gated else ServerHarness(**KEYS)
+        self.server.member.pipeline.kept_bytes_limit = self.choose.choice((300, 5_000, 1 << 20))
+        self.client = self.server.client()
         self.client.send(create(1, b"/a"))
-        self.house.replica.commit()
+        self.server.replica.commit()
         self.client.replies()
         frames = {xid: request_of(self.choose, xid) for xid in range(10, 10 + self.choose.randrange(5, 80))}
         self.expected = [PING_XID if frame == ping() else xid for xid, frame in frames.items()]
@@ -58,7 +58,7 @@ class Run:
         self.is_blocked = False
 
     def step(self, may_block: bool) -> None:
-        house, transport, action = self.house, self.client.transport, self.choose.randrange(7)
+        server, transport, action = self.server, self.client.transport, self.choose.randrange(7)
         if action <= 1 and self.stream and transport.producerState == "producing":
             size_bytes = self.choose.choice((1, 7, 40, 300, 3_000))
             part, self.stream = self.stream[:size_bytes], self.stream[size_bytes:]
@@ -70,11 +70,11 @@ class Run:
             self.is_blocked = False
             transport.unblock()
         elif action == 4:
-            house.replica.commit(self.choose.choice((1, 2, None)))
-        elif action == 5 and isinstance(house, GatedHouse):
-            house.confirm()
+            server.replica.commit(self.choose.choice((1, 2, None)))
+        elif action == 5 and isinstance(server, GatedHarness):
+            server.confirm()
         elif action == 6:
-            house.clock.advance(0)
+            server.clock.advance(0)
         if not self.is_blocked:
             self.answered += [xid for xid, _error in self.client.replies()]
 
@@ -82,7 +82,7 @@ class Run:
         connection = self.client.connection
         assert not self.client.is_closed
         assert self.answered == self.expected
-        self.house.clock.advance(0)
+        self.server.clock.advance(0)
         assert (connection.out_bytes, connection.waiting_bytes) == (0, 0)
         assert not connection.pending
         assert self.client.transport.producerState == "producing"

@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from tests.member.follower import FollowersHouse
-from tests.server.harness import House, ping
+from tests.member.follower import FollowerHarness
+from tests.server.harness import ServerHarness, ping
 from znoded.config import parse
 from znoded.member.replication import replica_options
 from znoded.metrics.metric import monitor_values
@@ -24,26 +24,26 @@ def policies(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return given
 
 
-def poll_a_burst(house: House) -> None:
-    house.member.poller._serve([(client.connection, ping()) for client in (house.client(), house.client())])
+def poll_a_burst(server: ServerHarness) -> None:
+    server.member.poller._serve([(client.connection, ping()) for client in (server.client(), server.client())])
 
 
 def test_under_load_the_rest_and_the_policy_are_in_the_metrics(policies: list[int]) -> None:
-    house = FollowersHouse()
-    assert monitor_values(house.member.words.server.metrics())["sched_batch"] == 0
-    poll_a_burst(house)
+    server = FollowerHarness()
+    assert monitor_values(server.member.words.server.metrics())["sched_batch"] == 0
+    poll_a_burst(server)
     assert policies[-1] == os.SCHED_BATCH
-    assert monitor_values(house.member.words.server.metrics())["sched_batch"] == 1
-    delays = [each for each in house.member.words.server.metrics() if each.name == "batch_delay_seconds"]
+    assert monitor_values(server.member.words.server.metrics())["sched_batch"] == 1
+    delays = [each for each in server.member.words.server.metrics() if each.name == "batch_delay_seconds"]
     assert {each.labels["kind"]: each.value > 0 for each in delays} == {"poll": True, "read": False, "write": False}
 
 
 def test_switched_off_nothing_rests_and_the_scheduler_is_never_called(policies: list[int]) -> None:
-    house = FollowersHouse(batch_delays=False)
-    poll_a_burst(house)
+    server = FollowerHarness(batch_delays=False)
+    poll_a_burst(server)
     assert policies == [os.SCHED_OTHER]
-    assert not any(each.value for each in house.member.words.server.metrics() if each.name == "batch_delay_seconds")
-    assert not house.member.gate._delays
+    assert not any(each.value for each in server.member.words.server.metrics() if each.name == "batch_delay_seconds")
+    assert not server.member.gate._delays
 
 
 @pytest.mark.parametrize("batch_delays", [True, False])

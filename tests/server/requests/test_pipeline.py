@@ -7,20 +7,20 @@ from typing import Any
 import pytest
 
 from tests.jute.factory import i4, i8, in_pieces, request, string
-from tests.server.harness import Client, House, close, create, exists, get_children, get_data, ping, set_data
+from tests.server.harness import Client, ServerHarness, close, create, exists, get_children, get_data, ping, set_data
 from znoded.jute.ops import Op, WatcherType
 
 
 @pytest.fixture
-def house() -> House:
-    return House()
+def server() -> ServerHarness:
+    return ServerHarness()
 
 
 @pytest.fixture
-def client(house: House) -> Client:
-    client = house.client()
+def client(server: ServerHarness) -> Client:
+    client = server.client()
     client.send(create(1, b"/a", b"old"))
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(1, 0)]
     return client
 
@@ -30,56 +30,56 @@ def test_reads_are_answered_at_once(client: Client) -> None:
     assert client.replies() == [(2, 0), (3, -101), (4, 0)]
 
 
-def test_a_write_is_answered_when_it_is_committed(house: House, client: Client) -> None:
+def test_a_write_is_answered_when_it_is_committed(server: ServerHarness, client: Client) -> None:
     client.send(set_data(2, b"/a"))
     assert client.replies() == []
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(2, 0)]
 
 
-def test_a_read_behind_the_sessions_own_write_waits_for_it(house: House, client: Client) -> None:
+def test_a_read_behind_the_sessions_own_write_waits_for_it(server: ServerHarness, client: Client) -> None:
     client.send(set_data(2, b"/a", b"new"), get_data(3, b"/a"), ping())
     assert client.frames() == []
-    house.replica.commit()
+    server.replica.commit()
     first, second, third = client.frames()
     assert (first[:4], second[:4], third[:4]) == (i4(2), i4(3), i4(-2))
     assert second[16:23] == string(b"new")
 
 
-def test_a_read_of_another_session_does_not_wait(house: House, client: Client) -> None:
-    other = house.client()
+def test_a_read_of_another_session_does_not_wait(server: ServerHarness, client: Client) -> None:
+    other = server.client()
     client.send(set_data(2, b"/a", b"new"))
     other.send(get_data(1, b"/a"))
     (reply,) = other.frames()
     assert reply[16:23] == string(b"old")
 
 
-def test_a_read_between_two_writes_sees_only_the_first(house: House, client: Client) -> None:
+def test_a_read_between_two_writes_sees_only_the_first(server: ServerHarness, client: Client) -> None:
     client.send(set_data(2, b"/a", b"one"), get_data(3, b"/a"), set_data(4, b"/a", b"two"), get_data(5, b"/a"))
-    house.replica.commit()
+    server.replica.commit()
     frames = client.frames()
     assert [frame[16:23] for frame in frames[1::2]] == [string(b"one"), string(b"two")]
 
 
-def test_writes_committed_one_by_one_answer_in_order(house: House, client: Client) -> None:
+def test_writes_committed_one_by_one_answer_in_order(server: ServerHarness, client: Client) -> None:
     client.send(set_data(2, b"/a"), set_data(3, b"/none"), get_data(4, b"/a"))
-    house.replica.commit(1)
+    server.replica.commit(1)
     assert client.replies() == [(2, 0)]
-    house.replica.commit(1)
+    server.replica.commit(1)
     assert client.replies() == [(3, -101), (4, 0)]
 
 
-def test_the_event_of_an_own_write_comes_before_its_reply(house: House, client: Client) -> None:
+def test_the_event_of_an_own_write_comes_before_its_reply(server: ServerHarness, client: Client) -> None:
     client.send(get_data(2, b"/a", watch=True), set_data(3, b"/a"))
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(2, 0), (-1, 3), (3, 0)]
 
 
-def test_auth_is_answered_in_arrival_order_and_counts_at_once(house: House, client: Client) -> None:
+def test_auth_is_answered_in_arrival_order_and_counts_at_once(server: ServerHarness, client: Client) -> None:
     auth = request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"u:p"))
     client.send(set_data(2, b"/a"), auth, request(3, Op.WHO_AM_I))
     assert client.replies() == []
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(2, 0), (-4, 0), (3, 0)]
     assert len(client.connection.identities) == 2
 
@@ -94,8 +94,8 @@ def test_auth_is_answered_in_arrival_order_and_counts_at_once(house: House, clie
         ("192.0.2.1", b"192.0.2.1"),
     ],
 )
-def test_an_address_is_shown_as_java_writes_it(house: House, host: str, shown: bytes) -> None:
-    connection = house.connect(host).connection
+def test_an_address_is_shown_as_java_writes_it(server: ServerHarness, host: str, shown: bytes) -> None:
+    connection = server.connect(host).connection
     assert connection.host.encode() == shown
     assert connection.identities == ((b"ip", shown),)
 
@@ -141,10 +141,10 @@ def test_an_op_that_is_not_a_clients_ends_the_connection(client: Client, op: int
     assert client.is_closed
 
 
-def test_an_unknown_op_waits_behind_a_write(house: House, client: Client) -> None:
+def test_an_unknown_op_waits_behind_a_write(server: ServerHarness, client: Client) -> None:
     client.send(set_data(2, b"/a"), request(3, 999))
     assert client.replies() == []
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(2, 0), (3, -6)]
     assert client.is_closed
 
@@ -156,7 +156,7 @@ def test_a_record_that_is_cut_short_is_a_marshalling_error(client: Client, op: i
     assert client.replies() == [(2, expected)]
 
 
-def test_a_segment_cut_anywhere_is_answered_alike(house: House, client: Client) -> None:
+def test_a_segment_cut_anywhere_is_answered_alike(server: ServerHarness, client: Client) -> None:
     data = get_data(2, b"/a") + ping() + exists(3, b"/a") + request(4, Op.WHO_AM_I)
     for cut in range(len(data) + 1):
         for piece in in_pieces(data, [cut]):
@@ -183,15 +183,15 @@ def test_an_oversized_request_is_read_past_and_answered(client: Client) -> None:
     assert client.replies() == [(2, -8), (3, 0)]
 
 
-def test_an_oversized_request_is_a_packet_received(house: House, client: Client) -> None:
-    before = house.member.stats.packets_received
+def test_an_oversized_request_is_a_packet_received(server: ServerHarness, client: Client) -> None:
+    before = server.member.stats.packets_received
     client.send(create(2, b"/big", b"x" * 1_048_575))
-    assert house.member.stats.packets_received == before + 1
+    assert server.member.stats.packets_received == before + 1
 
 
-def test_an_oversized_request_keeps_its_place(house: House, client: Client) -> None:
+def test_an_oversized_request_keeps_its_place(server: ServerHarness, client: Client) -> None:
     client.send(set_data(2, b"/a"), create(3, b"/big", b"x" * 1_048_575))
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(2, 0), (3, -8)]
 
 
@@ -200,22 +200,24 @@ def test_an_absurd_length_ends_the_connection_before_it_is_read(client: Client) 
     assert client.transport.aborted
 
 
-def test_a_full_disk_refuses_writes_and_goes_on_with_reads(house: House, client: Client) -> None:
-    house.replica.writable = False
+def test_a_full_disk_refuses_writes_and_goes_on_with_reads(server: ServerHarness, client: Client) -> None:
+    server.replica.writable = False
     client.send(set_data(2, b"/a"), get_data(3, b"/a"), ping())
     assert client.replies() == [(2, -1), (3, 0), (-2, 0)]
-    house.replica.writable = True
+    server.replica.writable = True
     client.send(set_data(4, b"/a"))
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(4, 0)]
 
 
-def test_close_is_answered_behind_everything_sent_before_and_ends_the_connection(house: House, client: Client) -> None:
+def test_close_is_answered_behind_everything_sent_before_and_ends_the_connection(
+    server: ServerHarness, client: Client
+) -> None:
     client.send(set_data(2, b"/a"), get_data(3, b"/a"), close(4), get_data(5, b"/a"))
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies()[:3] == [(2, 0), (3, 0), (4, 0)]
     assert client.is_closed
-    assert client.session_id not in house.member.tree.sessions
+    assert client.session_id not in server.member.tree.sessions
 
 
 def test_a_client_that_does_not_read_is_not_served(client: Client) -> None:
@@ -229,18 +231,18 @@ def test_a_client_that_does_not_read_is_not_served(client: Client) -> None:
     assert client.replies() == [(2, 0), (3, 0)]
 
 
-def test_replies_larger_than_a_slice_leave_in_slices(house: House, client: Client) -> None:
+def test_replies_larger_than_a_slice_leave_in_slices(server: ServerHarness, client: Client) -> None:
     client.send(create(2, b"/big", b"x" * 1_000_000))
-    house.replica.commit()
+    server.replica.commit()
     client.replies()
     client.send(*[get_data(xid, b"/big") for xid in range(3, 13)])
     assert client.replies() == [(xid, 0) for xid in range(3, 13)]
     assert client.connection.out_bytes == 0
 
 
-def test_a_pipeline_stops_being_parsed_while_its_replies_are_not_read(house: House, client: Client) -> None:
+def test_a_pipeline_stops_being_parsed_while_its_replies_are_not_read(server: ServerHarness, client: Client) -> None:
     client.send(create(2, b"/big", b"x" * 1_000_000))
-    house.replica.commit()
+    server.replica.commit()
     client.replies()
     client.transport.block()
     client.send(*[get_data(xid, b"/big") for xid in range(3, 103)])
@@ -249,91 +251,93 @@ def test_a_pipeline_stops_being_parsed_while_its_replies_are_not_read(house: Hou
     assert client.replies() == [(xid, 0) for xid in range(3, 103)]
 
 
-def test_a_watcher_that_does_not_read_is_cut_off(house: House, client: Client) -> None:
-    limit_bytes = house.member.state.limits.queued_bytes_per_connection
-    watcher = house.client()
+def test_a_watcher_that_does_not_read_is_cut_off(server: ServerHarness, client: Client) -> None:
+    limit_bytes = server.member.state.limits.queued_bytes_per_connection
+    watcher = server.client()
     path = b"/" + b"n" * 100_000
     client.send(create(2, path))
-    house.replica.commit()
+    server.replica.commit()
     watcher.send(request(1, Op.ADD_WATCH, string(path), i4(0)))
     watcher.replies()
     watcher.transport.block()
     for _ in range(limit_bytes // 100_000 + 2):
         client.send(set_data(3, path))
-        house.replica.commit()
+        server.replica.commit()
     assert watcher.transport.aborted
     assert not client.is_closed
     watcher.drop()
-    assert not house.member.watches.watchers
+    assert not server.member.watches.watchers
 
 
-def test_a_watcher_that_left_is_told_nothing_more(house: House, client: Client) -> None:
+def test_a_watcher_that_left_is_told_nothing_more(server: ServerHarness, client: Client) -> None:
     """Its connection lingers until the client has taken the last answer."""
-    watcher = house.client()
+    watcher = server.client()
     watcher.send(request(1, Op.ADD_WATCH, string(b"/a"), i4(0)), close(2))
-    house.replica.commit()
+    server.replica.commit()
     client.send(set_data(3, b"/a"))
-    house.replica.commit()
+    server.replica.commit()
     assert watcher.replies() == [(1, 0), (2, 0)]
     assert watcher.connection.out == []
 
 
 def test_outstanding_requests_have_a_limit_and_all_are_answered() -> None:
-    house = House(**{"limits.outstanding_per_connection": 10})
-    client = house.client()
+    server = ServerHarness(**{"limits.outstanding_per_connection": 10})
+    client = server.client()
     client.send(*[create(xid, b"/n%d" % xid) for xid in range(1, 31)])
-    assert len(house.replica.collected) == 10
+    assert len(server.replica.collected) == 10
     assert client.transport.producerState == "paused"
     replies: list[tuple[int, int]] = []
-    while house.replica.collected:
-        house.replica.commit()
+    while server.replica.collected:
+        server.replica.commit()
         replies += client.replies()
     assert replies == [(xid, 0) for xid in range(1, 31)]
     assert client.transport.producerState == "producing"
 
 
 def test_a_session_may_watch_only_so_much() -> None:
-    house = House(**{"limits.watches_per_session": 2})
-    client = house.client()
+    server = ServerHarness(**{"limits.watches_per_session": 2})
+    client = server.client()
     client.send(*[exists(xid, b"/n%d" % xid, watch=True) for xid in range(1, 4)], exists(4, b"/n4"))
     assert client.replies() == [(1, -101), (2, -101), (3, -125), (4, -101)]
 
 
 @pytest.mark.parametrize(("limit", "most"), [("watches_per_session", 2), ("watch_bytes_per_session", 1024)])
 def test_a_watch_on_a_znode_that_is_there_has_the_same_limits(limit: str, most: int) -> None:
-    house = House(**{f"limits.{limit}": most})
-    client = house.client()
+    server = ServerHarness(**{f"limits.{limit}": most})
+    client = server.client()
     paths = [b"/" + letter * 511 for letter in (b"x", b"y", b"z")]
     client.send(*[create(1, path) for path in paths])
-    house.replica.commit()
+    server.replica.commit()
     client.replies()
     client.send(*[get_data(xid, path, watch=True) for xid, path in enumerate([*paths, paths[0]], 2)])
     assert client.replies() == [(2, 0), (3, 0), (4, -125), (5, 0)]
-    assert house.member.watches.count_of(client.connection) == 2
-    assert house.member.limiter.hits[limit] == 1
+    assert server.member.watches.count_of(client.connection) == 2
+    assert server.member.limiter.hits[limit] == 1
 
 
-def big_node(house: House, client: Client) -> None:
+def big_node(server: ServerHarness, client: Client) -> None:
     client.send(create(2, b"/big", b"x" * 1_000_000))
-    house.replica.commit()
+    server.replica.commit()
     client.replies()
 
 
-def test_large_reads_behind_a_write_wait_for_a_client_that_is_slow(house: House, client: Client) -> None:
-    big_node(house, client)
+def test_large_reads_behind_a_write_wait_for_a_client_that_is_slow(server: ServerHarness, client: Client) -> None:
+    big_node(server, client)
     client.send(set_data(3, b"/a"), *[get_data(xid, b"/big") for xid in range(4, 24)])
     client.transport.block()
-    house.replica.commit()
-    assert client.connection.out_bytes < house.member.state.limits.queued_bytes_per_connection
+    server.replica.commit()
+    assert client.connection.out_bytes < server.member.state.limits.queued_bytes_per_connection
     assert not client.is_closed
     client.transport.unblock()
     assert client.replies() == [(xid, 0) for xid in range(3, 24)]
 
 
 @pytest.mark.parametrize("reads", [1, 10])
-def test_large_reads_between_writes_of_one_segment_are_answered(house: House, client: Client, reads: int) -> None:
+def test_large_reads_between_writes_of_one_segment_are_answered(
+    server: ServerHarness, client: Client, reads: int
+) -> None:
     """All of them have to be answered before the next write is applied, whether their client could read meanwhile."""
-    big_node(house, client)
+    big_node(server, client)
     requests = [
         frame
         for xid in range(3, 300, reads + 1)
@@ -345,9 +349,9 @@ def test_large_reads_between_writes_of_one_segment_are_answered(house: House, cl
     client.transport.block()
     client.send(*requests)
     replies: list[tuple[int, int]] = []
-    while house.replica.collected:
-        house.replica.commit()
-        assert client.connection.out_bytes < 2 * house.member.state.limits.queued_bytes_per_connection
+    while server.replica.collected:
+        server.replica.commit()
+        assert client.connection.out_bytes < 2 * server.member.state.limits.queued_bytes_per_connection
         client.transport.unblock()
         replies += client.replies()
         client.transport.block()
@@ -356,31 +360,31 @@ def test_large_reads_between_writes_of_one_segment_are_answered(house: House, cl
     assert replies == [(xid, 0) for xid in range(3, 3 + len(requests))]
 
 
-def test_what_an_identity_sees_does_not_depend_on_how_its_requests_came(house: House, client: Client) -> None:
+def test_what_an_identity_sees_does_not_depend_on_how_its_requests_came(server: ServerHarness, client: Client) -> None:
     """Requests before an auth are answered to who it was before, though they waited for a write."""
     who = request(4, Op.WHO_AM_I)
     auth = request(-4, Op.AUTH, i4(0), string(b"digest"), string(b"u:p"))
     client.send(set_data(3, b"/"), who, auth, request(5, Op.WHO_AM_I))
-    house.replica.commit()
-    house.clock.advance(0)
+    server.replica.commit()
+    server.clock.advance(0)
     before, after = [frame for frame in client.frames() if frame[:4] in (i4(4), i4(5))]
     assert b"digest" not in before
     assert b"digest" in after
 
 
-def test_nothing_behind_an_auth_that_fails_is_done(house: House, client: Client) -> None:
+def test_nothing_behind_an_auth_that_fails_is_done(server: ServerHarness, client: Client) -> None:
     auth = request(-4, Op.AUTH, i4(0), string(b"nope"), string(b""))
     client.send(set_data(3, b"/"), auth, create(4, b"/new"))
-    house.replica.commit()
-    house.clock.advance(0)
+    server.replica.commit()
+    server.clock.advance(0)
     assert client.replies() == [(3, 0), (-4, -115)]
-    assert b"/new" not in house.member.tree.nodes
+    assert b"/new" not in server.member.tree.nodes
     assert client.is_closed
 
 
-def test_a_client_that_is_slow_to_take_an_answer_is_heard(house: House, client: Client) -> None:
+def test_a_client_that_is_slow_to_take_an_answer_is_heard(server: ServerHarness, client: Client) -> None:
     """It has no other way to say that it is alive, and its session is that of somebody who reads."""
-    big_node(house, client)
+    big_node(server, client)
     client.transport.block()
     client.send(get_data(3, b"/big"))
     live = client.connection.live
@@ -393,8 +397,8 @@ def test_a_client_that_is_slow_to_take_an_answer_is_heard(house: House, client: 
     assert client.replies() == [(3, 0), (-2, 0), (4, 0)]
 
 
-def test_what_a_client_sends_that_does_not_read_is_kept_up_to_a_limit(house: House, client: Client) -> None:
-    big_node(house, client)
+def test_what_a_client_sends_that_does_not_read_is_kept_up_to_a_limit(server: ServerHarness, client: Client) -> None:
+    big_node(server, client)
     client.transport.block()
     client.send(get_data(3, b"/big"))
     xid = 4
@@ -405,17 +409,19 @@ def test_what_a_client_sends_that_does_not_read_is_kept_up_to_a_limit(house: Hou
     client.transport.unblock()
     replies = client.replies()
     for _ in range(xid):  # a busy machine takes turns for so many
-        house.clock.advance(0)
+        server.clock.advance(0)
         replies += client.replies()
     assert replies == [(3, 0), *[(each, -101) for each in range(4, xid)]]
     assert client.transport.producerState == "producing"
 
 
-def test_a_read_that_waits_for_a_slow_client_does_not_see_the_clients_next_write(house: House, client: Client) -> None:
+def test_a_read_that_waits_for_a_slow_client_does_not_see_the_clients_next_write(
+    server: ServerHarness, client: Client
+) -> None:
     client.send(set_data(2, b"/a", b"one"), get_data(3, b"/a"), set_data(4, b"/a", b"two"), get_data(5, b"/a"))
     client.transport.block()
-    house.replica.commit(1)
-    house.replica.commit(1)
+    server.replica.commit(1)
+    server.replica.commit(1)
     client.transport.unblock()
     frames = client.frames()
     assert [frame[:4] for frame in frames] == [i4(2), i4(3), i4(4), i4(5)]
@@ -423,37 +429,37 @@ def test_a_read_that_waits_for_a_slow_client_does_not_see_the_clients_next_write
 
 
 def test_a_request_that_takes_long_behind_what_a_slow_client_did_not_take_is_answered(
-    house: House, client: Client
+    server: ServerHarness, client: Client
 ) -> None:
     count_all = request(4, Op.GET_ALL_CHILDREN_NUMBER, string(b"/"))
     client.send(set_data(2, b"/a"), get_data(3, b"/a"), count_all)
     client.transport.block()
-    house.replica.commit()
+    server.replica.commit()
     client.transport.unblock()
-    house.clock.advance(0)
+    server.clock.advance(0)
     assert client.replies() == [(2, 0), (3, 0), (4, 0)]
 
 
-def test_a_slow_client_that_goes_away_leaves_nothing_behind(house: House, client: Client) -> None:
+def test_a_slow_client_that_goes_away_leaves_nothing_behind(server: ServerHarness, client: Client) -> None:
     client.send(set_data(2, b"/a"), get_data(3, b"/a"))
     client.transport.block()
-    house.replica.commit()
-    assert house.member.pipeline.flusher.lagging
+    server.replica.commit()
+    assert server.member.pipeline.flusher.lagging
     client.drop()
-    assert not house.member.pipeline.flusher.lagging
+    assert not server.member.pipeline.flusher.lagging
 
 
-def test_a_client_that_missed_much_is_told_all_of_it(house: House, client: Client) -> None:
+def test_a_client_that_missed_much_is_told_all_of_it(server: ServerHarness, client: Client) -> None:
     path = b"/" + b"n" * 1_000
     client.send(create(2, path))
-    house.replica.commit()
-    begin = house.member.state.zxid
-    count = house.member.state.limits.queued_bytes_per_connection // 1_000 + 10
+    server.replica.commit()
+    begin = server.member.state.zxid
+    count = server.member.state.limits.queued_bytes_per_connection // 1_000 + 10
     for _ in range(count // 500 + 1):
         client.send(*[set_data(3, path) for _ in range(500)])
-        house.replica.commit()
+        server.replica.commit()
     client.replies()
-    watcher = house.client()
+    watcher = server.client()
     watcher.send(request(-8, Op.SET_WATCHES2, i8(begin), *[i4(0)] * 4, i4(1), string(path)))
     replies = watcher.replies()
     assert replies[-1] == (-8, 0)
@@ -469,10 +475,10 @@ def check_watches(xid: int, path: bytes | None, kind: int = WatcherType.ANY) -> 
 
 
 @pytest.mark.parametrize("read", [get_data, get_children, exists])
-def test_a_watch_on_the_empty_path_is_none_on_the_root(house: House, client: Client, read: Any) -> None:
+def test_a_watch_on_the_empty_path_is_none_on_the_root(server: ServerHarness, client: Client, read: Any) -> None:
     client.send(read(2, b"", watch=True), check_watches(3, b""), check_watches(4, b"/"))
     client.send(set_data(5, b"/"), create(6, b"/b"))
-    house.replica.commit()
+    server.replica.commit()
     assert client.replies() == [(2, 0), (3, 0), (4, -121), (5, 0), (6, 0)]
 
 

@@ -1,6 +1,6 @@
 """A follower that the test can pause, for the tests of leases."""
 
-from tests.member.follower import FollowersHouse
+from tests.member.follower import FollowerHarness
 from tests.server.harness import ping
 from znoded.server.sessions.reports import read_report
 
@@ -8,7 +8,7 @@ STEP_MS = 25
 PONG = (-2, 0)
 
 
-class Follower(FollowersHouse):
+class Follower(FollowerHarness):
     """All of its clocks are the reactor's, plus the time for which it was paused."""
 
     def __init__(self, monkeypatch, **keys):

@@ -8,7 +8,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from tests.server.harness import House
+from tests.server.harness import ServerHarness
 from znoded.jute.errors import ErrorCode
 from znoded.jute.ops import Op
 from znoded.jute.primitives import Reader
@@ -27,7 +27,7 @@ def put(path: bytes, data: bytes = b"") -> bytes:
     return TxnRequest(0, (), (op,), ()).encode()
 
 
-class LocalHouse(House):
+class LocalHarness(ServerHarness):
     """A member that writes for itself."""
 
     def __init__(self, **keys: Any) -> None:
@@ -58,32 +58,32 @@ class LocalHouse(House):
 
 
 @pytest.fixture
-def house() -> LocalHouse:
-    house = LocalHouse()
-    house.open()
-    return house
+def server() -> LocalHarness:
+    server = LocalHarness()
+    server.open()
+    return server
 
 
-def test_a_write_is_answered_with_its_zxid(house: LocalHouse) -> None:
-    outcome = house.write(put(b"/a"))
+def test_a_write_is_answered_with_its_zxid(server: LocalHarness) -> None:
+    outcome = server.write(put(b"/a"))
     assert outcome == []
-    house.replica.commit()
-    house.pass_time(0)
+    server.replica.commit()
+    server.pass_time(0)
     (written,) = outcome
-    assert (written.error, written.zxid) == (0, house.member.state.zxid)
+    assert (written.error, written.zxid) == (0, server.member.state.zxid)
     assert TxnReply.decode(Reader(written.body)).holds
 
 
 def test_it_counts_for_no_limit_of_those_who_connect() -> None:
-    house = LocalHouse(**{"limits.connections": 1, "limits.connections_per_address": 1})
-    house.open()
-    client = house.client()
+    server = LocalHarness(**{"limits.connections": 1, "limits.connections_per_address": 1})
+    server.open()
+    client = server.client()
     assert client.established
     assert not client.is_closed
 
 
-def test_writes_wait_for_the_session(house: LocalHouse) -> None:
-    waiting = LocalHouse()
+def test_writes_wait_for_the_session(server: LocalHarness) -> None:
+    waiting = LocalHarness()
     outcome = waiting.write(put(b"/a"))
     waiting.open()
     waiting.replica.commit()
@@ -92,100 +92,100 @@ def test_writes_wait_for_the_session(house: LocalHouse) -> None:
 
 
 def test_what_was_not_sent_in_time_was_not_written() -> None:
-    house = LocalHouse()
-    house.member.availability.serving = False
-    house.session.start()
-    outcome = house.write(put(b"/a"))
+    server = LocalHarness()
+    server.member.availability.serving = False
+    server.session.start()
+    outcome = server.write(put(b"/a"))
     for _ in range(PATIENCE_MS // 500):
         assert outcome == []
-        house.pass_time(500)
+        server.pass_time(500)
     assert outcome == [NotWritten]
 
 
-def test_what_was_sent_and_not_answered_in_time_is_unknown(house: LocalHouse) -> None:
-    outcome = house.write(put(b"/a"))
+def test_what_was_sent_and_not_answered_in_time_is_unknown(server: LocalHarness) -> None:
+    outcome = server.write(put(b"/a"))
     for _ in range(PATIENCE_MS // 500):
         assert outcome == []
-        house.pass_time(500)
+        server.pass_time(500)
     assert outcome == [OutcomeUnknown]
-    house.pass_time(500)
-    house.replica.commit()
-    house.pass_time(0)
-    assert b"/a" in house.member.tree.nodes
-    later = house.write(put(b"/b"))
-    house.replica.commit()
-    house.pass_time(0)
+    server.pass_time(500)
+    server.replica.commit()
+    server.pass_time(0)
+    assert b"/a" in server.member.tree.nodes
+    later = server.write(put(b"/b"))
+    server.replica.commit()
+    server.pass_time(0)
     assert later[0].error == 0
 
 
-def test_a_session_that_is_lost_is_followed_by_another(house: LocalHouse) -> None:
-    outcome = house.write(put(b"/a"))
-    (connection,) = house.member.admission
+def test_a_session_that_is_lost_is_followed_by_another(server: LocalHarness) -> None:
+    outcome = server.write(put(b"/a"))
+    (connection,) = server.member.admission
     connection.abort()
-    house.pass_time(0)
+    server.pass_time(0)
     assert outcome == [OutcomeUnknown]
-    later = house.write(put(b"/b"))
-    house.pass_time(500)
-    house.replica.commit()
-    house.pass_time(0)
-    house.replica.commit()
-    house.pass_time(0)
+    later = server.write(put(b"/b"))
+    server.pass_time(500)
+    server.replica.commit()
+    server.pass_time(0)
+    server.replica.commit()
+    server.pass_time(0)
     assert later[0].error == 0
 
 
-def test_it_is_kept_alive(house: LocalHouse) -> None:
-    (connection,) = house.member.admission
+def test_it_is_kept_alive(server: LocalHarness) -> None:
+    (connection,) = server.member.admission
     live = connection.live
     assert live is not None
     live.heard_ms = 0
-    house.pass_time(500)
+    server.pass_time(500)
     assert live.heard_ms > 0
 
 
 def test_more_than_the_member_takes_waits_and_is_written_in_order() -> None:
-    house = LocalHouse(**{"limits.outstanding_per_connection": 2})
-    house.open()
-    outcomes = [house.write(put(b"/a", b"%d" % number)) for number in range(7)]
-    assert len(house.replica.collected) == 2
+    server = LocalHarness(**{"limits.outstanding_per_connection": 2})
+    server.open()
+    outcomes = [server.write(put(b"/a", b"%d" % number)) for number in range(7)]
+    assert len(server.replica.collected) == 2
     for _ in range(10):
-        house.replica.commit()
-        house.pass_time(0)
+        server.replica.commit()
+        server.pass_time(0)
     zxids = [outcome[0].zxid for outcome in outcomes]
     assert zxids == sorted(zxids)
-    assert house.member.tree.nodes[b"/a"][4:5] == b"6"
+    assert server.member.tree.nodes[b"/a"][4:5] == b"6"
 
 
 def test_only_so_much_may_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_session, "WAITING_WRITES", 2)
-    house = LocalHouse()
+    server = LocalHarness()
     for _ in range(2):
-        house.write(put(b"/a"))
+        server.write(put(b"/a"))
     with pytest.raises(Busy):
-        house.session.write(put(b"/a"), ANYONE)
+        server.session.write(put(b"/a"), ANYONE)
 
 
-def test_a_write_that_is_given_up_does_not_answer_the_next(house: LocalHouse) -> None:
-    done = house.session.write(put(b"/a"), ANYONE)
+def test_a_write_that_is_given_up_does_not_answer_the_next(server: LocalHarness) -> None:
+    done = server.session.write(put(b"/a"), ANYONE)
     done.addErrback(lambda _cancelled: None)
     done.cancel()
-    outcome = house.write(put(b"/b"))
-    house.replica.commit()
-    house.pass_time(0)
-    assert outcome[0].zxid == house.member.state.zxid
+    outcome = server.write(put(b"/b"))
+    server.replica.commit()
+    server.pass_time(0)
+    assert outcome[0].zxid == server.member.state.zxid
 
 
-def test_a_member_that_stops_closes_it(house: LocalHouse) -> None:
-    house.session.stop()
-    house.write(put(b"/a"))
-    assert not house.replica.collected
-    house.pass_time(0)
-    house.pass_time(1_000)
-    assert not list(house.member.admission)
+def test_a_member_that_stops_closes_it(server: LocalHarness) -> None:
+    server.session.stop()
+    server.write(put(b"/a"))
+    assert not server.replica.collected
+    server.pass_time(0)
+    server.pass_time(1_000)
+    assert not list(server.member.admission)
 
 
 def test_the_bytes_that_wait_are_limited_and_freed_by_each_timeout(monkeypatch):
     monkeypatch.setattr(local_session, "WAITING_BYTES", 100)
-    server = LocalHouse()
+    server = LocalHarness()
     server.member.availability.serving = False
     server.session.start()
     outcomes = [server.write(bytes(size)) for size in (10, 20)]
@@ -201,19 +201,19 @@ def test_the_bytes_that_wait_are_limited_and_freed_by_each_timeout(monkeypatch):
     server.session.stop()
 
 
-def test_each_write_has_its_own_operation_and_identities(house):
+def test_each_write_has_its_own_operation_and_identities(server):
     ann, errors = encode_identities([(b"ip", b"192.0.2.8")]), []
     create = CreateRequest(b"/a", b"", (Acl(31, b"ip", b"192.0.2.8"),), 0)
-    house.session.write(create.encode(), ANYONE, Op.CREATE)
+    server.session.write(create.encode(), ANYONE, Op.CREATE)
     for identities in ann, ANYONE, ann:
-        done = house.session.write(SetDataRequest(b"/a", b"x", -1).encode(), identities, Op.SET_DATA)
+        done = server.session.write(SetDataRequest(b"/a", b"x", -1).encode(), identities, Op.SET_DATA)
         done.addCallback(lambda written: errors.append(written.error))
-    house.replica.commit()
+    server.replica.commit()
     assert errors == [0, ErrorCode.NO_AUTH, 0]
 
 
 def test_it_connects_when_clients_may_and_asks_for_the_longest_timeout():
-    server = LocalHouse()
+    server = LocalHarness()
     server.replica.stall = "its disk hangs"
     server.session.start()
     assert not list(server.member.admission)
@@ -228,7 +228,7 @@ def test_it_connects_when_clients_may_and_asks_for_the_longest_timeout():
 
 
 def test_a_lost_session_fails_only_the_writes_that_were_sent_and_are_still_awaited():
-    server = LocalHouse(**{"limits.outstanding_per_connection": 3})
+    server = LocalHarness(**{"limits.outstanding_per_connection": 3})
     server.open()
     overdue = server.write(put(b"/a"))
     server.pass_time(PATIENCE_MS)
@@ -242,11 +242,11 @@ def test_a_lost_session_fails_only_the_writes_that_were_sent_and_are_still_await
     assert (outcomes[0], outcomes[-1][0].zxid) == ([OutcomeUnknown], server.member.state.zxid)
 
 
-def test_a_write_that_the_member_held_back_is_sent_when_it_reads_again(house):
-    (connection,) = house.member.admission
+def test_a_write_that_the_member_held_back_is_sent_when_it_reads_again(server):
+    (connection,) = server.member.admission
     connection.transport.pauseProducing()
-    house.write(put(b"/a"))
-    assert house.replica.collected == []
+    server.write(put(b"/a"))
+    assert server.replica.collected == []
     connection.transport.resumeProducing()
-    house.pass_time(0)
-    assert len(house.replica.collected) == 1
+    server.pass_time(0)
+    assert len(server.replica.collected) == 1

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.server.harness import HandReplica, House
+from tests.server.harness import HandReplica, ServerHarness
 from tests.server.sessions.follower import Follower
 from znoded.server.sessions.live import MAX_OUTAGES, SessionTracker
 from znoded.tree.proposals import sweep_node
@@ -29,7 +29,7 @@ def test_only_a_session_that_stays_silent_runs_out_of_new_timeouts():
     assert dead.silent_since_ms == 60_000
 
 
-class Server(House):
+class Server(ServerHarness):
     """A standalone server on the test's clock, whose disk takes `fsync_ms` for a write."""
 
     def __init__(self):
@@ -125,55 +125,55 @@ def test_time_in_which_the_writes_of_another_member_wait_does_not_count(monkeypa
 
 
 def test_time_in_which_the_leader_confirms_no_read_does_not_count(monkeypatch):
-    house = Follower(monkeypatch)
-    house.wait(2_100)
-    house.replica.leads, house.member.tree.term = True, house.replica.term
-    client = house.client(4_000)
+    server = Follower(monkeypatch)
+    server.wait(2_100)
+    server.replica.leads, server.member.tree.term = True, server.replica.term
+    client = server.client(4_000)
 
     def commit_for(time_ms):
         for _ in range(time_ms // STEP_MS):
-            house.wait(STEP_MS)
-            if house.replica.collected:
-                house.replica.commit()
+            server.wait(STEP_MS)
+            if server.replica.collected:
+                server.replica.commit()
 
-    house.stop_confirming()
+    server.stop_confirming()
     commit_for(20_000)
-    house.confirm()
+    server.confirm()
     commit_for(4_000)
-    assert client.session_id in house.member.tree.sessions
+    assert client.session_id in server.member.tree.sessions
     commit_for(2_000)
-    assert client.session_id not in house.member.tree.sessions
+    assert client.session_id not in server.member.tree.sessions
 
 
 @pytest.mark.parametrize(("delay_ms", "lives_ms", "ends_ms"), [(500, 4_000, 6_500), (3_000, 12_000, 30_000)])
 def test_confirmations_that_all_come_too_late_for_a_lease_are_outages(monkeypatch, delay_ms, lives_ms, ends_ms):
-    house = Follower(monkeypatch)
-    house.wait(2_100)
-    house.replica.leads, house.member.tree.term = True, house.replica.term
-    client = house.client(4_000)
-    house.stop_confirming()
+    server = Follower(monkeypatch)
+    server.wait(2_100)
+    server.replica.leads, server.member.tree.term = True, server.replica.term
+    client = server.client(4_000)
+    server.stop_confirming()
     for time_ms in range(0, ends_ms, STEP_MS):
-        assert time_ms > lives_ms or client.session_id in house.member.tree.sessions
-        house.wait(STEP_MS)
-        while house.replica.asked:
-            house.clock.callLater(delay_ms / 1000, house.replica.asked.pop(0), True)
-        if house.replica.collected:
-            house.replica.commit()
-    assert client.session_id not in house.member.tree.sessions
+        assert time_ms > lives_ms or client.session_id in server.member.tree.sessions
+        server.wait(STEP_MS)
+        while server.replica.asked:
+            server.clock.callLater(delay_ms / 1000, server.replica.asked.pop(0), True)
+        if server.replica.collected:
+            server.replica.commit()
+    assert client.session_id not in server.member.tree.sessions
 
 
 @pytest.mark.parametrize(
     "obstacle", [{}, {"stall": "its disk hangs"}, {"writable": False}, {"confirms": None}], ids=str
 )
 def test_a_resume_is_reported_only_by_a_server_that_can_serve_it(monkeypatch, obstacle):
-    house = Follower(monkeypatch)
-    owner = house.client(4_000)
+    server = Follower(monkeypatch)
+    owner = server.client(4_000)
     owner.drop()
-    house.wait(275)
-    vars(house.replica).update(obstacle)
-    house.wait(2_100)
-    house.take_reported()
-    house.connect().shake(owner.session_id, owner.password, 4_000)
-    house.wait(275)
-    assert house.take_reported() == ([] if obstacle else [owner.session_id])
-    assert bool(house.replica.collected) == (not obstacle)
+    server.wait(275)
+    vars(server.replica).update(obstacle)
+    server.wait(2_100)
+    server.take_reported()
+    server.connect().shake(owner.session_id, owner.password, 4_000)
+    server.wait(275)
+    assert server.take_reported() == ([] if obstacle else [owner.session_id])
+    assert bool(server.replica.collected) == (not obstacle)

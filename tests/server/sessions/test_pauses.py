@@ -6,26 +6,26 @@ from znoded.server.sessions.live import SessionTracker
 
 
 def test_a_silent_client_of_a_follower_is_disconnected_in_time_despite_a_pause(monkeypatch):
-    house = Follower(monkeypatch)
-    silent, pinging = house.client(40_000), house.client(40_000)
-    house.wait(28_000, pinging)
-    house.paused_ms = 5_000
-    house.wait(4_000, pinging)
+    server = Follower(monkeypatch)
+    silent, pinging = server.client(40_000), server.client(40_000)
+    server.wait(28_000, pinging)
+    server.paused_ms = 5_000
+    server.wait(4_000, pinging)
     assert not silent.is_closed
-    house.wait(5_600, pinging)  # the test's timers do not count the pause
+    server.wait(5_600, pinging)  # the test's timers do not count the pause
     assert (silent.is_closed, pinging.is_closed) == (True, False)
 
 
 def test_a_pause_does_not_hide_a_long_silence_before_a_ping(monkeypatch):
-    house = Follower(monkeypatch)
-    client = house.client(40_000)
-    house.wait(28_000)
-    house.paused_ms = 5_000
-    house.wait(2_500)
-    house.stop_confirming()
+    server = Follower(monkeypatch)
+    client = server.client(40_000)
+    server.wait(28_000)
+    server.paused_ms = 5_000
+    server.wait(2_500)
+    server.stop_confirming()
     client.send(ping())
     assert client.replies() == []
-    house.confirm()
+    server.confirm()
     assert client.replies() == [PONG]
 
 

@@ -18,14 +18,14 @@ on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells"
 
 
 @pytest.fixture
-def house(monkeypatch):
+def server(monkeypatch):
     return Follower(monkeypatch, limits={"outstanding_per_connection": 1})
 
 
-def unread_client(house, monkeypatch, age_ms):
+def unread_client(server, monkeypatch, age_ms):
     """A client with more writes than the server takes. The kernel says that its last bytes came `age_ms()` ago."""
     monkeypatch.setattr("znoded.server.requests.queue.silent_ms", lambda _transport: age_ms())
-    client = house.client(4_000)
+    client = server.client(4_000)
     client.send(set_data(1, b"/"))
     assert client.transport.producerState == "paused"
     return client
@@ -34,25 +34,25 @@ def unread_client(house, monkeypatch, age_ms):
 @pytest.mark.parametrize(
     ("age_ms", "is_blocked", "stays"), [(100, False, True), (100, True, True), (None, False, True), (None, True, False)]
 )
-def test_a_client_stays_while_its_bytes_arrive_or_may_arrive(house, monkeypatch, age_ms, is_blocked, stays):
-    client = unread_client(house, monkeypatch, lambda: age_ms)
+def test_a_client_stays_while_its_bytes_arrive_or_may_arrive(server, monkeypatch, age_ms, is_blocked, stays):
+    client = unread_client(server, monkeypatch, lambda: age_ms)
     if is_blocked:
         client.transport.block()
-    house.wait(9_000)
-    house.take_reported()
-    house.wait(500)
-    assert (not client.is_closed, client.session_id in house.take_reported()) == (stays, stays)
+    server.wait(9_000)
+    server.take_reported()
+    server.wait(500)
+    assert (not client.is_closed, client.session_id in server.take_reported()) == (stays, stays)
 
 
-def test_bytes_that_waited_in_the_socket_are_no_sign_of_life(house, monkeypatch):
-    client = unread_client(house, monkeypatch, lambda: round(house.clock.seconds() * 1000) + 1)
-    house.wait(500)
-    house.take_reported()
+def test_bytes_that_waited_in_the_socket_are_no_sign_of_life(server, monkeypatch):
+    client = unread_client(server, monkeypatch, lambda: round(server.clock.seconds() * 1000) + 1)
+    server.wait(500)
+    server.take_reported()
     for _ in range(7):
-        house.replica.commit()
+        server.replica.commit()
         client.send(set_data(1, b"/"))
-        house.wait(500)
-    assert (client.is_closed, house.take_reported()) == (True, [])
+        server.wait(500)
+    assert (client.is_closed, server.take_reported()) == (True, [])
 
 
 @on_linux

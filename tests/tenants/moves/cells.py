@@ -9,7 +9,7 @@ from typing import Any
 from twisted.internet.defer import ensureDeferred
 
 from tests.admin.harness import Admin
-from tests.api.harness import ApiHouse, b64
+from tests.api.harness import ApiHarness, b64
 from znoded.api.transport.site import ApiSite
 from znoded.daemon.server import api_backend
 from znoded.http.reads import Reads
@@ -23,7 +23,7 @@ POLICY = b"/zookeeper/tenants/t"
 _move_ids = count(1)
 
 
-class MemoryCell(ApiHouse):
+class MemoryCell(ApiHarness):
     def __init__(self, name: str, **keys: Any) -> None:
         super().__init__(**keys)
         self.url = self.cell_id = name

@@ -32,7 +32,7 @@ def target() -> MemoryCell:
 
 def ask(client: Client, *frames: bytes) -> list[int]:
     client.send(*frames)
-    client.house.settle()
+    client.server.settle()
     return [error for _, error in client.replies()]
 
 
@@ -51,7 +51,7 @@ def add_watch(path: bytes, is_recursive: bool) -> bytes:
 
 def reconnected(client: Client) -> Client:
     client.drop()
-    again = client.house.connect()
+    again = client.server.connect()
     again.resume(client.session_id, client.password)
     return again
 
@@ -61,7 +61,7 @@ def restored(client: Client, zxid: int, data=(), exist=(), persistent=(), recurs
     again.established()
     lists = (strings(*paths) for paths in (data, exist, (), persistent, recursive))
     again.send(request(-8, Op.SET_WATCHES2, i8(zxid), *lists))
-    again.house.settle()
+    again.server.settle()
     return again
 
 

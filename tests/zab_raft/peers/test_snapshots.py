@@ -11,7 +11,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.tree.world import World, only
+from tests.tree.world import TreeHarness, only
 from tests.zab_raft.checkpoints import filled
 from tests.zab_raft.peers.loop import Loop, Member, connect
 from znoded.config.schema import CELL_COMMAND_BYTES_MOST
@@ -135,8 +135,8 @@ def test_the_largest_values_of_the_history_arrive(
     loop: Loop, pair: tuple[Member, Member], tmp_path: Path, large: str
 ) -> None:
     leader, _lagging = pair
-    house = World()
-    client = house.session()
+    tree = TreeHarness()
+    client = tree.session()
     client.create(b"/a")
     if large == "data":
         for _ in range(2):
@@ -146,7 +146,7 @@ def test_the_largest_values_of_the_history_arrive(
         for number in range(300):
             client.create(b"/%d" % number, acl=only(b"digest", b"%d:" % number + b"x" * 65_000))
     checkpoint = Checkpoint(str(tmp_path / "state"))
-    changes = house.tree.take_changes()
+    changes = tree.raw.take_changes()
     checkpoint.write({table: changes[table] for table in (BLOCKS, TAIL)}, 40, 3)
     leader.peers.send_snapshot(message(checkpoint), checkpoint.source())
     loop.run_until(lambda: delivered(leader))
