@@ -148,6 +148,7 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/raft.md
+      - internals/simulation-limits.md
       - internals/start.md
       - internals/consistency-checks.md
       - internals/protocol.md

@@ -65,7 +65,7 @@ def test_a_held_upgrade_is_taken_back(release):
     release.kubelet.images["0.4.0"] = python_of("0.4").parent
     release.install("image.tag=0.4.0", unpack(release, COMMITS["0.4"]) / "charts/znoded")
     release.settle(3)
-    (hold,) = re.findall(r"`(--set-json 'pods\.env=.*?')`", (ROOT / "docs/operate/kubernetes.md").read_text())
+    (hold,) = re.findall(r"`(--set-json 'pods\.env=.*?')`", (ROOT / "docs/reference/upgrade-notes.md").read_text())
     release.shell(f"helm upgrade znoded {CHART} --reuse-values {hold}")
     release.settle(3)
     assert "znoded members remove 3 " in release.upgrade("members.replicas=2", fails=True)

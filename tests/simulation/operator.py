@@ -346,7 +346,7 @@ class Operator:
         return is_overdue
 
     def _cannot_know_better(self, machine: Machine) -> bool:
-        """The only members that need an operator; docs/reference/guarantees.md names each case."""
+        """The only members that need an operator; docs/internals/simulation-limits.md names each case."""
         cluster, current = machine.cluster, self._simulation.clusters.current
         assert current is not None
         if cluster is None:  # a backup at a member that missed the bootstrap may be newer than the cluster's data
