@@ -1,18 +1,18 @@
-"""The causes that a member acts on, read from the text of a peer's refusal or of the reason in `DATA/repair`.
+"""Phrases by which code recognises why a peer refused a connection, or why `DATA/repair` was written.
 
-Released versions send, store and match these texts, so none may change.
+Released versions send, store and match these phrases, so they must not change.
 """
 
 from __future__ import annotations
 
 from enum import StrEnum
 
-#: Said of a member that runs, and refuses this one or is refused. It may be part of a quorum.
+#: The status text of a running peer whose handshake either side refuses. That peer may still be part of a quorum.
 HANDSHAKE_FAILS = "it answers, but the handshake fails"
 
 
 class Cause(StrEnum):
-    """Each value is a part of the message."""
+    """A cause of a refusal or repair. Each value is the substring that identifies the cause in a message."""
 
     NOT_JOINED_YET = "is not in a cell yet"
     NOT_RECORDED_YET = "the leader has not recorded the data directory of member"
@@ -27,5 +27,5 @@ class Cause(StrEnum):
 
     @classmethod
     def of(cls, message: str) -> Cause | None:
-        """The cause that a message names; None if it is only for the log."""
+        """Return the cause whose phrase occurs in `message`, or None if the message is only informational."""
         return next((cause for cause in cls if cause in message), None)

@@ -1,4 +1,4 @@
-"""What can be wrong with the data of a member. Each message is for the operator: what is there, what would be right."""
+"""Exceptions about a member's stored data. Their messages tell the operator what is wrong and how to fix it."""
 
 from __future__ import annotations
 
@@ -8,55 +8,55 @@ class StorageError(Exception):
 
 
 class DirectoryError(StorageError):
-    """It belongs to another member, cluster or process, or its meta file is damaged."""
+    """The data directory belongs to another member, cluster or process, or its `meta` file is damaged."""
 
 
 class DirectoryLocked(DirectoryError):
-    """Another process has it."""
+    """Another process holds the data directory's lock."""
 
 
 class FileDamaged(DirectoryError):
-    """One of its small files, such as `meta`, is damaged or missing."""
+    """A small metadata file of the data directory, such as `meta`, is damaged or missing."""
 
 
 class Excluded(StorageError):
-    """The member must not take part with these files. It can rejoin its cluster under a new raft id."""
+    """The member must not take part in the cluster with its current data. It can rejoin under a new raft id."""
 
 
 class IsCopy(StorageError):
-    """The directory is a copy, and its original runs."""
+    """The data directory is a copy, and a member is still running on the original."""
 
 
 class FilesChanged(StorageError):
-    """Other files have appeared under the running member, as when a volume is mounted. It has to start again."""
+    """The data directory's files changed under the running member, as when a volume is mounted. It must restart."""
 
 
 class StateDiverged(StorageError):
-    """The member's state differs from that of the majority. Its next start takes the leader's."""
+    """The member's state differs from the majority's. The next start replaces it with the leader's state."""
 
 
 class LogDamaged(StorageError):
-    """The log does not hold what was made durable. The message names the file and the offset in bytes."""
+    """Synced log data is corrupt or missing. The message names the file and the byte offset."""
 
 
 class CheckpointFailed(StorageError):
-    """The checkpoint could not be opened or an increment not be stored, most often for a full disk.
+    """Opening or updating the checkpoint failed, most often because the disk is full.
 
-    The last increment is still there; the next one must hold these changes too.
+    The previous state is still stored. The next update must include the changes that failed.
     """
 
 
 class CheckpointDamaged(CheckpointFailed):
-    """The checkpoint does not hold what was made durable. The message names the file."""
+    """Synced checkpoint data is corrupt or missing. The message names the file."""
 
 
 class DiskFull(StorageError):
-    """There is no room for the next segment of the log. Nothing was written; the same call may be made again."""
+    """There is no disk space for the next log segment. The write did not take effect, and may be retried."""
 
 
 class ClusterAbandoned(StorageError):
-    """The cluster that the data belongs to was given up, and went on from one member as another cluster."""
+    """The data belongs to a cluster that `znoded recover` has replaced with a new one, built from a single member."""
 
 
 class BackupExists(CheckpointFailed):
-    """The directory that a backup would make is there already."""
+    """The target directory of a backup already exists."""

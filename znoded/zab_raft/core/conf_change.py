@@ -30,7 +30,7 @@ class StepKind(IntEnum):
 
 
 class Step(NamedTuple):
-    """What happens to one member. Adding a voter as a learner demotes it, adding a learner as a voter promotes it."""
+    """A change to one member. ADD_LEARNER demotes an existing voter, and ADD_VOTER promotes an existing learner."""
 
     kind: StepKind
     member: int
@@ -44,9 +44,10 @@ class ChangeKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class ConfChange:
-    """A change of the configuration, the data of a CONFIGURATION entry. `context` is the proposer's, and opaque.
+    """A membership change: the payload of a CONFIGURATION log entry.
 
-    So are `bindings`, pairs of a member and its incarnation. They need feature level 4.
+    The core does not interpret `context` or `bindings`, which the proposer sets. `bindings` pair a raft id with an
+    incarnation (the id of a data directory), and need feature level 4.
     """
 
     kind: ChangeKind
@@ -57,7 +58,7 @@ class ConfChange:
 
     @classmethod
     def of(cls, *steps: Step, context: bytes = b"") -> ConfChange:
-        """The change that takes these steps: a simple one for one step, a joint one that leaves by itself for more."""
+        """Build a simple change for one step, or a joint change with `auto_leave` for several."""
         if len(steps) == 1:
             return cls(ChangeKind.SIMPLE, steps, context=context)
         return cls(ChangeKind.ENTER_JOINT, steps, auto_leave=True, context=context)
@@ -75,7 +76,7 @@ class ConfChange:
 
     @classmethod
     def decode(cls, data: bytes) -> ConfChange:
-        """Raises ValueError for bytes that are no change."""
+        """Parse the output of `encode`. Raises ValueError if the data is malformed."""
         reader = Reader(data)
         kind = ChangeKind(reader.int())
         auto_leave = reader.boolean()
@@ -88,12 +89,12 @@ class ConfChange:
 
 
 def encode_bindings(bindings: Iterable[tuple[int, bytes]]) -> bytes:
-    """As jute: a vector of a long and a buffer, in order."""
+    """Encode (raft id, data directory id) pairs as a sorted jute vector."""
     return encode_vector(sorted(bindings), lambda binding: encode_long(binding[0]) + encode_buffer(binding[1]))
 
 
 def read_bindings(reader: Reader) -> tuple[tuple[int, bytes], ...]:
-    """Raises JuteError."""
+    """Read the (raft id, data directory id) pairs that `encode_bindings` wrote. Raises JuteError."""
     return tuple(reader.vector(lambda reader: (reader.long(), reader.buffer() or b""), _LEAST_BINDING_BYTES) or ())
 
 
@@ -101,7 +102,7 @@ LEAVE_JOINT = ConfChange(ChangeKind.LEAVE_JOINT)
 
 
 def changed(before: Configuration, change: ConfChange) -> Configuration:
-    """The configuration after the change. Raises Refused (BAD_CHANGE) if it cannot be made."""
+    """Return the configuration that results from `change`. Raises Refused (BAD_CHANGE) if the change is invalid."""
     before.check()
     after = _CHANGES[change.kind](before, change)
     after.check()

@@ -1,4 +1,4 @@
-"""Who is in the cluster, and who decides."""
+"""The Raft configuration: which members are voters and which are learners."""
 
 from __future__ import annotations
 
@@ -13,13 +13,11 @@ NONE: frozenset[int] = frozenset()
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """The members of a cluster.
+    """The raft ids of a cluster's voters and learners. Empty on a member that has not received its first snapshot.
 
-    While it is joint, `outgoing` are the voters before the change and every decision needs a majority of each half.
-    `learners_next` are voters of the outgoing half that become learners when it is left. `auto_leave`: the leader
-    leaves it as soon as it can. `highest_id` is the greatest id there ever was: an id is used once, and for ever.
-
-    A member that has not heard of its cluster yet has the empty configuration.
+    During joint consensus, `outgoing` holds the old voters, and a quorum needs a majority of both voter sets.
+    `learners_next` are old voters that become learners when joint consensus ends. With `auto_leave`, the leader ends it
+    as soon as possible. `highest_id` is the highest id ever assigned: ids are never reused.
     """
 
     voters: frozenset[int] = NONE
@@ -31,7 +29,7 @@ class Configuration:
 
     @classmethod
     def of(cls, voters: Iterable[int], learners: Iterable[int] = ()) -> Configuration:
-        """The configuration that a cluster begins with."""
+        """Return the initial configuration of a new cluster."""
         first = frozenset(voters), frozenset(learners)
         configuration = cls(first[0], learners=first[1], highest_id=max(first[0] | first[1], default=0))
         configuration.check()
@@ -43,7 +41,7 @@ class Configuration:
 
     @property
     def deciders(self) -> frozenset[int]:
-        """All that vote and count, in one half or both."""
+        """All members that vote, including the outgoing voters of a joint configuration."""
         return self.voters | self.outgoing
 
     @property
@@ -51,15 +49,15 @@ class Configuration:
         return self.voters | self.outgoing | self.learners
 
     def is_quorum(self, members: Iterable[int]) -> bool:
-        """Whether these are a majority of the voters, and of the outgoing ones."""
+        """Return whether `members` include a majority of the voters, and of the outgoing voters if there are any."""
         return joint_vote(self.voters, self.outgoing, dict.fromkeys(members, True)) is VoteResult.WON
 
     def has_left(self, member: int) -> bool:
-        """The id was removed, so that its messages mean nothing any more."""
+        """Return whether this raft id was removed from the cluster, so that its messages must be ignored."""
         return member not in self.voters and member <= self.highest_id and member not in self.members
 
     def check(self) -> None:
-        """Raise InvariantBroken unless this is a configuration that can be."""
+        """Raise InvariantBroken if the configuration is inconsistent."""
         wrong = (
             (self.deciders & self.learners, "both voter and learner"),
             (self.learners_next - self.outgoing, "to become learners and no outgoing voters"),

@@ -1,4 +1,4 @@
-"""What the core answers when it does not do what it is asked, and how it stops when it must not go on."""
+"""Exceptions of the Raft core: `Refused` for a rejected call, and `CoreFailure` for a fatal error."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from enum import Enum
 
 
 class Reason(Enum):
-    """Why a call was refused. All but BAD_CHANGE go away by themselves or at another member."""
+    """Why the core refused a call. Except after BAD_CHANGE, a retry may succeed later or at another member."""
 
     NOT_LEADER = "this member is not the leader"
     NO_LEADER = "no leader is known"
@@ -20,7 +20,7 @@ class Reason(Enum):
 
 
 class Refused(Exception):
-    """The call changed nothing. `reason` says whether to try again, the message says it to an operator."""
+    """The core rejected a call and changed nothing. `reason` shows whether to retry; the message is for operators."""
 
     def __init__(self, reason: Reason, detail: str = "") -> None:
         super().__init__(f"{reason.value}: {detail}" if detail else reason.value)
@@ -28,16 +28,16 @@ class Refused(Exception):
 
 
 class CoreFailure(Exception):
-    """This member must not take part any more: it stops serving and the process exits."""
+    """A fatal error in the Raft core: the member stops serving and the process exits."""
 
 
 class InvariantBroken(CoreFailure):
-    """Something that cannot be in a correct cluster: a bug here or there, or damaged storage."""
+    """A Raft invariant was violated, because of damaged storage or a bug in this or another member."""
 
 
 class LostTail(CoreFailure):
-    """The leader knows entries to be stored here that are not here.
+    """This member has lost log entries that it had acknowledged to the leader.
 
-    They were acknowledged and lost, so that this member may have voted or counted for what it no longer holds. It must
-    not be refilled under its id: it has to join again under a new one.
+    Its votes and acknowledgements may have relied on those entries. So it must not catch up under its raft id: it has
+    to rejoin under a new one.
     """

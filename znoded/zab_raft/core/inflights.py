@@ -8,9 +8,9 @@ from znoded.zab_raft.core.errors import InvariantBroken
 
 
 class Inflights:
-    """Batches on their way, each known by the index of its last entry, which only grows.
+    """A sliding window of in-flight batches. Each is identified by its last log index, which must increase.
 
-    `full` once there are `max_batches` of them or they have `max_bytes` together: the last one may exceed the bytes.
+    The window is `full` at `max_batches` batches or `max_bytes` in total. The last batch may overshoot `max_bytes`.
     """
 
     def __init__(self, max_batches: int, max_bytes: int) -> None:

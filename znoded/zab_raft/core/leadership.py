@@ -1,4 +1,4 @@
-"""What a leader does, for as long as it leads. All of it is forgotten with the term."""
+"""The leader's side of Raft: replication, commitment, read confirmation and leadership transfer."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ UNCOUNTED = 1 << 62
 
 
 class Leadership:
-    """One member's leadership of one term."""
+    """The state and logic of a leader for one term. It is discarded when the leader steps down."""
 
     def __init__(self, raft: Raft) -> None:
         self.transferee = NOBODY
         self.checkpoint_wanted = False
-        #: The members whose next entries are on disk only. The driver takes them out, and calls `entries_read`.
+        #: Followers whose next entries are only on disk. The driver pops each id, reads, and calls `entries_read`.
         self.entries_wanted: set[int] = set()
         self.progress: dict[int, Progress] = {}
         self._raft = raft
@@ -49,7 +49,7 @@ class Leadership:
         self._options = raft.options
         self._reads = ReadQueue(raft.options.reads)
         self._read_floor = 0
-        #: The members of which each is a quorum together with this one.
+        #: The members that form a quorum with the leader alone, as any follower does among three voters.
         self._seconders: set[int] = set()
         self._tail = Inflights(UNCOUNTED, raft.options.tail_bytes)
         self._pending_change = raft.log.last_index
@@ -57,19 +57,19 @@ class Leadership:
         self._commit_is_news = False
         self._notices_delayed: Collection[int] = ()
         self._heartbeat_elapsed = 0
-        self._check_elapsed = -raft.pace.slack_ticks  # a follower may store something before its first answer
+        self._check_elapsed = -raft.pace.slack_ticks  # a follower may need a disk write before its first response
         self._transfer_elapsed = self._transfer_commit_ticks = self._transfer_slack_ticks = 0
 
     def begin(self) -> None:
-        """Take office: nothing of an earlier term counts as committed before an entry of this one is."""
+        """Append and replicate the term's first entry. Entries of earlier terms can only be committed through it."""
         self._sync_members(recently_active=False)
         self._append(EntryKind.TERM_START, [b""])
         self._replicate()
 
-    # What the caller asks for
+    # Calls from the driver
 
     def propose(self, commands: Sequence[bytes], *, is_urgent: bool = False) -> int:
-        """Append commands; the index of the first. Raises Refused."""
+        """Append and replicate commands, and return the log index of the first. Raises Refused."""
         self._check_proposable()
         if self._tail.full and not is_urgent:
             raise Refused(Reason.TAIL_FULL, f"{self._tail.bytes} bytes")
@@ -80,7 +80,7 @@ class Leadership:
         return index
 
     def propose_change(self, change: ConfChange) -> int:
-        """Append a change of the configuration; its index. Raises Refused."""
+        """Append and replicate a configuration change, and return its log index. Raises Refused."""
         self._check_proposable()
         if not self._committed_in_term:
             raise Refused(Reason.NO_COMMIT_IN_TERM)
@@ -93,21 +93,21 @@ class Leadership:
         return index
 
     def read_index(self, read: Read, can_wait: bool) -> None:
-        """Have a read confirmed. Raises Refused."""
+        """Queue a linearizable read until a quorum confirms this leader. Raises Refused if the queue is full."""
         if self._reads.full:
             raise Refused(Reason.READS_FULL)
         self._reads.add(read, can_wait)
         self._begin_reads()
 
     def delay_commit_notices(self, members: Collection[int]) -> None:
-        """Until the next call, these members learn of a commit only from messages that they are sent anyway."""
+        """Set the members that are sent no extra message for a new commit index; it reaches them with other traffic."""
         self._notices_delayed = members
         self._commit_is_news = True
 
     def transfer(self, target: int, probe: bytes) -> None:
-        """Hand over to a voter, if it catches up within an election timeout. Raises Refused.
+        """Start transferring leadership to a voter, which has an election timeout to catch up. Raises Refused.
 
-        Slow disks get longer, if they are still slow: the commit of the command `probe` shows that.
+        If the disks were slow recently, the command `probe` is proposed, and a slow commit of it extends the timeout.
         """
         if target == self._raft.id or target not in self._raft.configuration.voters:
             raise Refused(Reason.BAD_TARGET, f"{target} is no other voter of {self._raft.configuration}")
@@ -122,20 +122,20 @@ class Leadership:
             self._send_append(target, even_if_empty=True)
 
     def snapshot_progressed(self, member: int) -> None:
-        """A part of a snapshot was taken there: it lives, and the snapshot gets its time anew."""
+        """Record that a follower received a snapshot chunk: mark it active, and restart the snapshot's timeout."""
         progress = self.progress.get(member)
         if progress is not None:
             progress.heard()
             progress.snapshot_ticks = 0
 
     def snapshot_under_way(self, member: int) -> None:
-        """The driver still works on the member's snapshot, and will tell when that ends."""
+        """Restart the timeout of a follower's snapshot, because the driver is still preparing or sending it."""
         progress = self.progress.get(member)
         if progress is not None:
             progress.snapshot_ticks = progress.idle_ticks = 0
 
     def snapshot_finished(self, member: int, delivered: bool) -> None:
-        """The snapshot under way arrived, or did not."""
+        """Handle the end of a snapshot transfer, successful or not: go back to probing the follower."""
         progress = self.progress.get(member)
         if progress is None or progress.mode is not Mode.SNAPSHOT:
             return
@@ -144,23 +144,23 @@ class Leadership:
             progress.become_probe()
         else:
             progress.snapshot_failed()
-        progress.paused = True  # until it answers: a heartbeat's answer is enough
+        progress.paused = True  # until the follower responds, if only to a heartbeat
 
     def unreachable(self, member: int) -> None:
-        """What was sent last may be lost."""
+        """Go back to probing a follower, because the latest messages to it may be lost."""
         progress = self.progress.get(member)
         if progress is not None and progress.mode is Mode.REPLICATE:
             progress.become_probe()
 
     def forget_match(self, member: int) -> None:
-        """Find out again what the member stores, as a new leader would."""
+        """Reset a follower's match index and probe its log again, as a new leader would."""
         progress = self.progress.get(member)
         if progress is not None:
             self.unreachable(member)
             progress.match_index = 0
 
     def entries_read(self, member: int, entries: Sequence[Entry]) -> None:
-        """Entries from the disk, for one append. They are dropped if the member needs others by now."""
+        """Send a follower the entries that the driver read from disk for it. Drop them if it needs others by now."""
         progress = self.progress.get(member)
         if progress is None:
             return
@@ -173,18 +173,19 @@ class Leadership:
         self._fill_window(member)
 
     def entries_unreadable(self, index: int) -> None:
-        """This entry cannot be read from the disk: whoever needs it, or an older one, gets a snapshot."""
+        """Handle a failed disk read of entry `index`: followers that need it, or an older entry, get a snapshot."""
         self._log.stored.forget_to(index)
         self._replicate()
 
     def reads_waiting(self) -> list[Read]:
         return self._reads.waiting
 
-    # Time
+    # Timers
 
     def tick(self) -> None:
+        """Advance the leader's timers: check the quorum, time out snapshots and transfers, and send heartbeats."""
         if self._check_elapsed < 0 and self._committed_in_term:
-            self._check_elapsed = 0  # the first answers have come
+            self._check_elapsed = 0  # the first responses have arrived
         self._check_elapsed += 1
         if self._check_elapsed >= self._options.election_ticks:
             self._check_elapsed = 0
@@ -206,7 +207,7 @@ class Leadership:
             if not self._begin_reads():
                 self._send_heartbeats()
 
-    # What the other members answer
+    # Messages from followers
 
     def on_append_response(self, response: AppendResponse) -> None:
         progress = self.progress.get(response.sender)
@@ -234,32 +235,32 @@ class Leadership:
         self._confirm_reads()
 
     def on_read_request(self, request: ReadRequest) -> None:
-        """Answer at once where the asker and this leader are a quorum, as in a cluster of three.
+        """Handle a follower's request for a read index. Respond at once if the follower and the leader form a quorum.
 
-        The request says what the answer to a heartbeat would: its sender was in this term when the read had come. That
-        holds for the sender's own reads alone; all others may have come later.
+        Like a heartbeat response, the request proves that its sender was in this term after the read arrived. That
+        holds only for the sender's own reads, since other reads may have arrived later.
         """
         index = self._log.committed
         if request.sender in self._seconders and self._committed_in_term and self._read_floor <= index:
             self._answer_read(request.sender, request.request, index)
             if self.progress[request.sender].mode is Mode.PROBE:
-                self._send_heartbeats()  # it may lack what it has to see, and is sent that when it answers one
+                self._send_heartbeats()  # the follower may lack entries for the read; its response triggers an append
             return
         try:
             self.read_index(Read(request.sender, request.request), can_wait=request.request >= CAN_WAIT)
         except Refused:
             self._raft.refuse_read(request)
 
-    # What happens here
+    # Local events
 
     def stored(self) -> None:
-        """More of the log became durable here."""
+        """Count the leader's own newly durable entries towards the quorum, and commit them if possible."""
         progress = self.progress.get(self._raft.id)
         if progress is not None and progress.acknowledged(self._log.stable_index):
             self._advance_commit()
 
     def reconfigured(self) -> None:
-        """The configuration changed."""
+        """Adapt replication and quorums to a new configuration. Step down if this member is no longer a voter."""
         configuration = self._raft.configuration
         if self._raft.id not in configuration.deciders:
             self._raft.become_follower(self._raft.term, NOBODY)
@@ -272,10 +273,10 @@ class Leadership:
         self._confirm_reads()
 
     def tell_commit(self) -> None:
-        """Send an append, though it be empty, to those that can learn from it how far the log is committed.
+        """Send an append, empty if necessary, to each follower whose commit index it would advance.
 
-        Called once for all that came in meanwhile: most often the commit travels with the next entries. That of a
-        configuration change is never delayed: once it is applied, this member may send the other one nothing more.
+        This runs once per Ready, so the commit index usually travels with the next entries. The notice for a
+        configuration change is never delayed: after applying the change, the leader may stop sending to that follower.
         """
         if self._commit_is_news:
             self._commit_is_news = False
@@ -285,7 +286,7 @@ class Leadership:
                     self._send_append(member, even_if_empty=True)
 
     def leave_joint(self) -> None:
-        """Leave a joint configuration that is to be left by itself, once it is applied; one try at a time."""
+        """Propose leaving an `auto_leave` joint configuration, unless a configuration change is still unapplied."""
         if not self._raft.configuration.auto_leave or self.transferee or not self._committed_in_term:
             return
         if self._pending_change <= self._log.applied:
@@ -298,7 +299,7 @@ class Leadership:
         return self._log.committed >= self._term_start
 
     def _advance_commit(self) -> bool:
-        """Commit what a quorum stores, if it is of this term; what is before it comes along (Raft paper 5.4.2)."""
+        """Commit up to the last entry of this term that a quorum stores (Raft paper 5.4.2). Return True on progress."""
         configuration = self._raft.configuration
         stored = {member: progress.match_index for member, progress in self.progress.items()}
         index = quorum.joint_committed(configuration.voters, configuration.outgoing, stored)
@@ -322,13 +323,13 @@ class Leadership:
         return first
 
     def _replicate(self) -> None:
-        """Send what is new to all that can take it."""
+        """Send new entries to every follower whose flow-control window allows it."""
         for member in self.progress:
             if member != self._raft.id:
                 self._fill_window(member)
 
     def _probe(self) -> None:
-        """Send an append to those whose match is not known, as to a new member."""
+        """Send an append to every follower whose match index is unknown, such as a new member."""
         for member, progress in self.progress.items():
             if progress.mode is Mode.PROBE:
                 self._send_append(member, even_if_empty=True)
@@ -339,7 +340,7 @@ class Leadership:
             pass
 
     def _send_append(self, member: int, even_if_empty: bool) -> bool:
-        """Send the next entries that fit, or a snapshot if they are gone. False if nothing was sent."""
+        """Send a follower its next entries, or a snapshot if they are compacted. Return whether anything was sent."""
         progress = self.progress[member]
         if member == self._raft.id or not progress.may_send:
             return False
@@ -375,9 +376,10 @@ class Leadership:
         progress.sent(previous_index + len(entries), size_bytes(entries), self._log.committed)
 
     def _send_snapshot(self, member: int, progress: Progress) -> bool:
-        """Send the newest snapshot, unless nobody listens, the member is not in it yet, or the log starts after it.
+        """Send the newest snapshot to a recently active follower, and return whether it was sent.
 
-        One that reaches the member's match and no further is of use to a member that is repaired.
+        If the snapshot is too old or does not list the follower, request a new checkpoint instead. A snapshot at
+        exactly the match index is still sent, because a follower under repair has discarded its log.
         """
         snapshot = self._log.stored.snapshot
         if not progress.recently_active:
@@ -412,7 +414,7 @@ class Leadership:
         if progress.mode is Mode.PROBE:
             progress.become_replicate()
         elif progress.mode is Mode.SNAPSHOT:
-            # Not only when it reached the snapshot's index: whatever connects its log to ours is enough.
+            # The follower need not reach the snapshot's index: it is enough that our log has its next entry.
             if progress.match_index + 1 >= self._log.oldest_index:
                 progress.become_replicate()
         else:
@@ -423,10 +425,13 @@ class Leadership:
         self._commit_is_news = True
         self._fill_window(response.sender)
         if self._finish_transfer(response.sender) and self._raft.pace.slack_ticks:
-            self._transfer_elapsed = 0  # it has yet to store its vote
+            self._transfer_elapsed = 0  # the transferee still has to store its vote
 
     def _sync_members(self, recently_active: bool) -> None:
-        """Keep a progress for each member. A new one counts as active, so that adding it does not cost the quorum."""
+        """Add and remove `Progress` objects to match the configuration.
+
+        A member added during the term starts as `recently_active`, so that it does not fail the next quorum check.
+        """
         members = self._raft.configuration.members
         self._seconders = {member for member in members if self._raft.configuration.is_quorum((self._raft.id, member))}
         for gone in self.progress.keys() - members:
@@ -449,6 +454,7 @@ class Leadership:
                     progress.snapshot_failed()
 
     def _check_transfer(self) -> None:
+        """Abort a leadership transfer after an election timeout, which is extended while the disks are slow."""
         self._transfer_elapsed += 1
         self._transfer_commit_ticks += self._log.committed < self._log.last_index
         # Writes overlap, so one commit may follow another sooner than any write takes.
@@ -466,7 +472,10 @@ class Leadership:
                 self._raft.send(Heartbeat(self._raft.id, member, self._raft.term, commit, self._reads.position))
 
     def _quorum_is_active(self) -> bool:
-        """A leader that cannot deliver a snapshot which its quorum needs gives another member the chance."""
+        """Return whether a quorum has responded since the last check, and reset the followers' activity flags.
+
+        A follower whose snapshot failed does not count, so a leader that cannot bring its quorum up to date steps down.
+        """
         active = {}
         for member, progress in self.progress.items():
             progress.is_silent = not progress.recently_active and member != self._raft.id
@@ -475,7 +484,10 @@ class Leadership:
         return self._raft.configuration.is_quorum(filter(active.get, active))
 
     def _begin_reads(self) -> bool:
-        """Begin a round, if an entry of this term is committed: until then older commits may not be known here."""
+        """Start a heartbeat round to confirm the queued reads, and return whether one started.
+
+        No round starts before this term's first commit, because the commit index may be stale until then.
+        """
         index = max(self._log.committed, self._read_floor)
         if has_begun := self._committed_in_term and self._reads.begin_round(index):
             self._send_heartbeats()
@@ -483,6 +495,7 @@ class Leadership:
         return has_begun
 
     def _confirm_reads(self) -> None:
+        """Answer the reads of the round in flight once a quorum has acknowledged it, and start the next round."""
         if not self._reads.in_flight:
             return
         if self._reads.index > self._log.committed:
@@ -498,19 +511,19 @@ class Leadership:
             self._begin_reads()
 
     def _answer_read(self, member: int, request: int, index: int) -> None:
-        """The member has to apply up to `index` now, so its commit notice cannot wait."""
+        """Send a follower its read index, preceded by any delayed commit notice that it needs to apply that far."""
         if member in self._notices_delayed and member in self.progress and self.progress[member].lacks_commit(index):
             self._send_append(member, even_if_empty=True)
         self._raft.send(ReadResponse(self._raft.id, member, self._raft.term, request, index, False))
 
-    # Proposals and handing over
+    # Proposals and leadership transfer
 
     def _check_proposable(self) -> None:
         if self.transferee:
             raise Refused(Reason.TRANSFERRING, f"to {self.transferee}")
 
     def _finish_transfer(self, member: int) -> bool:
-        """Tell the transferee to campaign, if it is this one and has everything."""
+        """Send TimeoutNow if `member` is the transferee and has the whole log. Return whether it was sent."""
         if member != self.transferee or self.progress[member].match_index != self._log.last_index:
             return False
         self._raft.send(TimeoutNow(self._raft.id, member, self._raft.term))

@@ -1,4 +1,4 @@
-"""The log as the protocol sees it: the unstable end over the durable part, and how far it is committed and applied."""
+"""The Raft log in memory: the durable entries, then the unstable ones, with the commit and applied indexes."""
 
 from __future__ import annotations
 
@@ -10,14 +10,15 @@ from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES, Entry, Snapshot,
 from znoded.zab_raft.core.stored import StoredLog
 from znoded.zab_raft.core.unstable import Unstable
 
-#: A slice grows by so many entries at a time: applied ones are made anew, and those that do not fit are wasted.
+#: How many entries `slice` fetches at once. Applied entries must be rebuilt, which is wasted on those over the limit.
 PORTION_ENTRIES = 512
 
 
 class RaftLog:
-    """Always durably_applied <= applied <= handed_out <= committed <= last_index.
+    """One view of the durable (`stored`) and not yet durable (`unstable`) log entries.
 
-    A committed entry is durable at a quorum, so it may be applied before it is durable here.
+    Invariant: durably_applied <= applied <= handed_out <= committed <= last_index. `handed_out` is the last index
+    passed to the driver to apply. A committed entry is durable at a quorum, so it may be applied before the local sync.
     """
 
     def __init__(self, stored: StoredLog, committed: int) -> None:
@@ -27,20 +28,20 @@ class RaftLog:
         self.committed = max(committed, stored.snapshot.index)
         self.applied = stored.snapshot.index
         self.handed_out = self.applied
-        #: Applied, and durable here. A restart finds exactly these entries, so no file may name a later index.
+        #: The last index both applied and durable here. No file may name a later one, which a restart might not find.
         self.durably_applied = self.applied
         if self.committed > self.last_index:
             raise InvariantBroken(f"committed up to {self.committed}, but the log ends at {self.last_index}")
 
     @property
     def first_index(self) -> int:
-        """The first entry that is in memory."""
+        """The index of the first entry in memory."""
         snapshot = self.unstable.snapshot
         return snapshot.index + 1 if snapshot else self.stored.first_index
 
     @property
     def oldest_index(self) -> int:
-        """The first entry that is still there, if only on disk; its predecessor's term is known."""
+        """The index of the first entry still available, in memory or on disk. The preceding entry's term is known."""
         snapshot = self.unstable.snapshot
         return snapshot.index + 1 if snapshot else self.stored.oldest_index
 
@@ -53,19 +54,22 @@ class RaftLog:
 
     @property
     def stable_index(self) -> int:
-        """Everything up to here is durable."""
+        """The index up to which the log is durable."""
         return self.unstable.offset - 1
 
     @property
     def wanted_from_disk(self) -> range:
-        """The entries that could be applied next, if the driver added the first ones to `stored.unread.entries`."""
+        """The indexes of the entries that the driver must read from disk before they can be applied.
+
+        The driver adds a prefix of them to `stored.unread.entries`.
+        """
         unread = self.stored.unread
         if not unread or unread.entries or self.unstable.snapshot:
             return range(0)
         return range(unread.first_index, min(self.committed + 1, self.unstable.offset, unread.end_index))
 
     def term(self, index: int) -> int | None:
-        """The term of an entry; None if it is gone or not there yet."""
+        """Return the term of the entry at `index`, or None if it is compacted or beyond the end of the log."""
         unstable = self.unstable
         place = index - unstable.offset
         if place >= 0:
@@ -78,11 +82,11 @@ class RaftLog:
         return self.term(index) == term
 
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
-        """A log that ends so is at least as far as this one (Raft paper 5.4.1)."""
+        """Return whether a log with this last entry is at least as up to date as this log (Raft paper 5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def slice(self, first_index: int, end_index: int, most_bytes: int) -> list[Entry]:
-        """Entries from `first_index` to before `end_index`; of several, no more than `most_bytes`."""
+        """Return the entries in [first_index, end_index) that fit in `max_bytes`, but always the first."""
         entries: list[Entry] = []
         for start_index in range(first_index, end_index, PORTION_ENTRIES):
             portion = self._between(start_index, min(start_index + PORTION_ENTRIES, end_index))
@@ -104,16 +108,16 @@ class RaftLog:
         return entries
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Put entries at their indexes, the first of which follows some entry that is there."""
+        """Append entries, replacing any uncommitted entries from their first index on. They must not leave a gap."""
         if entries[0].index <= self.committed:
             raise InvariantBroken(f"entry {entries[0].index} is replaced, but up to {self.committed} all is committed")
         self.unstable.append(entries)
         self.last_index = entries[-1].index
 
     def try_append(self, previous_index: int, previous_term: int, entries: Sequence[Entry], commit: int) -> int | None:
-        """Take a leader's entries if they fit behind what is here: the last index that surely matches, or None.
+        """Append the leader's entries and return the last matching index, or None if the previous entry does not match.
 
-        Only what differs is replaced: an old request never takes entries away (Raft paper 5.3).
+        Only conflicting entries are replaced, so a stale request never truncates the log (Raft paper 5.3).
         """
         if not self.matches(previous_index, previous_term):
             return None
@@ -126,9 +130,9 @@ class RaftLog:
         return last_index
 
     def last_possible_match(self, index: int, term: int) -> tuple[int, int]:
-        """The last entry at or before `index` of at most `term`, and its term: no later one can match such a log.
+        """Return (index, term) of the last entry at or before `index` whose term is at most `term`.
 
-        The term is 0 if the entry is gone.
+        No later entry can match a log that has `term` at `index`. The returned term is 0 if the entry is compacted.
         """
         while True:
             found = self.term(index)
@@ -137,7 +141,7 @@ class RaftLog:
             index -= 1
 
     def commit_to(self, index: int) -> None:
-        """Everything up to `index` is known to be committed."""
+        """Advance the commit index to `index`. Raises LostTail if the log is shorter than that."""
         if index <= self.committed:
             return
         if index > self.last_index:
@@ -160,7 +164,7 @@ class RaftLog:
         self.committed = self.last_index = snapshot.index
 
     def snapshot_stable(self, snapshot: Snapshot) -> None:
-        """The snapshot became durable and is the machine's state."""
+        """Record that a snapshot from the leader is durable and has replaced the state machine's state."""
         self.stored.restore(snapshot)
         if self.unstable.snapshot_stable(snapshot.index):
             self.durably_applied = self.applied = self.handed_out = snapshot.index
@@ -168,9 +172,10 @@ class RaftLog:
     def take_committed(
         self, most_bytes: int, admit: Callable[[Sequence[Entry]], int] = len, ahead_of_disk: bool = False
     ) -> list[Entry]:
-        """Entries to apply next, each once. `admit` says how many of them.
+        """Return the next committed entries to apply, each only once. `admit` returns how many of them to take.
 
-        A change of the configuration always waits for the disk: a restart must not take it back.
+        `ahead_of_disk` allows entries that are not durable here, except configuration changes: a restart must not undo
+        one.
         """
         stable_index = self.stable_index
         last = self.committed if ahead_of_disk else min(self.committed, stable_index)
@@ -199,19 +204,19 @@ class RaftLog:
         return size_bytes(self.unstable.entries[: self.applied - self.durably_applied])
 
     def changes(self, first_index: int, end_index: int) -> list[Entry]:
-        """The changes of the configuration among these entries."""
+        """Return the configuration change entries in [first_index, end_index)."""
         unread_end = min(self.stored.unread.end_index, self.unstable.offset, end_index)
         changes = [change for change in self.stored.unread.changes if first_index <= change.index < unread_end]
         return changes + changes_among(self.slice(max(first_index, unread_end), end_index, 1 << 62))
 
     def check_changes(self) -> None:
-        """Raise unless at most one change of the configuration is not committed: each is proposed behind the last."""
+        """Raise InvariantBroken if several configuration changes are uncommitted: leaders propose one at a time."""
         changes = self.changes(max(self.committed + 1, self.oldest_index), self.last_index + 1)
         if len(changes) > 1:
             raise InvariantBroken(f"changes at {[entry.index for entry in changes]}, and none is committed")
 
 
 def _count_within(entries: Sequence[Entry], most_bytes: int) -> int:
-    """How many of the first entries have no more than `most_bytes` together."""
+    """Return how many leading entries fit in `max_bytes`."""
     totals_bytes = accumulate(len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in entries)
     return sum(total_bytes <= most_bytes for total_bytes in totals_bytes)

@@ -1,6 +1,6 @@
-"""What members send each other, and what they store. All are plain records of numbers, bytes and such records.
+"""Raft's messages, log entries and persistent state, all as plain named tuples.
 
-Ids of members are positive. A record that goes over the wire begins with its sender, its receiver and a term.
+Member ids are positive. Every message begins with its sender, its receiver and a term.
 """
 
 from __future__ import annotations
@@ -12,26 +12,26 @@ from typing import NamedTuple
 
 from znoded.zab_raft.core.configuration import Configuration
 
-#: No member: no vote given, no leader known.
+#: The member id that means "no vote cast" or "no leader known".
 NOBODY = 0
 
-#: What an entry takes beside its data, in a message as in a log; only limits count with it.
+#: The assumed size of an entry apart from its data, in a message or in the log. Used only for size limits.
 ENTRY_OVERHEAD_BYTES = 32
 
 
 class EntryKind(IntEnum):
-    """What an entry is for."""
+    """The type of a log entry's payload."""
 
-    #: For the state machine.
+    #: A command for the state machine.
     COMMAND = 0
     #: A `conf_change.ConfChange`, encoded.
     CONFIGURATION = 1
-    #: The first entry of a leader; it has no data.
+    #: The empty entry that a leader appends at the start of its term.
     TERM_START = 2
 
 
 class Entry(NamedTuple):
-    """One place in the log. Two entries of equal index and term are equal."""
+    """A Raft log entry. Two entries with the same index and term are equal."""
 
     index: int  # type: ignore[assignment]  # the field takes the place of tuple.index, here and below
     term: int
@@ -39,11 +39,11 @@ class Entry(NamedTuple):
     data: bytes
 
 
-_CONFIGURATION = EntryKind.CONFIGURATION  # to look it up takes longer than all else that is done for an entry
+_CONFIGURATION = EntryKind.CONFIGURATION  # cached: the enum lookup would dominate the cost per entry
 
 
 class HardState(NamedTuple):
-    """What a member must not forget: its term, whom it voted for in it, and the last index it knew to be committed."""
+    """A member's persistent Raft state: its current term, its vote in that term, and its commit index."""
 
     term: int = 0
     vote: int = NOBODY
@@ -51,27 +51,27 @@ class HardState(NamedTuple):
 
 
 class LogEnd(NamedTuple):
-    """The last entry of a log. Of two logs, the one with the greater end is more up to date (Raft paper 5.4.1)."""
+    """The term and index of a log's last entry. The greater value is the more up-to-date log (Raft paper 5.4.1)."""
 
     term: int = 0
     index: int = 0  # type: ignore[assignment]
 
 
-#: The floor of a member that has lost nothing.
+#: The floor of a member that has discarded no log. See `Node` for floors.
 NO_FLOOR = LogEnd()
 
 
 class Partner(NamedTuple):
-    """The other of two voters. Nothing behind `committed` was committed without it."""
+    """The other voter in a cluster of two. Every commit after the entry `committed` needed its acknowledgement."""
 
     member: int
     committed: LogEnd
 
 
 class Snapshot(NamedTuple):
-    """A state of the machine: everything up to and including `index`, an entry of `term`, is applied to it.
+    """The metadata of a snapshot: the index and term of its last applied entry, and the configuration at that index.
 
-    The state itself travels beside the core. `configuration` is the one in force at `index`.
+    The driver stores and transfers the snapshot's data; the core never sees it.
     """
 
     index: int  # type: ignore[assignment]
@@ -80,7 +80,7 @@ class Snapshot(NamedTuple):
 
 
 class AppendRequest(NamedTuple):
-    """The leader's entries behind (`previous_index`, `previous_term`), perhaps none, and how far it has committed."""
+    """Raft's AppendEntries: zero or more entries that follow `previous_index`, and the leader's commit index."""
 
     sender: int
     to: int
@@ -92,10 +92,10 @@ class AppendRequest(NamedTuple):
 
 
 class AppendResponse(NamedTuple):
-    """The log matches the leader's up to `index` and is durable; or, if `rejected`, it does not at `index`.
+    """A follower's response to an append: its log matches the leader's and is durable up to `index`.
 
-    With a rejection, (`hint_index`, `hint_term`) is the last place where the two may match. `blank` says that
-    the member has no configuration yet, and that only a snapshot helps it.
+    If `rejected`, the logs differ at `index`, and (`hint_index`, `hint_term`) is the last entry that may match. `blank`
+    means that the follower needs a snapshot, because it has no configuration yet or has discarded its log.
     """
 
     sender: int
@@ -109,7 +109,7 @@ class AppendResponse(NamedTuple):
 
 
 class Heartbeat(NamedTuple):
-    """The leader is there. `commit` is at most what the receiver is known to store, `position` the last read round."""
+    """A leader's heartbeat. `commit` is capped at the receiver's match index; `position` is the last read round."""
 
     sender: int
     to: int
@@ -119,7 +119,7 @@ class Heartbeat(NamedTuple):
 
 
 class HeartbeatResponse(NamedTuple):
-    """The receiver follows; `position` is the heartbeat's."""
+    """A follower's response to a heartbeat. It echoes `position`, which confirms that round of reads."""
 
     sender: int
     to: int
@@ -128,10 +128,10 @@ class HeartbeatResponse(NamedTuple):
 
 
 class VoteRequest(NamedTuple):
-    """Ask for a vote in `term`, or, if `pre_vote`, whether it would be given.
+    """A request for a vote in `term`. With `pre_vote`, it only asks whether the vote would be granted.
 
-    (`last_index`, `last_term`) is the asker's last entry, (`commit_index`, `commit_term`) its last committed one.
-    `transfer` says that the leader wants it.
+    (`last_index`, `last_term`) is the candidate's last entry, and (`commit_index`, `commit_term`) its last committed
+    entry. `transfer` means that the election is part of a leadership transfer.
     """
 
     sender: int
@@ -146,7 +146,7 @@ class VoteRequest(NamedTuple):
 
 
 class VoteResponse(NamedTuple):
-    """The answer. If granted, `term` is the request's, otherwise the sender's own.
+    """The response to a `VoteRequest`. `term` is the request's term if granted, otherwise the sender's own.
 
     (`commit_index`, `commit_term`) is the sender's last committed entry.
     """
@@ -161,7 +161,7 @@ class VoteResponse(NamedTuple):
 
 
 class InstallSnapshot(NamedTuple):
-    """The receiver lacks entries that the leader has no longer. To be stepped when the state itself has arrived."""
+    """A snapshot for a follower that needs compacted entries. Pass it to `Node.step` only once its data has arrived."""
 
     sender: int
     to: int
@@ -170,19 +170,19 @@ class InstallSnapshot(NamedTuple):
 
 
 class TimeoutNow(NamedTuple):
-    """The leader hands over: the receiver is to campaign at once."""
+    """The leader's order to start an election at once, which completes a leadership transfer."""
 
     sender: int
     to: int
     term: int
 
 
-#: Set in the number of a `ReadRequest` that can wait for the next heartbeat. A leader of 0.6 only returns it.
+#: A flag bit in `ReadRequest.request`: the read can wait for the next heartbeat. A 0.6 leader only echoes the bit.
 CAN_WAIT = 1 << 63
 
 
 class ReadRequest(NamedTuple):
-    """A member asks its leader for a read index; `request` is the asker's own number for it."""
+    """A follower's request to the leader for a read index. `request` is an id that the follower chooses."""
 
     sender: int
     to: int
@@ -191,7 +191,7 @@ class ReadRequest(NamedTuple):
 
 
 class ReadResponse(NamedTuple):
-    """A read asked with `request` may be served from `index` on; or it was refused."""
+    """The leader's response to a `ReadRequest`. Unless `refused`, the read may be served once `index` is applied."""
 
     sender: int
     to: int
@@ -216,22 +216,22 @@ Message = (
 
 
 def entries_of(first_index: int, term: int, kind: EntryKind, data: Iterable[bytes]) -> list[Entry]:
-    """Entries in a row, of one term and kind."""
+    """Return consecutive entries of one term and kind, one for each item of `data`."""
     return entries_from_rows(zip(count(first_index), repeat(term), repeat(kind), data))
 
 
 def entries_from_rows(rows: Iterable[tuple[int, int, EntryKind, bytes]]) -> list[Entry]:
-    """An entry for each. Every write becomes one, and the constructor of a named tuple would take twice as long."""
+    """Convert plain tuples to entries. This runs for every write, and is twice as fast as calling `Entry`."""
     return list(map(tuple.__new__, repeat(Entry), rows))
 
 
 def changes_among(entries: Iterable[Entry]) -> list[Entry]:
-    """Those that change the configuration."""
+    """Return the entries that are configuration changes."""
     return [entry for entry in entries if entry.kind is _CONFIGURATION]
 
 
 def size_bytes(entries: Sequence[Entry]) -> int:
-    """What the entries count for against a limit."""
+    """Return the size of the entries as limits count it: their data plus a fixed overhead for each."""
     total_bytes = len(entries) * ENTRY_OVERHEAD_BYTES
     for entry in entries:
         total_bytes += len(entry.data)

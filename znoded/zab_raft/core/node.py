@@ -1,18 +1,18 @@
-"""A member of a cluster, as its driver sees it: calls go in, one Ready at a time comes out.
+"""The interface of the Raft core: the driver calls a `Node`, and gets the resulting work back as a `Ready`.
 
-The driver's part:
+The driver must:
 
-1. `ready()` after every call that may have changed something, and again behind one that has a snapshot.
+1. Call `ready()` after every call that may have changed something, and again after a Ready that has a snapshot.
 2. Send `messages` at once.
-3. If `must_store`: write snapshot, hard state and entries of the Ready as one atomic record, in the order of the
-   Readies; any number of writes may be under way. The entries replace everything stored from the first of them on. A
-   snapshot is the machine's state from when it is stored. Once all of this is durable, and not before: send
-   what is left of `messages_after_sync`, which is `after_sync(ready)`, and call `stored(ready)`.
-4. Apply `committed` in order and call `applied(index)`. Read back what the log has `wanted_from_disk`.
-   These entries need not be durable here yet: store no checkpoint beyond `durably_applied_index`.
-5. Serve `reads` from the applied state as it is now; tell those of `failed_reads` to try again.
+3. If `must_store`: write the Ready's snapshot, hard state and entries as one atomic record. Keep the order of the
+   Readies; any number of writes may be in flight. The entries replace the stored log from their first index on. A
+   snapshot replaces the state machine's state when it is stored. Only once the record is durable, send
+   `after_sync(ready)`, the still valid part of `messages_after_sync`, and call `stored(ready)`.
+4. Apply `committed` in order and call `applied(index)`. Read the entries in the log's `wanted_from_disk`.
+   Applied entries need not be durable here yet, so store no checkpoint beyond `durably_applied_index`.
+5. Serve `reads` from the current applied state, and let the callers of `failed_reads` retry.
 
-A CoreFailure from any call is the end of this member: no further call is taken.
+A CoreFailure from any call is fatal: later calls raise it again.
 """
 
 from __future__ import annotations
@@ -50,9 +50,10 @@ T = TypeVar("T")
 
 
 class Ready(NamedTuple):
-    """What is to be done now. `number` counts the Readies to store, `log_end` is where the log ends with this one.
+    """A batch of work for the driver: state to store, messages to send, entries to apply and reads to serve.
 
-    `hard_state` is always the present one. A change of its commit alone is no reason to store.
+    `number` counts the Readies with `must_store`. `log_end` is the log's last (index, term) once this Ready is stored.
+    `hard_state` is always current, but a change of its commit index alone does not set `must_store`.
     """
 
     number: int
@@ -69,7 +70,7 @@ class Ready(NamedTuple):
 
 
 def _unless_failed(call: Callable[Concatenate[Node, P], T]) -> Callable[Concatenate[Node, P], T]:
-    """A call that is not taken after a CoreFailure, which may have left anything half done."""
+    """Decorate a `Node` method to re-raise any earlier CoreFailure, which may have left the state inconsistent."""
 
     @wraps(call)
     def checked(self: Node, /, *arguments: P.args, **named: P.kwargs) -> T:
@@ -85,17 +86,17 @@ def _unless_failed(call: Callable[Concatenate[Node, P], T]) -> Callable[Concaten
 
 
 class Node:
-    """One member. `stored` is the log as it is durable, `hard_state` what was stored with it.
+    """One member of a Raft cluster, started from its durable log `stored` and its `hard_state`.
 
-    A member of a new cluster begins with a snapshot of index 0 that has the cluster's first configuration, one that is
-    to join with one that has the empty configuration. `random_below(n)` gives a number from 0 to before n; equal calls
-    in equal order with equal random numbers give equal Readies.
+    A member of a new cluster starts with a snapshot at index 0 that holds the initial configuration. For a joining
+    member, that configuration is empty. `random_below(n)` returns a number in [0, n). The same calls and the same
+    random numbers always produce the same Readies.
 
-    `floor` is for a member that is repaired: where its log ended before it was discarded. Until the log has reached
-    that end again, the member does not campaign, and votes as if it still had the old log. For a `partner`
-    it votes also without the entries that cannot have been committed.
+    A member under repair has discarded its log, and `floor` is where that log ended. Until the new log reaches the
+    floor, the member does not campaign, and votes as if it still had the old log. The other voter of two, `partner`,
+    gets its vote even without the entries that cannot have been committed.
 
-    Raises InvariantBroken if what was stored cannot be so.
+    Raises InvariantBroken if the stored state is inconsistent.
     """
 
     def __init__(
@@ -129,7 +130,7 @@ class Node:
         self._reads: list[tuple[int, int]] = []
         self._failure: CoreFailure | None = None
 
-    # What it is
+    # State
 
     @property
     def id(self) -> int:
@@ -155,13 +156,13 @@ class Node:
 
     @property
     def election_state(self) -> object:
-        """Unequal to the one before whenever the role, the term, the leader or the target of a transfer has changed."""
+        """An opaque value that changes whenever the role, the term, the leader or the target of a transfer changes."""
         raft = self.raft
         return raft.term, raft.leader, raft.tally, raft.leadership.transferee if raft.leadership else NOBODY
 
     @property
     def configuration(self) -> Configuration:
-        """The one in force at the applied index."""
+        """The configuration in effect at the applied index."""
         return self.raft.configuration
 
     @property
@@ -175,7 +176,7 @@ class Node:
 
     @property
     def has_unapplied_change(self) -> bool:
-        """The log has a change of the configuration that is not in effect here."""
+        """Whether the log holds a configuration change that this member has not applied yet."""
         return any(self.raft.log.changes(self.applied_index + 1, self.last_index + 1))
 
     @property
@@ -188,7 +189,7 @@ class Node:
 
     @property
     def is_far_ahead_of_disk(self) -> bool:
-        """It has used half of what it may apply, or of what its leader sends it, without a write."""
+        """Whether entries that wait for the local disk fill half of `ahead_bytes` or half of the leader's window."""
         options, ahead = self.raft.options, self._ahead
         unwritten = len(self.raft.log.unstable.entries)
         return 2 * ahead.bytes >= options.ahead_bytes or 2 * unwritten >= options.window_messages
@@ -203,55 +204,55 @@ class Node:
 
     @property
     def progress(self) -> dict[int, Progress]:
-        """What this leader knows of each member, itself included; nothing if it does not lead."""
+        """The replication progress of every member, including this one, by raft id. Empty unless this member leads."""
         return self.raft.leadership.progress if self.raft.leadership else {}
 
     @property
     def checkpoint_wanted(self) -> bool:
-        """A member needs a snapshot, and the newest one is too old for it."""
+        """Whether the leader needs a new checkpoint, because the latest is too old to be a follower's snapshot."""
         return self.raft.leadership is not None and self.raft.leadership.checkpoint_wanted
 
     def snapshot(self) -> Snapshot | None:
-        """What a checkpoint of the machine's state as it is now is called; None while a snapshot is being installed."""
+        """Return the metadata for a checkpoint of the applied state, or None while a snapshot is being installed."""
         log = self.raft.log
         term = log.term(log.applied)
         if term is None or log.unstable.snapshot:
             return None
         return Snapshot(log.applied, term, self.raft.configuration)
 
-    # What happens to it
+    # Inputs
 
     @_unless_failed
     def step(self, message: Message) -> None:
-        """A message came from another member."""
+        """Process a message from another member."""
         self.raft.step(message)
 
     @_unless_failed
     def tick(self) -> None:
-        """One tick of monotonic time passed. After a pause, at most one is told."""
+        """Advance the timers by one tick of monotonic time. After a process pause, call this at most once."""
         self.raft.tick()
         self._evict()
 
     @_unless_failed
     def campaign(self) -> None:
-        """Try to become leader, if the others would have it so.
+        """Start an election, beginning with a pre-vote, if this member is eligible.
 
-        Members that learn at the same time of a leader's end are not to campaign at the same time: two that stand in
-        one term take the votes from each other, and wait for an election timeout.
+        Members that notice the leader's loss together should stagger this call. Otherwise they split the vote, and have
+        to wait for an election timeout.
         """
         self.raft.campaign()
 
     @_unless_failed
     def forget_leader(self) -> None:
-        """The leader is known to be gone, for instance because its process closed the connection."""
+        """Forget a leader that is known to be gone, as when it closed its connection, so that votes can be granted."""
         self.raft.forget_leader()
 
     @_unless_failed
     def propose(self, commands: Sequence[bytes], *, is_urgent: bool = False) -> int:
-        """Append commands to the log of this leader; the index of the first. They can be lost with its leadership.
+        """Append commands to the leader's log, and return the index of the first. A leader change can lose them.
 
-        Raises Refused; a member that does not lead forwards nothing. Urgent commands are taken even if the
-        uncommitted tail is full: the caller keeps them few and small. Reads that are asked from here on see them.
+        Raises Refused; a follower does not forward proposals. Urgent commands bypass the limit on uncommitted bytes, so
+        keep them few and small. Reads that are requested after an urgent command wait for it.
         """
         if not commands:
             raise ValueError("no commands are proposed")
@@ -259,84 +260,84 @@ class Node:
 
     @_unless_failed
     def propose_change(self, change: ConfChange) -> int:
-        """Append a change of the configuration; its index. It takes effect when it is applied. Raises Refused."""
+        """Propose a configuration change, which takes effect when applied. Return its log index, or raise Refused."""
         return self._leadership().propose_change(change)
 
     @_unless_failed
     def read_index(self, context: int, can_wait: bool = False) -> None:
-        """Have a read confirmed: `context` comes back in `reads` when it may be served, or in `failed_reads`.
+        """Request a linearizable read. A later Ready lists `context` in `reads` (serve it now) or in `failed_reads`.
 
-        If it `can_wait`, the leader's next heartbeat confirms it, which saves a round of messages. Raises Refused.
+        With `can_wait`, the leader's next heartbeat confirms the read, which saves a round of messages. Raises Refused.
         """
         self.raft.read_index(context, can_wait)
 
     @_unless_failed
     def delay_commit_notices(self, members: Collection[int]) -> None:
-        """Until the next call, this leader sends these members no message that only tells of a commit.
+        """Set the members to which the leader sends no extra message just to announce a new commit index.
 
-        They learn of it with the next entries or heartbeat, or when they ask for a read.
+        They get the commit index with the next entries or heartbeat, or when they request a read.
         """
         if self.raft.leadership:
             self.raft.leadership.delay_commit_notices(members)
 
     @_unless_failed
     def transfer_leader(self, target: int, probe: bytes = b"") -> None:
-        """Hand this leadership over. Until that ends, proposals are refused. Raises Refused."""
+        """Start transferring leadership to `target`. Proposals are refused until the transfer ends. Raises Refused."""
         self._leadership().transfer(target, probe)
 
     def store_vote_again(self) -> None:
-        """Make the next Ready one to store, although nothing has changed."""
+        """Force the next Ready to be written to disk although nothing changed, so that the driver can time the disk."""
         self._stored_vote = -1, NOBODY
 
     @_unless_failed
     def unreachable(self, member: int) -> None:
-        """What was sent to the member last may be lost."""
+        """Report that the latest messages to `member` may be lost, so that the leader probes it again."""
         if self.raft.leadership:
             self.raft.leadership.unreachable(member)
 
     @_unless_failed
     def snapshot_progressed(self, member: int) -> None:
-        """The member took a part of the snapshot that is streamed to it."""
+        """Report that `member` received another chunk of its snapshot, which restarts the transfer's timeout."""
         if self.raft.leadership:
             self.raft.leadership.snapshot_progressed(member)
 
     @_unless_failed
     def snapshot_finished(self, member: int, delivered: bool) -> None:
-        """The stream of a snapshot to the member ended."""
+        """Report that the snapshot transfer to `member` has ended, and whether it succeeded."""
         if self.raft.leadership:
             self.raft.leadership.snapshot_finished(member, delivered)
 
     @_unless_failed
     def compact(self, snapshot: Snapshot, keep_from: int) -> None:
-        """A checkpoint is durable, under the name that `snapshot()` gave; entries before `keep_from` are forgotten."""
+        """Record a durable checkpoint, whose metadata came from `snapshot()`, and drop entries before `keep_from`."""
         if snapshot.index < self.raft.log.stored.snapshot.index:
-            return  # one from the leader overtook it
+            return  # a newer snapshot from the leader was installed meanwhile
         self.raft.log.stored.compact(snapshot, keep_from)
         if self.raft.leadership:
             self.raft.leadership.checkpoint_wanted = False
 
-    # What it wants done
+    # Output
 
     @_unless_failed
     def ready(self, admit: Callable[[Sequence[Entry]], int] = len) -> Ready | None:
-        """What is to be done next, each thing once; None if there is nothing.
+        """Return the next batch of work for the driver, or None if there is none. No work is returned twice.
 
-        `admit` says how many of the next committed entries may be applied now.
+        `admit` returns how many of the next committed entries may be applied now.
         """
         raft = self.raft
         log, unstable = raft.log, raft.log.unstable
         if raft.leadership:
             raft.leadership.tell_commit()
         snapshot = unstable.snapshot and unstable.take_snapshot()
-        # A snapshot is stored by itself: the machine is replaced, and nothing else changes with it.
+        # A snapshot is stored without entries: it replaces the state machine's state, and nothing else changes with it.
         entries = unstable.take_entries() if unstable.entries and not snapshot else []
         writes = bool(snapshot or entries or (raft.term, raft.vote) != self._stored_vote)
         messages, raft.messages = raft.messages, []
         after_sync: list[Message] = []
-        if not (snapshot and unstable.entries):  # else they may promise entries of the next Ready
+        if not (snapshot and unstable.entries):  # otherwise the messages may acknowledge entries of the next Ready
             after_sync, raft.messages_after_sync = raft.messages_after_sync, []
         if after_sync and not writes and self._numbers_taken == self._numbers_stored:
-            messages, after_sync = messages + after_sync, []  # all they depend on is durable
+            messages, after_sync = messages + after_sync, []  # everything they depend on is already durable
         must_store = writes or bool(after_sync)
         committed = self._take_committed(admit) if log.committed > log.handed_out else []
         reads = self._take_reads() if raft.confirmed_reads or self._reads else []
@@ -362,10 +363,10 @@ class Node:
         )
 
     def after_sync(self, ready: Ready) -> list[Message]:
-        """What may be sent now that the Ready is durable.
+        """Return the messages to send now that `ready` is durable.
 
-        Who stands no more asks nobody: a later write may be durable too, and have taken entries that the request
-        promises.
+        Vote requests are dropped if this member is no longer a candidate in their term: a later write may already have
+        replaced the entries that they advertise.
         """
         raft = self.raft
         return [
@@ -376,7 +377,7 @@ class Node:
 
     @_unless_failed
     def stored(self, ready: Ready) -> None:
-        """Everything of the Ready, and of all before it, is durable."""
+        """Report that `ready` is durable. Readies must be reported in order."""
         if ready.number != self._numbers_stored + 1:
             raise InvariantBroken(f"Ready {ready.number} is stored behind Ready {self._numbers_stored}")
         self._numbers_stored += 1
@@ -392,10 +393,10 @@ class Node:
 
     @_unless_failed
     def applied(self, index: int) -> None:
-        """The machine has applied everything up to `index`."""
+        """Report that the state machine has applied all entries up to `index`."""
         log = self.raft.log
         if index <= log.applied or log.unstable.snapshot:
-            return  # a snapshot takes, or took, the place of what was applied
+            return  # a snapshot supersedes these entries
         log.applied_to(index)
         self._evict()
         self._applying.free_to(index)
@@ -422,7 +423,7 @@ class Node:
         return committed
 
     def _take_reads(self) -> list[int]:
-        """Those confirmed whose index is applied."""
+        """Remove and return the contexts of the confirmed reads whose read index has been applied."""
         raft = self.raft
         self._reads += raft.confirmed_reads
         raft.confirmed_reads = []

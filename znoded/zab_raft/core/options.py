@@ -1,4 +1,4 @@
-"""The limits and timeouts of a member. Time is ticks, whose length is the caller's business."""
+"""The Raft core's limits and timeouts. Time is counted in ticks, whose length the driver chooses."""
 
 from __future__ import annotations
 
@@ -7,13 +7,17 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Raises ValueError for values that cannot work.
+    """The limits and timeouts of one Raft node. Raises ValueError for invalid values.
 
-    An election begins when a leader was silent for `election_ticks` to twice as many. At most `window_messages` appends
-    with `window_bytes` are on their way to one member, none much above `message_bytes`. `tail_bytes` may be proposed
-    and not committed, `applying_bytes` handed out and not applied, `ahead_bytes` handed out and not durable here,
-    `applied_bytes` applied and still in memory; `reads` may wait. A snapshot that is under way for `snapshot_ticks`
-    without a sign of life has failed.
+    - `election_ticks`: an election starts when the leader has been silent for one to two times this long.
+    - `snapshot_ticks`: a snapshot transfer fails after this long without progress.
+    - `message_bytes`: the approximate maximum size of one append.
+    - `window_messages`, `window_bytes`: the limits on appends in flight to one follower.
+    - `tail_bytes`: the limit on entries that are proposed but not committed.
+    - `applying_bytes`: the limit on entries that the driver has received to apply, but not applied yet.
+    - `ahead_bytes`: the limit on entries that the driver has received to apply, but that are not durable here.
+    - `applied_bytes`: the limit on applied entries that stay in memory.
+    - `reads`: the limit on queued reads.
     """
 
     election_ticks: int = 10

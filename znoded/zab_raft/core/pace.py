@@ -1,23 +1,24 @@
-"""How slow the cluster's disks are, for the timeouts that wait for one."""
+"""Estimates the cluster's disk latency, to extend the Raft timeouts that include a disk write."""
 
 from __future__ import annotations
 
-#: A timeout that waits for a disk is extended by so many times the recent latency.
+#: A timeout that includes a disk write is extended by this multiple of the recent latency.
 LATENCIES = 3
-#: A longer latency, in election timeouts, counts as this one.
+#: The cap on the latency estimate, in election timeouts.
 MAX_LATENCY_ELECTIONS = 30
-#: The same for an election's back-off, when the disks were fast before the vote.
+#: The cap on the latency used for an election's back-off if the disks were fast before the vote, in election timeouts.
 FIRST_LATENCY_ELECTIONS = 3
 
 
 class Pace:
-    """The recent commit latency in whole ticks: 0 on good disks. It rises at once, and halves with each fast commit.
+    """Tracks the recent commit latency in whole ticks, which is 0 on fast disks.
 
-    It is the latency of a quorum, so it excuses no member that is slower than the others. An idle cluster forgets it.
+    The estimate rises at once, halves with each fast commit, and is reset in an idle cluster. It measures a quorum, so
+    a single slow member extends no timeout.
     """
 
     def __init__(self, election_ticks: int) -> None:
-        #: For how long the entry that is being timed has waited for its commit.
+        #: How long the entry that is being timed has waited for its commit.
         self.waiting_ticks = 0
         self._max_ticks = MAX_LATENCY_ELECTIONS * election_ticks
         self._first_ticks = FIRST_LATENCY_ELECTIONS * election_ticks
@@ -26,16 +27,16 @@ class Pace:
 
     @property
     def slack_ticks(self) -> int:
-        """What to add to a timeout that waits for a disk."""
+        """The number of ticks to add to a timeout that includes a disk write."""
         return LATENCIES * self._latency_ticks
 
     @property
     def commit_ticks(self) -> int:
-        """The recent latency, or the wait for the next commit if that is longer."""
+        """The recent commit latency, or the time that the pending commit has taken so far if that is longer."""
         return max(self._latency_ticks, self.waiting_ticks)
 
     def tick(self, committed: int, last_index: int) -> None:
-        """A tick under a leader. One entry is timed at a time."""
+        """Update the latency by timing one entry's commit at a time. Call on each tick while a leader is known."""
         if committed > self._committed:
             self._committed = committed
             self._add(self.waiting_ticks)
@@ -48,13 +49,14 @@ class Pace:
                 self._latency_ticks = 0
 
     def interrupt(self) -> None:
-        """The leader is lost: the time until the next one says nothing about the disks."""
+        """Abandon the current measurement when the leader is lost: an election's duration says nothing about disks."""
         self._timed_index = self.waiting_ticks = 0
 
     def vote_stored(self, ticks: int) -> int:
-        """This member's vote took so long to store. Returns the election's back-off: the others' may take as long.
+        """Record how long this member's vote took to store, and return the ticks by which to delay the next election.
 
-        One slow write may have been a pause that is over, so it counts in full only after a slow commit or vote.
+        The other voters may need as long. A single slow write may have been a passing pause, so it counts in full only
+        after another slow commit or vote.
         """
         limit_ticks = max(self._latency_ticks, self._first_ticks)
         self._add(ticks)

@@ -1,4 +1,4 @@
-"""What a leader knows of one other member's log, and how it sends to it."""
+"""The leader's replication state and flow control for each follower."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from znoded.zab_raft.core.inflights import Inflights
 
 
 class Mode(Enum):
-    #: One append at a time, to find the place where the logs match.
+    #: Send one append at a time, to find the index at which the logs match.
     PROBE = "probe"
-    #: Appends follow each other unasked, as far as the window allows.
+    #: Pipeline appends without waiting for responses, as far as the window allows.
     REPLICATE = "replicate"
-    #: Nothing is sent: a snapshot is under way.
+    #: Send no appends while a snapshot is in flight.
     SNAPSHOT = "snapshot"
 
 
 class Progress:
-    """One member as its leader sees it. Always `match_index < next_index`, and no answer lowers `match_index`.
+    """The leader's view of one member's replication progress.
 
-    `match_index` is known to be stored there, `next_index` is to be sent next, `sent_commit` is the greatest commit
-    index that was told.
+    `match_index` is the last entry that the member is known to store, `next_index` the next entry to send, and
+    `sent_commit` the highest commit index sent. Always `match_index < next_index`; no response lowers `match_index`.
     """
 
     def __init__(self, next_index: int, window: Inflights, recently_active: bool) -> None:
@@ -30,26 +30,26 @@ class Progress:
         self.sent_commit = 0
         self.mode = Mode.PROBE
         self.paused = False
-        #: A heartbeat of the clock went out, and nothing was sent again yet because one was answered.
+        #: Whether the next heartbeat response may trigger a resend. Set once per heartbeat interval.
         self.may_retry = True
         #: The first entry of the last probe that carried entries.
         self._probed_index = 0
         self.pending_snapshot = 0
         self.snapshot_ticks = 0
-        #: A snapshot did not arrive since the last quorum check. Its heartbeat replies do not count in the next one.
+        #: A snapshot failed since the last quorum check, so the member's heartbeat responses do not count in the next.
         self.has_lost_snapshot = False
-        #: It needed a snapshot or entries from the disk, and has not reached those in memory since.
+        #: The member needed a snapshot or entries from disk, and has not yet reached the entries in memory.
         self.is_catching_up = False
-        #: It was sent a snapshot, and has acknowledged nothing since: loading one takes as long as it takes.
+        #: The member has acknowledged nothing since it was sent a snapshot. Loading the snapshot has no time limit.
         self._is_installing = False
-        #: For so long it has lacked entries and come no nearer to them.
+        #: How long the member has lagged without making progress.
         self.idle_ticks = 0
         self.recently_active = recently_active
-        #: It has not answered for a whole election timeout, though its connection may stand.
+        #: The member has not responded for a whole election timeout, although its connection may be open.
         self.is_silent = False
-        #: It has stored nothing for a whole election timeout, though there was something to store.
+        #: The member has lagged for a whole election timeout without acknowledging a new entry.
         self.is_stalled = False
-        #: It answered fewer than half of the heartbeats of the last election timeout.
+        #: The member answered fewer than half of the heartbeats during the last election timeout.
         self.is_patchy = False
         self._answered_heartbeats = 0
         self._owes_entries = False
@@ -57,7 +57,7 @@ class Progress:
 
     @property
     def needed_index(self) -> int:
-        """The first entry that may still have to be sent, for all that is known."""
+        """The index of the first entry that the leader may still have to send to this member."""
         return self.match_index + 1 if self.mode is Mode.REPLICATE else self.next_index
 
     @property
@@ -66,26 +66,27 @@ class Progress:
 
     @property
     def takes_entries(self) -> bool:
-        """A repeated probe carries none: heartbeats are answered while the first one is still on a slow way."""
+        """Whether the next append may carry entries. A repeated probe may not: the first may still be in transit."""
         return not self.window.full and not (self.mode is Mode.PROBE and self._probed_index == self.next_index)
 
     def heard(self) -> None:
-        """The member answered something."""
+        """Record that the member has just responded."""
         self.recently_active = True
         self.is_silent = False
         if self._is_installing:
             self.idle_ticks = 0
 
     def check_storing(self, last_index: int, heartbeats: int) -> None:
-        """An election timeout has passed, with so many heartbeats; the leader's log ends at `last_index`."""
+        """Update `is_patchy` and `is_stalled` after an election timeout, in which the leader sent `heartbeats`."""
         self.is_patchy, self._answered_heartbeats = 2 * self._answered_heartbeats < heartbeats, 0
         self.is_stalled = self._owes_entries
         self._owes_entries = self.match_index < last_index
 
     def heartbeat_answered(self) -> bool:
-        """Whether something may be sent again, as what was sent before may be lost: once for a heartbeat of the clock.
+        """Record a heartbeat response, and return whether the leader may resend appends that might be lost.
 
-        A member that slept answers at once all that waited for it, and must not get an append for each.
+        This is True once per heartbeat interval. A member that was paused answers many heartbeats at once, and must not
+        get an append for each.
         """
         if not self.may_retry:
             return False
@@ -94,7 +95,7 @@ class Progress:
         return True
 
     def become_probe(self) -> None:
-        """Look for the match again; behind a snapshot that was sent, if it may have arrived."""
+        """Switch to probing, starting after the match index, or after a snapshot that the member may have received."""
         arrived = self.pending_snapshot if self.mode is Mode.SNAPSHOT else 0
         self._become(Mode.PROBE, max(self.match_index, arrived) + 1)
 
@@ -108,14 +109,14 @@ class Progress:
         self.idle_ticks = 0
 
     def snapshot_failed(self) -> None:
-        """The snapshot under way did not arrive, as far as is known."""
+        """Record that the snapshot transfer failed or timed out, and go back to probing."""
         self.pending_snapshot = 0
         self._is_installing = False
         self.has_lost_snapshot = True
         self.become_probe()
 
     def sent(self, last_index: int, size_bytes: int, commit: int) -> None:
-        """An append up to `last_index` left; `size_bytes` is 0 for one without entries."""
+        """Record that an append up to `last_index` was sent. `size_bytes` is 0 if it has no entries."""
         if self.mode is Mode.SNAPSHOT:
             raise InvariantBroken("an append was sent while a snapshot is under way")
         if self.mode is Mode.PROBE:
@@ -130,7 +131,7 @@ class Progress:
         self.sent_commit = max(self.sent_commit, min(commit, last_index))
 
     def acknowledged(self, index: int) -> bool:
-        """The log there matches up to `index`. False if that is no news."""
+        """Record that the member's log matches up to `index`. Return False if that was already known."""
         if index <= self.match_index:
             return False
         self.match_index = index
@@ -141,7 +142,7 @@ class Progress:
         return True
 
     def rejected(self, index: int, hint_index: int) -> bool:
-        """The log there does not match at `index`, but may at `hint_index`. False if the answer is stale."""
+        """Lower `next_index` after the member rejected an append at `index`. Return False if the rejection is stale."""
         if self.mode is Mode.REPLICATE:
             if index <= self.match_index:
                 return False
@@ -155,7 +156,7 @@ class Progress:
         return True
 
     def lacks_commit(self, commit: int) -> bool:
-        """An append, even an empty one, would tell the member of more that is committed."""
+        """Return whether an append, even an empty one, would advance the member's commit index."""
         return self.sent_commit < min(commit, self.next_index - 1)
 
     def check(self) -> None:

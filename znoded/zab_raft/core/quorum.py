@@ -1,4 +1,4 @@
-"""Majorities of one set of voters and of both halves of a joint configuration, and the tally of an election's votes."""
+"""Quorum arithmetic for commits and elections, in both simple and joint configurations."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ if TYPE_CHECKING:
 
 
 class Tally:
-    """The answers so far. The first answer of a member counts; who is no voter does not.
+    """The votes received in one election or pre-vote. Only a voter's first response counts.
 
-    A pre-vote keeps the `election` that timed out before it: a vote from a slow disk can still win that one.
+    A pre-vote keeps the tally of the preceding, timed-out `election`, which a late vote from a slow disk can still win.
     """
 
     def __init__(self, pre_vote: bool, election: Tally | None = None) -> None:
@@ -28,7 +28,7 @@ class Tally:
         return joint_vote(configuration.voters, configuration.outgoing, self._votes)
 
 
-#: What an empty half agrees to: it never holds the other one up.
+#: The index that an empty voter set counts as having acknowledged, so that it never limits a joint quorum.
 EVERYTHING = 1 << 62
 
 
@@ -39,7 +39,7 @@ class VoteResult(Enum):
 
 
 def committed(voters: Collection[int], acknowledged: Mapping[int, int]) -> int:
-    """The greatest number that a majority of the voters has acknowledged; who is missing has acknowledged 0."""
+    """Return the highest index that a majority of the voters has acknowledged. A missing voter counts as 0."""
     if not voters:
         return EVERYTHING
     ranked = sorted([acknowledged.get(voter, 0) for voter in voters])
@@ -47,13 +47,13 @@ def committed(voters: Collection[int], acknowledged: Mapping[int, int]) -> int:
 
 
 def joint_committed(voters: Collection[int], outgoing: Collection[int], acknowledged: Mapping[int, int]) -> int:
-    """The greatest number that a majority of each half has acknowledged."""
+    """Return the highest index that majorities of both `voters` and `outgoing` have acknowledged."""
     number = committed(voters, acknowledged)
     return min(number, committed(outgoing, acknowledged)) if outgoing else number
 
 
 def vote(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
-    """Whether a majority of the voters said yes, can still do so, or cannot any more."""
+    """Return WON if a majority granted their vote, PENDING if a majority is still possible, and otherwise LOST."""
     if not voters:
         return VoteResult.WON
     needed = len(voters) // 2 + 1
@@ -66,7 +66,7 @@ def vote(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
 
 
 def joint_vote(voters: Collection[int], outgoing: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
-    """Won if both halves said yes, lost if one cannot any more."""
+    """Return an election's result under joint consensus: WON if both voter sets are won, LOST if either is lost."""
     results = vote(voters, votes), vote(outgoing, votes)
     if VoteResult.LOST in results:
         return VoteResult.LOST

@@ -1,6 +1,6 @@
-"""The Raft machine: terms, elections, and what a follower does; `leadership` is what a leader does.
+"""Raft's terms, elections and follower logic. The leader's logic is in `leadership.py`.
 
-Every message passes the term rule first (Raft paper 5.1), whatever it is: there is no other way to this state.
+Every message enters through `Raft.step`, which checks its term first (Raft paper 5.1).
 """
 
 from __future__ import annotations
@@ -53,10 +53,10 @@ class Role(Enum):
 
 
 class Raft:
-    """One member's protocol state. `random_below(n)` gives a number from 0 to before n.
+    """One member's Raft state and message handlers. See `Node` for the arguments.
 
-    What it wants to say is in two outboxes: `messages` may leave at once, `messages_after_sync` only when everything
-    that is in memory here now is durable.
+    Outgoing messages go to two outboxes. `messages` may be sent at once, and `messages_after_sync` only when the
+    current term, vote and log are durable.
     """
 
     def __init__(
@@ -89,14 +89,14 @@ class Raft:
         self.pace = Pace(options.election_ticks)
         #: The highest index at which a leader has confirmed a read of this member.
         self.confirmed_index = 0
-        #: Set by the driver: it neither votes nor stands for now.
+        #: While the driver sets this, the member neither votes nor campaigns.
         self.abstains = False
         self.known_commit = NO_FLOOR
-        #: The members that have committed other entries than this one, each with an index. They are ignored.
+        #: The members whose committed entries conflict with ours, each with the index. Their messages are ignored.
         self.conflicts: dict[int, int] = {}
         self._random_below = random_below
         self._forwarded = ForwardedReads(random_below(REQUEST_IDS), options.reads)
-        self._acknowledged_index = 0  # to the present leader
+        self._acknowledged_index = 0  # the highest index acknowledged to the current leader
         self._election_elapsed = 0
         self._request_elapsed = 0
         self._storing_vote_ticks = 0
@@ -128,18 +128,19 @@ class Raft:
 
     @property
     def is_below_floor(self) -> bool:
-        """The durable log lacks entries that this member may have acknowledged before it was repaired."""
+        """Whether the durable log still lacks entries that this member may have acknowledged before a repair."""
         stored = self.log.stored
         return (stored.term(stored.last_index) or 0, stored.last_index) < self.floor
 
     @property
     def lacks_known_commit(self) -> bool:
+        """Whether the log ends before an entry that a peer has reported as committed."""
         return (self.log.last_term, self.log.last_index) < self.known_commit
 
     # Inputs
 
     def step(self, message: Message) -> None:
-        """A message came."""
+        """Check the term of an incoming message, and dispatch it to its handler."""
         if message.to != self.id or self.configuration.has_left(message.sender) or message.sender in self.conflicts:
             return
         if message.term > self.term:
@@ -151,7 +152,7 @@ class Raft:
         self._handlers[type(message)](message)
 
     def tick(self) -> None:
-        """A tick of time passed."""
+        """Advance the timers by one tick, and campaign if the election timeout has expired."""
         self._storing_vote_ticks += self._is_storing_vote
         if self.leader != NOBODY:
             self.pace.tick(self.log.committed, self.log.last_index)
@@ -162,27 +163,27 @@ class Raft:
         if self._election_elapsed >= self._election_timeout:
             self.campaign()
             if not self.tally:
-                self.become_follower(self.term, NOBODY)  # who may not stand has to know, too, that it has no leader
+                self.become_follower(self.term, NOBODY)  # a member that may not campaign must still forget the leader
         self._repeat_read_request()
 
     def campaign(self) -> None:
-        """Ask whether this member would be elected, and if so, stand. Nothing happens if it may not."""
+        """Start a pre-vote, which leads to an election if it succeeds. Do nothing if this member is not eligible."""
         if self._may_campaign():
             self._begin_pre_vote()
 
     def forget_leader(self) -> None:
-        """The leader is known to be gone: others' votes are no longer refused for its sake."""
+        """Forget a leader that is known to be gone, so that this follower stops ignoring vote requests."""
         if not self.leadership and not self.tally:
             self.become_follower(self.term, NOBODY)
 
     def note_commit(self, entry: LogEnd) -> None:
-        """Another member has committed this entry: vote for no log without it, and follow no leader from before it."""
+        """Record an entry that a peer has committed. Candidates without it and leaders of older terms are rejected."""
         self.known_commit = entry
         if entry.term > self.term:
             self.become_follower(entry.term, NOBODY)
 
     def read_index(self, context: int, can_wait: bool) -> None:
-        """Have a read confirmed, here or by the leader. Raises Refused."""
+        """Request a read index: locally on the leader, and from the leader on a follower. Raises Refused."""
         if self.leadership:
             self.leadership.read_index(Read(self.id, context), can_wait)
         elif self.leader == NOBODY:
@@ -194,9 +195,10 @@ class Raft:
             self._request_reads()
 
     def stored(self, term: int, vote: int, last_index: int, last_term: int) -> None:
-        """A write became durable that was the newest when `term` and `vote` were, and the log ended so.
+        """Handle a completed disk write, which stored this term and vote and the log up to this entry.
 
-        In a newer term the log may have been replaced, twice, by one that looks the same: then the write says nothing.
+        A write from an earlier term marks no entry as stable: the log may have been replaced twice since, and only look
+        the same.
         """
         was_storing, self._durable_vote = self._is_storing_vote, (term, vote)
         if term != self.term:
@@ -210,18 +212,18 @@ class Raft:
             self._count_vote(self.id, granted=True)
 
     def apply_change(self, entry: Entry) -> None:
-        """A committed change of the configuration takes effect."""
+        """Put the configuration change in a committed entry into effect."""
         try:
             self._reconfigure(changed(self.configuration, ConfChange.decode(entry.data)))
         except (Refused, ValueError) as error:
             raise InvariantBroken(f"the change at {entry.index} cannot be made here: {error}") from error
 
     def applied(self) -> None:
-        """More is applied."""
+        """Handle an advance of the applied index: a leader may now be able to leave a joint configuration."""
         if self.leadership:
             self.leadership.leave_joint()
 
-    # For the leadership
+    # Used by `Leadership`
 
     def send(self, message: Message) -> None:
         self.messages.append(message)
@@ -230,7 +232,7 @@ class Raft:
         self.send(ReadResponse(self.id, request.sender, self.term, request.request, 0, refused=True))
 
     def become_follower(self, term: int, leader: int) -> None:
-        """Follow a leader, or none for now. Reads that were not confirmed fail."""
+        """Become a follower of `leader`, which may be NOBODY, and fail all unconfirmed reads."""
         if term < self.term:
             raise InvariantBroken(f"from term {self.term} back to {term}")
         if term > self.term:
@@ -245,10 +247,10 @@ class Raft:
         self._election_elapsed = 0
         self._draw_timeout()
 
-    # The term rule
+    # Messages from other terms
 
     def _enter_term_of(self, message: Message) -> bool:
-        """Go to the later term of a message. False if it means nothing to a member that hears from its leader."""
+        """Adopt a message's higher term, except for a pre-vote. Return False if the message must be ignored."""
         if type(message) is VoteRequest:
             if not message.transfer and self._hears_leader:
                 return False
@@ -261,7 +263,11 @@ class Raft:
         return True
 
     def _answer_stale(self, message: Message) -> None:
-        """Tell of the newer term who would otherwise never hear of it, as pre-votes are silent and leases refuse."""
+        """Respond with the current term to a leader or pre-candidate of an older term.
+
+        The sender might never learn the term otherwise: pre-votes change no term, and members with a live leader ignore
+        vote requests.
+        """
         if isinstance(message, AppendRequest | Heartbeat | InstallSnapshot):
             self.messages_after_sync.append(AppendResponse(self.id, message.sender, self.term, 0))
         elif type(message) is VoteRequest and message.pre_vote:
@@ -276,10 +282,10 @@ class Raft:
     # Elections
 
     def _may_campaign(self) -> bool:
-        """Only a voter does, and none that knows of a change it did not make yet: it would count the wrong votes.
+        """Return whether this member may start an election.
 
-        Nor one whose disk does not take its term: it would go from term to term without asking anybody, and hear
-        nothing of those who lead meanwhile.
+        With an unapplied committed configuration change, it would count the wrong voters. While its term is not
+        durable, it would keep raising the term without sending vote requests, and ignore the leaders elected meanwhile.
         """
         if self.leadership or self.id not in self.configuration.deciders or self.log.unstable.snapshot:
             return False
@@ -291,16 +297,16 @@ class Raft:
 
     @property
     def _is_storing_vote(self) -> bool:
-        """The term or the vote is not durable yet."""
+        """Whether the current term or vote is not durable yet."""
         return self._durable_vote != (self.term, self.vote)
 
     @property
     def _awaits_result(self) -> bool:
-        """It has voted, and its vote or those of the others may still be on their way to a slow disk."""
+        """Whether this member has voted in an election whose votes may still be waiting for slow disks."""
         return self.vote != NOBODY and (self._is_storing_vote or self._election_elapsed < 0)
 
     def _vote_stored(self) -> None:
-        """A vote, or the request for the others' votes, leaves only now: the election's time starts here."""
+        """Restart the election timer once the vote is durable, since only now is the vote or vote request sent."""
         whole_ticks, self._storing_vote_ticks = max(0, self._storing_vote_ticks - 1), 0
         if self.leader == NOBODY and self.vote != NOBODY:
             self._election_elapsed = -self.pace.vote_stored(whole_ticks)
@@ -313,10 +319,10 @@ class Raft:
         self._count_vote(self.id, granted=True)
 
     def _begin_election(self, transfer: bool) -> None:
-        """Stand for the next term. The own vote counts, and the others are asked, once it is durable.
+        """Become a candidate in the next term. The own vote counts, and vote requests are sent, once it is durable.
 
-        Were they asked sooner, a crash could take back the vote, or entries that the request promised, and their
-        answers would still be on the way.
+        If the requests were sent earlier, a crash could lose the vote or the advertised entries while the responses are
+        still in flight.
         """
         self.become_follower(self.term + 1, NOBODY)
         self.vote = self.id
@@ -333,10 +339,10 @@ class Raft:
         ]
 
     def _on_vote_request(self, request: VoteRequest) -> None:
-        # Learners answer too: one that was promoted may not know it yet, and the quorum may need it.
+        # Learners respond too: a learner may not know yet that it was promoted, and the quorum may need its vote.
         self._learn_commit(request.commit_index, request.commit_term)
         if request.pre_vote and self._awaits_result:
-            return  # a later term would depose the leader that these votes elect
+            return  # a new term would depose the winner of the election in progress
         free = self.vote == request.sender or (self.vote == NOBODY and self.leader == NOBODY)
         ahead = request.pre_vote and request.term > self.term
         granted = (free or ahead) and self.log.is_up_to_date(request.last_index, request.last_term)
@@ -349,13 +355,19 @@ class Raft:
         self._answer_vote(request, granted)
 
     def _floor_for(self, candidate: int) -> LogEnd:
-        """What the other of two voters lacks was never committed, and nobody else could ever supply it."""
+        """Return how far a candidate's log must reach to get the vote of this member while it is under repair.
+
+        The bound is lower for the other voter of two: entries that it lacks were never committed, and nobody has them.
+        """
         if self._partner and self._partner.member == candidate:
             return min(self.floor, self._partner.committed)
         return self.floor
 
     def _answer_vote(self, request: VoteRequest, granted: bool) -> None:
-        """A granted pre-vote promises nothing. Behind a slow write it would arrive when this member stands itself."""
+        """Queue a vote response. Only a granted pre-vote, which promises nothing, is sent without waiting for the disk.
+
+        After a slow write, the pre-vote would arrive only when this member is campaigning itself.
+        """
         outbox = self.messages if request.pre_vote and granted else self.messages_after_sync
         outbox.append(
             VoteResponse(
@@ -400,10 +412,10 @@ class Raft:
         self.leadership.begin()
 
     def _learn_commit(self, index: int, term: int) -> None:
-        """Another member's last committed entry is committed here too, if it is here.
+        """Advance the commit index to another member's last committed entry, if this log has that entry.
 
-        Without this, members of either half of a joint change could each lack what the other one knows, and elect
-        nobody. Who learns of a change of the configuration does not go on with a campaign under the old one.
+        Otherwise the two halves of a joint configuration could each lack what the other knows, and elect nobody. If
+        this commits a configuration change, a campaign under the old configuration is abandoned.
         """
         if self.leadership or index <= self.log.committed or not self.log.matches(index, term):
             return
@@ -420,10 +432,10 @@ class Raft:
         if message.sender == self.leader and self._may_campaign():
             self._begin_election(transfer=True)
 
-    # A follower
+    # Messages from the leader
 
     def _follow(self, leader: int) -> None:
-        """A message of the term's leader came."""
+        """Accept the sender of a message as this term's leader, and reset the election timer."""
         if self.leadership or self.leader not in (NOBODY, leader):
             raise InvariantBroken(f"{self.leader} and {leader} both lead term {self.term}")
         if self.leader == NOBODY:
@@ -442,7 +454,7 @@ class Raft:
                 (known[-1].index, known[-1].term) if known else (request.previous_index, request.previous_term)
             )
             if self._contradicts_commit(index, term, request.commit):
-                return  # most often of a leader that is deposed and does not know it yet
+                return  # usually from a leader that does not know yet that it is deposed
             if request.previous_index < committed:
                 self._answer_append(request, committed if self._committed_term == request.term else index)
                 return
@@ -451,16 +463,16 @@ class Raft:
             self._reject(request)
             return
         if not request.entries and last_index <= self._acknowledged_index and self.log.committed > committed:
-            return  # a commit notice. If the earlier answer was lost, the leader asks again, with no such news
+            return  # a commit notice needs no response; if the earlier one was lost, the leader's retry gets one
         if changes_among(request.entries):
             self.log.check_changes()
         self._acknowledged_index = max(self._acknowledged_index, last_index)
         self._answer_append(request, last_index)
 
     def _contradicts_commit(self, index: int, term: int, leader_commit: int) -> bool:
-        """Whether an entry of the leader cannot be in a log with this member's committed ones.
+        """Return whether the leader's entry (`index`, `term`) is incompatible with this member's committed entries.
 
-        If the leader has committed it, the two conflict: data directories were rolled back.
+        If the leader has committed that entry, data directories were rolled back: record the leader in `conflicts`.
         """
         if index > self.log.committed:
             contradicts = term < self._committed_term
@@ -472,7 +484,7 @@ class Raft:
         return contradicts
 
     def _was_discarded(self, index: int) -> bool:
-        """A leader may take this entry for stored here, and then never sends it again: only a snapshot helps."""
+        """Return whether a repair discarded this entry. The leader may never resend it, so a snapshot is needed."""
         return self.log.last_index < index <= self.floor.index and self.is_below_floor
 
     def _reject(self, request: AppendRequest) -> None:
@@ -501,7 +513,7 @@ class Raft:
 
     def _restore(self, snapshot: Snapshot) -> None:
         if self.configuration.members and self.log.matches(snapshot.index, snapshot.term):
-            self.log.commit_to(snapshot.index)  # it brings nothing new, and the entries behind it stay
+            self.log.commit_to(snapshot.index)  # the log already covers the snapshot; keep the later entries
             return
         self.log.restore(snapshot)
         self._reconfigure(snapshot.configuration)
@@ -512,7 +524,7 @@ class Raft:
         if self.leadership:
             self.leadership.reconfigured()
 
-    # What only a leader takes
+    # Messages for the leader
 
     def _on_append_response(self, response: AppendResponse) -> None:
         if self.leadership:
@@ -528,7 +540,7 @@ class Raft:
         else:
             self.refuse_read(request)
 
-    # Reads that the leader is asked for
+    # Reads forwarded to the leader
 
     def _request_reads(self) -> None:
         if self._forwarded.begin_request():
@@ -539,7 +551,7 @@ class Raft:
         self.send(ReadRequest(self.id, self.leader, self.term, self._forwarded.request))
 
     def _repeat_read_request(self) -> None:
-        """Ask again what was perhaps lost. That an earlier answer may come as well does no harm: it is as good."""
+        """Resend an unanswered read request every heartbeat interval. A response to any copy is equally valid."""
         self._request_elapsed += 1
         if self._forwarded.in_flight and self._request_elapsed >= self.options.heartbeat_ticks:
             self._request_elapsed = 0

@@ -1,9 +1,10 @@
-"""Reads that wait for a quorum to confirm a leader: one round is in flight, one is collecting (Raft thesis 6.4).
+"""Queues of linearizable reads that wait for a quorum to confirm the leader (ReadIndex, Raft thesis 6.4).
 
-A round is known by its position, a number that is private to one leadership. A caller's own numbers are never matched:
-a late or repeated answer confirms what it really confirmed and nothing else.
+Reads are confirmed in rounds of heartbeats: while one round is in flight, new reads collect for the next. The leader
+numbers its rounds (`position`). Responses are matched by that number and never by a caller's id, so a late or duplicate
+response cannot confirm a newer read.
 
-A read that can wait causes no round. It joins the next one, and the leader's regular heartbeat is one if need be.
+A read with `can_wait` starts no round. It joins the next one, at the latest with the leader's regular heartbeat.
 """
 
 from __future__ import annotations
@@ -17,18 +18,18 @@ from znoded.zab_raft.core.messages import CAN_WAIT
 
 
 class Read(NamedTuple):
-    """A read of member `origin`, which knows it as `context`."""
+    """A pending read: the member `origin` that requested it, and that member's id for it, `context`."""
 
     origin: int
     context: int
 
 
 class ReadQueue:
-    """The reads of one leadership."""
+    """The leader's pending reads: one batch whose heartbeat round is in flight, and one that collects new reads."""
 
     def __init__(self, most_waiting: int) -> None:
         self.position = 0
-        #: What the round in flight is to see.
+        #: The read index of the round in flight.
         self.index = 0
         self._most_waiting = most_waiting
         self._in_flight: list[Read] = []
@@ -50,7 +51,7 @@ class ReadQueue:
 
     @property
     def waiting(self) -> list[Read]:
-        """All that were not answered."""
+        """All reads that are not confirmed yet."""
         return self._in_flight + self._collecting
 
     def add(self, read: Read, can_wait: bool = False) -> None:
@@ -58,11 +59,11 @@ class ReadQueue:
         self._is_due |= not can_wait
 
     def end_wait(self) -> None:
-        """Make the reads that could wait due."""
+        """Allow the next round to start even if all queued reads were added with `can_wait`."""
         self._is_due = bool(self._collecting)
 
     def begin_round(self, index: int) -> bool:
-        """Begin to confirm what has collected, as of `index`. False if nothing is due, or a round is in flight."""
+        """Start confirming the queued reads at `index`. Return False if none is due or a round is in flight."""
         if self._in_flight or not self._is_due:
             return False
         self._in_flight, self._collecting, self._is_due = self._collecting, [], False
@@ -71,13 +72,13 @@ class ReadQueue:
         return True
 
     def acknowledge(self, member: int, position: int) -> None:
-        """The member followed this leadership when the round at `position` had begun."""
+        """Record that `member` answered the heartbeat of the read round numbered `position`."""
         if position > self.position:
             raise InvariantBroken(f"member {member} confirmed round {position}, the last is {self.position}")
         self._acknowledged[member] = max(position, self._acknowledged.get(member, 0))
 
     def confirmed(self, voters: Collection[int], outgoing: Collection[int], leader: int) -> tuple[int, list[Read]]:
-        """The read index and the reads of the round in flight, if a quorum has confirmed it; otherwise no reads."""
+        """Finish the round in flight if a quorum has acknowledged it. Return (read index, reads), or else (0, [])."""
         self._acknowledged[leader] = self.position
         if not self._in_flight or quorum.joint_committed(voters, outgoing, self._acknowledged) < self.position:
             return 0, []
@@ -86,9 +87,9 @@ class ReadQueue:
 
 
 class ForwardedReads:
-    """The reads of a member that does not lead: one request is with the leader, one is collecting.
+    """A follower's pending reads: one batch whose request to the leader is in flight, and one that collects new reads.
 
-    `first_request` should be a number that no earlier process of this member used.
+    Request ids count up from `first_request`, which no earlier process of this member should have used.
     """
 
     def __init__(self, first_request: int, most_waiting: int) -> None:
@@ -111,9 +112,9 @@ class ForwardedReads:
         self._is_due |= not can_wait
 
     def begin_request(self) -> bool:
-        """Number a new request for what has collected. False if nothing has, or a request is with the leader.
+        """Batch the queued reads under a new request id. Return False if there are none, or a request is in flight.
 
-        A request that can wait holds up no other read: the new one takes its place.
+        A CAN_WAIT request in flight does not delay urgent reads: the new request replaces it and takes over its reads.
         """
         if not self._collecting or (self._in_flight and not (self._is_due and self.request & CAN_WAIT)):
             return False
@@ -122,14 +123,14 @@ class ForwardedReads:
         return True
 
     def answered(self, request: int) -> list[int]:
-        """The contexts of the request, if it is the one with the leader."""
+        """Remove and return the read contexts of an answered request. A stale request id returns an empty list."""
         if request != self.request:
             return []
         contexts, self._in_flight = self._in_flight, []
         return contexts
 
     def take_all(self) -> list[int]:
-        """All contexts that wait; none does any more."""
+        """Remove and return the contexts of all pending reads."""
         contexts = self._in_flight + self._collecting
         self._in_flight, self._collecting, self._is_due = [], [], False
         return contexts

@@ -1,6 +1,6 @@
-"""The part of the log that is durable, as kept in memory, and the newest snapshot in front of it.
+"""The in-memory copy of the durable part of the log, and the metadata of the newest snapshot.
 
-A start leaves part of a long log on disk, which is read back piece by piece as it is applied.
+At startup, part of a long log stays on disk, and is read back in chunks as it is applied.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from znoded.zab_raft.core.messages import (
 
 @dataclass(slots=True)
 class Unread:
-    """The entries from `first_index` to before `end_index`, none of which is applied. They need not be committed.
+    """The log entries in [first_index, end_index) that startup left on disk. They are unapplied, and maybe uncommitted.
 
-    `changes` are those of the configuration among them, `entries` the first ones, which have been read back.
-    `size_bytes` may count entries that were replaced, until all are applied.
+    `changes` are the configuration changes among them, and `entries` is the prefix that has been read back.
+    `size_bytes` may still count replaced entries until the whole range is applied.
     """
 
     first_index: int = 0
@@ -40,7 +40,7 @@ class Unread:
         return self.first_index < self.end_index
 
     def applied_to(self, index: int) -> int:
-        """The entries up to `index`, which were read back, are applied. Returns their size."""
+        """Drop the entries up to `index`, which were read back and applied, and return their size in bytes."""
         applied = slice(index + 1 - self.first_index)
         applied_bytes = size_bytes(self.entries[applied])
         del self.entries[applied]
@@ -49,26 +49,26 @@ class Unread:
         return applied_bytes
 
     def cut(self, index: int) -> None:
-        """The entries from `index` on are replaced."""
+        """Truncate the range before `index`, because the entries from there on are being replaced."""
         self.end_index = index
         self.changes = [change for change in self.changes if change.index < index]
         if not self:
             self.size_bytes = 0
 
 
-#: Applied entries leave memory in steps of at most so many: to free hundreds of thousands takes tens of ms.
+#: The maximum number of applied entries to free in one step. Freeing hundreds of thousands takes tens of ms.
 EVICTION_ENTRIES = 4096
 
 
 class StoredLog:
-    """Durable entries without a gap, from some first one to the last, and the newest durable snapshot.
+    """A contiguous run of durable log entries in memory, and the metadata of the newest durable snapshot.
 
-    The entry in front of the first one is gone, but its index and term are kept for matching. The snapshot reaches at
-    least as far as that, unless `evict` has dropped newer entries: those are on disk only, from `oldest_index` on,
-    and only their terms are kept here. The same holds for those that are `unread` after a start.
+    The index and term of the entry before the first are kept for log matching. The snapshot covers that entry, unless
+    `evict` has dropped newer entries. Evicted entries, from `oldest_index` on, are only on disk, and only their terms
+    are kept here. The same holds for the entries that are `unread` after startup.
 
-    Applied entries are kept as columns: there are hundreds of thousands, needed only for a member that lags, and a
-    garbage collection would pause to look at each `Entry`.
+    Applied entries are kept as parallel lists of terms, kinds and data. Only a lagging follower needs them, and as
+    hundreds of thousands of `Entry` objects they would lengthen garbage collection pauses.
     """
 
     _applied_index: int
@@ -77,7 +77,7 @@ class StoredLog:
     _unapplied: list[Entry]
     _term_runs: list[tuple[int, int]]
     unread: Unread
-    #: Of the applied entries that no checkpoint has. Whoever stores one takes off what it was when that one began.
+    #: The size of the applied entries not yet in a checkpoint. The driver subtracts what each checkpoint covers.
     unsaved_bytes: int
 
     def __init__(self, snapshot: Snapshot, entries: Sequence[Entry] = ()) -> None:
@@ -89,7 +89,7 @@ class StoredLog:
     def partly_read(
         cls, snapshot: Snapshot, unread: Unread, term_runs: Sequence[tuple[int, int]], entries: Sequence[Entry]
     ) -> StoredLog:
-        """A log of the snapshot, the unread entries, which have these `term_runs`, and then `entries`."""
+        """Create a log whose older entries (`unread`, with terms `term_runs`) stay on disk, followed by `entries`."""
         stored = cls(snapshot)
         stored.unread = unread
         stored._term_runs += [run for run in term_runs if run[1] > snapshot.term]
@@ -99,17 +99,17 @@ class StoredLog:
 
     @property
     def first_index(self) -> int:
-        """The first entry that can be had from memory. Forgotten ones before it may wait for `evict` to free them."""
+        """The index of the first entry available in memory. Compacted entries before it may still await `evict`."""
         return max(self._base_index + 1, self.oldest_index)
 
     @property
     def oldest_index(self) -> int:
-        """The first entry that can be read from the disk."""
+        """The index of the first entry that can be read from disk."""
         return self._term_runs[0][0] + 1
 
     @property
     def term_runs(self) -> list[tuple[int, int]]:
-        """The first index and the term of each run of equal terms, up to the entries in memory."""
+        """The terms of the entries that are only on disk, run-length encoded as (first index, term) pairs."""
         return list(self._term_runs)
 
     @property
@@ -122,7 +122,7 @@ class StoredLog:
         return self.unsaved_bytes + self.unread.size_bytes + self._unapplied_bytes
 
     def term(self, index: int) -> int | None:
-        """The term of an entry; None if it is gone or not there yet."""
+        """Return the term of the entry at `index`, or None if it is compacted or beyond the end of the log."""
         place = index - self._applied_index
         if place > 0:
             return self._unapplied[place - 1].term if place <= len(self._unapplied) else None
@@ -133,7 +133,7 @@ class StoredLog:
         return self._term_runs[runs - 1][1] if runs else None
 
     def slice(self, first_index: int, end_index: int) -> list[Entry]:
-        """The entries from `first_index` to before `end_index`."""
+        """Return the entries in [first_index, end_index), which must be in memory."""
         if not self.first_index <= first_index <= end_index <= self.last_index + 1:
             raise InvariantBroken(
                 f"entries {first_index} to {end_index} of a log from {self.first_index} to {self.last_index}"
@@ -146,7 +146,7 @@ class StoredLog:
         return entries_from_rows(rows) + self._unapplied[: max(end_index - offset, 0)]
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Entries became durable; they replace everything from their first index on, none of which is applied."""
+        """Add newly durable entries. They replace the log from their first index on, which must not be applied yet."""
         first = entries[0].index
         if self.unread.first_index <= first < self.unread.end_index:
             self._cut_unread(first)
@@ -168,7 +168,7 @@ class StoredLog:
         self._unapplied, self._unapplied_bytes = [], 0
 
     def applied_to(self, index: int) -> None:
-        """The entries up to `index`, which is there, are applied."""
+        """Mark the entries up to `index` as applied, and move them to the compact lists. The log must have `index`."""
         unread = self.unread
         if unread.first_index < unread.end_index and unread.first_index <= index:
             self.unsaved_bytes += unread.applied_to(min(index, unread.end_index - 1))
@@ -187,11 +187,11 @@ class StoredLog:
         self._unapplied_bytes -= data_bytes
 
     def evict(self, limit_bytes: int) -> None:
-        """Free a step of the forgotten entries; and the oldest applied ones above the limit, saved or not."""
+        """Free one batch of compacted entries, then the oldest applied entries over the limit, checkpointed or not."""
         if (forgotten := self._term_runs[0][0] - self._base_index) > 0:
             self._drop(min(forgotten, EVICTION_ENTRIES))
         while self._applied_bytes > limit_bytes:
-            excess_bytes = self._applied_bytes - limit_bytes * 9 // 10  # more, as each drop moves all the rest
+            excess_bytes = self._applied_bytes - limit_bytes * 9 // 10  # free extra: each drop shifts the lists
             gone = 0
             while excess_bytes > 0 and gone < EVICTION_ENTRIES:
                 excess_bytes -= len(self._data[gone]) + ENTRY_OVERHEAD_BYTES
@@ -199,7 +199,7 @@ class StoredLog:
             self._drop(gone)
 
     def restore(self, snapshot: Snapshot) -> None:
-        """A snapshot became durable and replaces the whole log."""
+        """Replace the whole log with a durable snapshot."""
         self.snapshot = snapshot
         self._base_index = self._applied_index = snapshot.index
         self._term_runs = [(snapshot.index, snapshot.term)]
@@ -211,7 +211,7 @@ class StoredLog:
         self.unread = Unread()
 
     def compact(self, snapshot: Snapshot, keep_from: int) -> None:
-        """A newer snapshot of this log became durable; entries before `keep_from` need not be kept."""
+        """Record a newer durable snapshot of this log, and discard the entries that it covers before `keep_from`."""
         if snapshot.index < self.snapshot.index:
             raise InvariantBroken(f"a snapshot of {snapshot.index} is older than the one of {self.snapshot.index}")
         if snapshot.index >= self.oldest_index - 1 and self.term(snapshot.index) != snapshot.term:
@@ -221,7 +221,7 @@ class StoredLog:
         self.forget_to(min(keep_from - 1, snapshot.index))
 
     def forget_to(self, index: int) -> None:
-        """The entries up to `index`, which is applied, cannot be read any more."""
+        """Mark the entries up to `index`, which must be applied, as no longer available in memory or on disk."""
         term = self.term(index)
         if term is not None:
             self._term_runs = [(index, term), *(run for run in self._term_runs if run[0] > index)]

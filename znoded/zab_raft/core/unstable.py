@@ -9,9 +9,9 @@ from znoded.zab_raft.core.messages import Entry, Snapshot
 
 
 class Unstable:
-    """Entries from `offset` on, some of them handed out for writing, and perhaps a snapshot to install before them.
+    """The log entries from index `offset` on that are not durable yet, and possibly a snapshot to install before them.
 
-    Where the durable log has entries at or behind `offset`, these here are the ones that count.
+    Some may be in a write already. They take precedence over any entries that the durable log has from `offset` on.
     """
 
     def __init__(self, offset: int) -> None:
@@ -22,7 +22,7 @@ class Unstable:
         self._writing_snapshot = False
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Put entries at their indexes; what was at or behind the first of them is gone."""
+        """Append entries, replacing any existing entries from their first index on."""
         first = entries[0].index
         place = first - self.offset
         if place > len(self.entries):
@@ -37,27 +37,27 @@ class Unstable:
             self._writing_offset = min(self._writing_offset, first)
 
     def restore(self, snapshot: Snapshot) -> None:
-        """The snapshot takes the place of all entries."""
+        """Discard all entries, and hold `snapshot` until it is stored."""
         self.offset = self._writing_offset = snapshot.index + 1
         self.entries = []
         self.snapshot = snapshot
         self._writing_snapshot = False
 
     def take_snapshot(self) -> Snapshot | None:
-        """The snapshot to install, once."""
+        """Return the snapshot that must be stored, or None if there is none or an earlier call returned it."""
         if self._writing_snapshot:
             return None
         self._writing_snapshot = self.snapshot is not None
         return self.snapshot
 
     def take_entries(self) -> list[Entry]:
-        """The entries to write, each once. They replace everything stored from the first of them on."""
+        """Return the entries to write next, each only once. They replace the stored log from their first index on."""
         entries = self.entries[self._writing_offset - self.offset :]
         self._writing_offset += len(entries)
         return entries
 
     def stable_to(self, index: int, term: int) -> None:
-        """Entries up to `index` became durable, if the one at `index` still is of `term`."""
+        """Drop the entries up to `index`, which are now durable, unless the entry at `index` no longer has `term`."""
         place = index - self.offset
         if 0 <= place < len(self.entries) and self.entries[place].term == term:
             del self.entries[: place + 1]
@@ -65,7 +65,7 @@ class Unstable:
             self._writing_offset = max(self._writing_offset, self.offset)
 
     def snapshot_stable(self, index: int) -> bool:
-        """The snapshot of `index` became durable. False if a newer one has come."""
+        """Drop the pending snapshot at `index`, which is now durable. Return False if a newer one has replaced it."""
         if self.snapshot is None or self.snapshot.index != index:
             return False
         self.snapshot = None

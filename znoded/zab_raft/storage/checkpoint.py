@@ -1,4 +1,8 @@
-"""The checkpoint: the state machine's tables in LMDB, brought up to date in increments."""
+"""The checkpoint: the state machine's tables in LMDB, updated by atomic batches of changes called increments.
+
+Each table has a digest (`table_digests.py`), except "loose" tables. An item of a loose table has its own checksum, and
+matters only while another table refers to it, so it can be written ahead of its increment.
+"""
 
 from __future__ import annotations
 
@@ -47,44 +51,44 @@ from znoded.zab_raft.storage.table_digests import (
 
 ReadTable = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
 
-#: Longer keys (LMDB takes 511 bytes) are stored under their hash in a table beside the ordinary one.
+#: Longer keys are stored under their hash in a companion table, because LMDB allows only 511 bytes.
 KEY_BYTES_LIMIT = 500
-#: A transaction holds the pages it changes, often one for each item, in anonymous memory until it is committed; and
-#: then the log's syncs queue behind them at the device. An increment that fits in one needs no file of its own.
+#: The limits of one transaction. Its dirty pages, often one per item, stay in anonymous memory until the commit, and
+#: then delay the log's syncs at the device. An increment that fits in one transaction needs no increment file.
 TRANSACTION_ITEMS = 4096
 TRANSACTION_BYTES = 1 << 21
-#: An increment with a file is spread over so many transactions, so that each holds up the log only for a moment.
+#: A larger increment is split into about this many transactions, so that each delays the log's syncs only briefly.
 SPREAD = 32
-#: Address space, not memory or disk. It is doubled when the checkpoint has filled it.
+#: The initial size of LMDB's map, which takes only address space. It is doubled whenever it is full.
 FIRST_MAP_BYTES = 1 << 30
 #: The file that LMDB keeps everything in.
 DATA_FILE = "data.mdb"
 INCREMENT_FILE = "increment"
 #: The directory in which a replacement of the data file is built.
 SCRATCH = "next"
-#: LMDB reuses no page that an open source can see. Once the file has grown by this much, its reader is asked to let go.
+#: LMDB reuses no page that an open read view can see. When the file has grown by this much, the view is asked to close.
 READER_GROWTH_BYTES = 16 << 20
-#: All of a value.
+#: The slice that selects a whole value.
 WHOLE = slice(None)
 _READERS_LIMIT = 16
-#: Items that are read at once, to be checksummed while they are in the processor's cache. Those with long keys are
-#: copied once more, so they come a few at a time.
+#: How many items are read at once, to be checksummed while they are in the CPU cache. Items with long keys are copied
+#: once more, so their chunks are smaller.
 _CHUNK_ITEMS, _LONG_CHUNK_ITEMS = 1024, 8
 
 _KEY_LENGTH = Struct(">I")
 _LONG_KEYS = b"long keys of "
-#: Which loose items were stored ahead of the rest of an increment: table, NUL, key. It has no digest: the digests and
-#: their seal have to stay as they are while the index does, or a snapshot could not go on where it broke off.
+#: The table that lists the loose items written ahead of their increment, keyed by table, NUL, key. It has no digest:
+#: the digests must not change while the index stays the same, or an interrupted snapshot transfer could not resume.
 _AHEAD = b"stored ahead"
 _SEPARATOR = b"\0"
-#: Errors that the content of the file causes, not the system.
+#: Errors that indicate a corrupt file, as opposed to a failure of the system.
 _DAMAGE: tuple[type[Exception], ...] = (DigestDiffers, StructError, *DAMAGE_ERRORS)
 
 
 class Checkpoint:
-    """The state as of log index `index`, whose entry has term `term`; (0, 0) when nothing was stored yet.
+    """An LMDB database that holds the state as of the log entry (`index`, `term`), which is (0, 0) while it is empty.
 
-    All of it rests on LMDB's copy on write: a crash at any moment leaves the last transaction that was committed.
+    Crash safety relies on LMDB's copy-on-write: a crash at any moment leaves the last committed transaction.
     """
 
     def __init__(
@@ -94,14 +98,14 @@ class Checkpoint:
         loose_tables: Collection[bytes] = (),
         check_loose: CheckLoose | None = None,
     ) -> None:
-        """Open the checkpoint in this directory, and finish the increment that a crash may have cut short.
+        """Open the checkpoint in the directory `path`, and finish any update that a crash interrupted.
 
-        `loose_tables` and `check_loose` are those of the state machine, see there. Raises `CheckpointFailed`, or
-        `CheckpointDamaged` when the file or that increment is not whole.
+        See `CheckpointedMachine` for `loose_tables` and `check_loose`. Raises `CheckpointFailed`, or
+        `CheckpointDamaged` if the data file or the increment file is corrupt.
         """
-        #: What was found to be wrong with it; None again once another checkpoint is in its place.
+        #: The corruption found in this checkpoint, if any. Cleared when a replacement is installed.
         self.damage: CheckpointDamaged | None = None
-        #: Grows with each transaction and each portion that is read: long work is not taken for a disk that hangs.
+        #: Counts transactions and chunks read, so that long work is not mistaken for a hung disk.
         self.steps = 0
         self._check_loose = check_loose
         self.path = path
@@ -112,15 +116,15 @@ class Checkpoint:
         self._tables: dict[bytes, Any] = {}
         self._sources: WeakSet[CheckpointSource] = WeakSet()
         self._lock = threading.Lock()
-        #: Held while the environment is closed or enlarged, which is soon done, and by `get`.
+        #: Held by `get`, and briefly while the environment is closed or resized.
         self._looking = threading.RLock()
         self._is_name_durable = False
         try:
             self._open()
             with suppress(FileNotFoundError):
-                self.files.remove(self._increment_path + UNFINISHED)  # of a crash; the log may want its room
+                self.files.remove(self._increment_path + UNFINISHED)  # left by a crash; the log may need the space
             shutil.rmtree(os.path.join(path, SCRATCH), ignore_errors=True)
-            self._sync_name()  # LMDB syncs the file it made, but not the file's name
+            self._sync_name()  # LMDB syncs a new file, but not its directory entry
             self._take_position()
             self._finish_increment()
         except (lmdb.Error, OSError) as error:
@@ -132,10 +136,10 @@ class Checkpoint:
 
     @contextmanager
     def reading(self) -> Iterator[ReadTable]:
-        """A function from a table's name to its items, all of the same moment. Each table is read once, at C speed.
+        """Open a read transaction, and yield a function that iterates over a named table's items once, at C speed.
 
-        At the end of a table that is not what was stored, it raises `CheckpointDamaged`. If the block cannot decode
-        what was stored, that is only `CheckpointFailed`: all members may have stored the same, so none discards it.
+        The iterator raises `CheckpointDamaged` at the end of a corrupt table. A decoding error in the `with` block
+        becomes only `CheckpointFailed`: all members may have stored the same data, so none may discard it.
         """
         with self._environment.begin() as transaction:
             try:
@@ -146,9 +150,9 @@ class Checkpoint:
                 ) from error
 
     def write(self, changes: Changes, index: int, term: int) -> None:
-        """Store the changes, which lead from the last increment to the state as of `index`.
+        """Store `changes` atomically and durably, which advances the checkpoint to the log entry (`index`, `term`).
 
-        Atomic and durable when it returns. Raises `CheckpointFailed`; then the next call must hold these changes too.
+        Raises `CheckpointFailed`; the next call must then include these changes too.
         """
         with self._lock:
             try:
@@ -156,16 +160,16 @@ class Checkpoint:
                 self._sync_name()
                 self._write(changes, index, term)
             except (lmdb.Error, OSError, StructError) as error:
-                # LMDB refuses to go on after some failures; a new environment starts from the last good transaction.
+                # Some failures leave LMDB unusable. A reopened environment starts from the last good transaction.
                 self._release_sources()
                 self._close()
                 raise self._failure("was not written", error) from error
             self.index, self.term = index, term
 
     def digest(self, changes: Changes, index: int) -> int | None:
-        """The sum of the digests that the tables in `changes` would have with these changes. Nothing is written.
+        """Return the sum of the digests that the tables in `changes` would have after these changes, without writing.
 
-        None if the checkpoint is not at `index`, the state that the changes lead on from, or cannot be read.
+        Return None if the checkpoint is unreadable, or is not at `index`, the log index that the changes are based on.
         """
         with self._lock:
             if self._environment is None or self.damage or self.index != index or os.path.exists(self._increment_path):
@@ -177,13 +181,14 @@ class Checkpoint:
                     for table, items, _ in _stored(Portions(changes)):
                         total += digest_change(transaction, self._tables.get(table), items)
             except (lmdb.Error, CheckpointDamaged):
-                return None  # the next increment meets it too, and reports it
+                return None  # the next write hits the same error, and reports it
             return total
 
     def get(self, table: bytes, key: bytes, part: slice = WHOLE) -> bytes | None:
-        """A part of a value of a short key as it is stored now, even while an increment is written; any thread may ask.
+        """Return the slice `part` of the value stored under `key`, or None. Safe in any thread, even during a write.
 
-        None too if the checkpoint is closed, as it is after a failure until the next increment.
+        Keys over KEY_BYTES_LIMIT are not found. Nor is any key while the checkpoint is closed, as it is between a
+        failed write and the next one.
         """
         with self._looking:
             if self._environment is None or table not in self._tables:
@@ -193,9 +198,9 @@ class Checkpoint:
                 return None if value is None else bytes(value[part])
 
     def backup(self, path: str) -> None:
-        """Copy the checkpoint durably to a directory, which is made. Increments wait meanwhile.
+        """Copy the checkpoint durably into the directory `path`, creating it if necessary. Writes block meanwhile.
 
-        Raises OSError, and what `source` does.
+        Raises OSError, and the same errors as `source`.
         """
         with self._lock:
             self._verified_source().close()
@@ -205,7 +210,7 @@ class Checkpoint:
             except lmdb.Error as error:
                 raise self._failure("cannot be copied", error) from error
             copied_path = os.path.join(path, DATA_FILE)
-            os.chmod(copied_path, FILE_MODE)  # LMDB makes it for all to read
+            os.chmod(copied_path, FILE_MODE)  # LMDB creates the copy world-readable
             descriptor = self.files.open(copied_path)
             try:
                 self.files.sync(descriptor)
@@ -214,21 +219,20 @@ class Checkpoint:
             self.files.sync_directory(path)
 
     def source(self) -> CheckpointSource:
-        """A view of the checkpoint as it is now, which holds on to it until it is closed.
+        """Verify the whole checkpoint, which blocks, and return a consistent read view that the caller must close.
 
-        All of it is verified first, so this blocks. Raises `CheckpointDamaged`; `CheckpointFailed` when it cannot be
-        read, or the last increment is only half there.
+        Raises `CheckpointDamaged`, or `CheckpointFailed` if the file is unreadable or the last update is incomplete.
         """
         with self._lock:
             return self._verified_source()
 
     @property
     def is_being_read(self) -> bool:
-        """A source is open, which `install` would end."""
+        """Whether a read view from `source` is open. `install` would close it."""
         return any(source.is_open for source in list(self._sources))
 
     def used_bytes(self) -> int:
-        """The size of the file without its free pages. Raises `CheckpointFailed`."""
+        """Return the size of the data file without its free pages. Raises `CheckpointFailed`."""
         with self._lock:
             try:
                 self._open()
@@ -239,33 +243,34 @@ class Checkpoint:
         return sum(map(_used_bytes, figures))
 
     def install(self, path: str) -> None:
-        """Put the checkpoint in the directory `path` in the place of this one, durably; a crash leaves either, whole.
+        """Replace this checkpoint, atomically and durably, with the one in the directory `path`.
 
-        It is verified, closed, and was not opened since it was synced. Raises `CheckpointFailed`, and this one stays.
+        The new checkpoint must be verified, closed, and not opened since it was synced. Raises `CheckpointFailed`; the
+        old checkpoint then stays, unless the data file was already renamed.
         """
         with self._lock:
             try:
                 self._move_in(os.path.join(path, DATA_FILE))
                 self._is_name_durable = False
-                with self._looking:  # so that `get` never finds it closed
+                with self._looking:  # so that `get` never finds the environment closed
                     self._close()
                     self._open()
                 self._sync_name()
                 self._take_position()
                 self.damage = None
                 if os.path.exists(self._increment_path):
-                    self._remove_increment()  # what it belongs to is gone
+                    self._remove_increment()  # it belonged to the replaced checkpoint
             except (lmdb.Error, OSError) as error:
                 self._close()
                 raise CheckpointFailed(f"the checkpoint in {path} cannot be installed: {error}") from error
 
     def close(self) -> None:
-        """Close the environment, once an increment that is being written is stored."""
+        """Wait for any write in progress, then close the LMDB environment."""
         with self._lock:
             self._close()
 
     def _move_in(self, source: str) -> None:
-        """Replace the data file atomically, also if this directory is a volume of its own."""
+        """Replace the data file atomically with the file `source`, which may be on another file system."""
         target = os.path.join(self.path, DATA_FILE)
         try:
             self.files.rename(source, target)
@@ -309,7 +314,7 @@ class Checkpoint:
         self.steps += 1
 
     def _failure(self, what: str, error: Exception) -> CheckpointFailed:
-        """What to raise for an error of LMDB, the disk or a digest."""
+        """Return the exception to raise for an LMDB, disk or digest error. Raises MemoryError if memory ran out."""
         if isinstance(error, lmdb.MemoryError):
             raise MemoryError(f"the checkpoint in {self.path} {what}: {error}") from error
         if isinstance(error, _DAMAGE):
@@ -323,7 +328,7 @@ class Checkpoint:
     def _write(self, changes: Changes, index: int, term: int) -> None:
         changes = self._store_ahead(changes)
         parts = Portions(changes)
-        # A start finishes only an increment with a higher index, so one that repeats the index is a single transaction.
+        # Startup replays only an increment with a higher index, so one with the same index must be one transaction.
         groups = iter([list(_stored(parts))]) if 0 < index == self.index else _transactions(_stored(parts))
         first, second = next(groups, []), next(groups, [])
         if second or os.path.exists(self._increment_path):
@@ -334,17 +339,17 @@ class Checkpoint:
             self._commit(first, index, term)
 
     def _store_ahead(self, changes: Changes) -> Changes:
-        """Store the new items of loose tables and return the other changes, which need not count as one with them.
+        """Write the new items of `loose_tables` first, outside the atomic update, and return the remaining changes.
 
-        Most of an increment may be such items, and what counts as one is written twice. If there is a crash before the
-        rest is stored, the next increment deletes those that it does not have.
+        Such items may be most of an increment, and a large atomic update is written twice. If a crash comes before the
+        rest is stored, the next increment deletes the items that it does not contain itself.
         """
         noted = self._noted()
         deleted: dict[bytes, dict[bytes, bytes | None]] = {table: {} for table, _ in noted}
         ahead: set[tuple[bytes, bytes]] = set()
 
         def new_items() -> Iterator[Portion]:
-            """Each value is read once, and only when its turn comes: the machine may build it then."""
+            """Yield the new items one by one, reading each value once: the state machine may build it on access."""
             for table in self._loose_tables:
                 for key, value in changes.get(table, {}).items():
                     if value is None:
@@ -352,7 +357,7 @@ class Checkpoint:
                     else:
                         yield Portion(table, [(key, value)], len(key) + len(value))
 
-        # An increment that failed may be stored all the same: its position stays, and its items get no notes again.
+        # A failed increment may have been stored anyway: keep its position, and do not list its items in _AHEAD again.
         with self._environment.begin() as transaction:
             position = self._position(transaction)
         for group in _transactions(new_items()):
@@ -368,14 +373,14 @@ class Checkpoint:
         return {**rest, **deleted, _AHEAD: dict(_notes(noted, None).items)}
 
     def _noted(self) -> list[tuple[bytes, bytes]]:
-        """Tables and keys of the loose items that are stored and may belong to no increment that is."""
+        """Return (table, key) for each item that was written ahead of an update that may never have completed."""
         with self._environment.begin() as transaction:
             handle = self._existing(transaction, _AHEAD)
             notes = [] if handle is None else list(transaction.cursor(handle).iternext(values=False))
         return [(table, key) for table, _, key in (note.partition(_SEPARATOR) for note in notes)]
 
     def _apply_increment(self, groups: Iterable[list[Portion]], index: int, term: int) -> None:
-        """Every change may be made twice, so it does not matter how far an earlier try came."""
+        """Commit each group of changes, then the new position, and remove the increment file. Safe to repeat."""
         for group in groups:
             self._commit(group, self.index, self.term)
         self._commit([], index, term)
@@ -392,12 +397,12 @@ class Checkpoint:
         if increment.index > self.index:
             self._apply_increment(_transactions(increment.portions()), increment.index, increment.term)
             self.index, self.term = increment.index, increment.term
-        else:  # a checkpoint that was put in its place has overtaken it
+        else:  # a newer checkpoint was installed since
             self._remove_increment()
         increment.close()
 
     def _commit(self, group: list[Portion], index: int, term: int) -> None:
-        """Make the changes and the position durable in one transaction."""
+        """Store the changes in `group`, and the checkpoint's log index and term, in one durable transaction."""
         for source in list(self._sources):
             if (
                 source.is_open
@@ -422,7 +427,7 @@ class Checkpoint:
                 self._grow()
 
     def _grow(self) -> None:
-        """Double the map. LMDB takes the old one away, and who reads there must have ended."""
+        """Double LMDB's memory map. That unmaps the old one, so all read views are closed first."""
         self._release_sources()
         self._end_sources()
         with self._looking:
@@ -441,7 +446,7 @@ class Checkpoint:
         return itertools.chain(self._checked(transaction, digests, table), long)
 
     def _checked(self, transaction: Any, digests: Mapping[bytes, int], table: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """All items of a stored table. Raises `CheckpointDamaged` before the last of them."""
+        """Iterate over a table's items. Raises `CheckpointDamaged` before the last item if the digest is wrong."""
         return itertools.chain.from_iterable(self._checked_chunks(transaction, digests.get(table, 0), table))
 
     def _checked_chunks(self, transaction: Any, digest: int, table: bytes) -> Iterator[Sequence[tuple[bytes, bytes]]]:
@@ -485,7 +490,7 @@ class Checkpoint:
         self.index, self.term = position.index, position.term
 
     def _table(self, name: bytes) -> Any:
-        """The table's handle. Not for use within a transaction: making a table is one of its own."""
+        """Return a table's LMDB handle, creating the table if needed. That takes a transaction, so none may be open."""
         if name not in self._tables:
             self._tables[name] = self._environment.open_db(name)
         return self._tables[name]
@@ -493,7 +498,7 @@ class Checkpoint:
     def _open(self) -> None:
         if self._environment is not None:
             return
-        with suppress(FileExistsError):  # LMDB would give it FILE_MODE, and only root could enter it
+        with suppress(FileExistsError):  # LMDB would create it with FILE_MODE, and only root could enter it
             os.mkdir(self.path, DIRECTORY_MODE)
         self._environment = open_environment(
             os.path.join(self.path, DATA_FILE), map_size=FIRST_MAP_BYTES, max_readers=_READERS_LIMIT
@@ -513,12 +518,12 @@ class Checkpoint:
 
 
 class CheckpointSource:
-    """A read transaction: all tables as they are stored, long keys hashed, as of one moment.
+    """A consistent, thread-safe read view of a checkpoint's raw tables, in which long keys are still hashed.
 
-    `index` and `term` say where in the log that moment is. Any thread may use it. It may end at any time, when the
-    checkpoint it belongs to is closed or needs a larger map: then calls raise `CheckpointFailed`.
+    It shows the state as of the log entry (`index`, `term`). The checkpoint closes the view when it is itself closed or
+    needs a larger map; calls then raise `CheckpointFailed`.
 
-    `on_read()` is called before each portion is read, in the reader's thread.
+    `on_read()` is called in the reader's thread before each chunk is read.
     """
 
     def __init__(self, environment: Any, on_read: Callable[[], None] = lambda: None) -> None:
@@ -538,9 +543,9 @@ class CheckpointSource:
         return self._transaction is not None
 
     def on_release_request(self, release: Callable[[int], None]) -> None:
-        """`release` is called when the source is in a writer's way, with the bytes that the file has grown by since.
+        """Register a callback for when a writer needs this view closed. It gets the file's growth so far, in bytes.
 
-        It runs in the writer's thread, which waits, so it can still read the rest. It must not raise.
+        The callback runs in the writer's thread and blocks it, so it can still finish reading. It must not raise.
         """
         self._release = release
 
@@ -554,7 +559,7 @@ class CheckpointSource:
             return table_names(self._open())
 
     def used_bytes(self) -> int:
-        """The size of the pages that it sees."""
+        """Return the total size of the pages that the tables use in this view."""
         tables = self.tables()
         with self._turn:
             transaction = self._open()
@@ -566,9 +571,9 @@ class CheckpointSource:
         return self.items(table, b"", sys.maxsize)
 
     def items(self, table: bytes, after: bytes, count: int, bytes_most: int = sys.maxsize) -> list[tuple[bytes, bytes]]:
-        """The next items, at most `count`, in the order of their keys, behind the key `after`, which may be empty.
+        """Return up to `count` items in key order, starting after the key `after`, or at the beginning if it is empty.
 
-        No more follows once they have `bytes_most` bytes.
+        Stop early once the items reach `max_bytes`.
         """
         self._on_read()
         with self._turn:
@@ -592,14 +597,14 @@ class CheckpointSource:
                 return found
 
     def look_up(self, table: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, bytes]]:
-        """The items that a table, which exists, has under these keys."""
+        """Return the (key, value) pairs that are stored under `keys`. The table must exist."""
         with self._turn:
             transaction = self._open()
             with transaction.cursor(self._environment.open_db(table, txn=transaction, create=False)) as cursor:
                 return list(cursor.getmulti(keys))
 
     def close(self) -> None:
-        """Let go of the checkpoint; to be closed twice does no harm."""
+        """End the read transaction. Safe to call twice."""
         with self._turn:
             self._release = None
             if self._transaction is not None:
@@ -622,7 +627,7 @@ def _file_bytes(environment: Any) -> int:
 
 
 def _transactions(parts: Iterable[Portion], most_items: int = sys.maxsize) -> Iterator[list[Portion]]:
-    """Groups of portions that are small enough for one transaction."""
+    """Group chunks of changes into lists that are each small enough for one LMDB transaction."""
     group: list[Portion] = []
     items = size_bytes = 0
     for portion in parts:
@@ -637,7 +642,7 @@ def _transactions(parts: Iterable[Portion], most_items: int = sys.maxsize) -> It
 
 
 def _notes(keys: Iterable[tuple[bytes, bytes]], value: bytes | None) -> Portion:
-    """Notes of loose items to be made, or to be deleted."""
+    """Return changes that mark these (table, key) pairs as written ahead, or unmark them if `value` is None."""
     items = [(table + _SEPARATOR + key, value) for table, key in keys]
     return Portion(_AHEAD, items, 0)
 
@@ -652,7 +657,7 @@ def _put(transaction: lmdb.Transaction, table: Any, items: list[Item]) -> None:
 
 
 def _stored(parts: Iterable[Portion]) -> Iterator[Portion]:
-    """The portions as they are stored: long keys in a table of their own, under their hash."""
+    """Convert chunks of changes to their stored form: long keys move to a companion table, under their hash."""
     for part in parts:
         if long := [item for item in part.items if len(item[0]) > KEY_BYTES_LIMIT]:
             short = [item for item in part.items if len(item[0]) <= KEY_BYTES_LIMIT]
@@ -663,7 +668,7 @@ def _stored(parts: Iterable[Portion]) -> Iterator[Portion]:
 
 
 def digest_as_stored(items: Iterable[tuple[bytes, bytes]]) -> int:
-    """What these items of a table would add to `Checkpoint.digest`."""
+    """Return the amount that these items of a table contribute to `Checkpoint.digest`."""
     return digest_of(item if len(item[0]) <= KEY_BYTES_LIMIT else _long_item(*item) for item in items)
 
 

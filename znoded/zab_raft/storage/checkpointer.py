@@ -1,7 +1,7 @@
-"""Keeps the checkpoint behind a member's state, in a thread: in turn, when enough has changed, or on demand.
+"""Writes the state machine's changes to the checkpoint in a thread: periodically, at a size threshold, or on demand.
 
-It also verifies the checkpoint now and then, rewrites a damaged one from memory, and compacts a sparse one. Both build
-a new file in a directory inside the checkpoint's, verify it, and rename it into place.
+It also verifies the checkpoint periodically, rewrites a damaged one from memory, and compacts a sparse one. Rewriting
+and compacting build a new file in a subdirectory, verify it, and rename it into place.
 """
 
 from __future__ import annotations
@@ -26,30 +26,30 @@ from znoded.zab_raft.storage.increment import Changes
 from znoded.zab_raft.storage.options import StorageOptions
 from znoded.zab_raft.storage.table_digests import state_digest
 
-#: A file may be this much larger than twice its data. Compaction copies the data, so its cost stays below that of the
-#: writes that left the free pages.
+#: The file is compacted when it exceeds twice its data by this much. Compaction copies the data, so it then costs less
+#: than the writes that left the free pages.
 SLACK_BYTES = 16 << 20
 T = TypeVar("T")
 _log = Logger()
-#: So many changes, in one increment or in several, leave gaps in memory that the next ones will not all fill.
+#: Call malloc_trim after storing this many changes: they leave gaps in the heap that later changes will not all fill.
 TRIMMED_ITEMS = 50_000
-#: Damage that is found while the member runs is repaired from memory; the next start would find it too late for that.
+#: How often the checkpoint is verified. A running member can repair damage from memory; after a restart it cannot.
 SCRUB_INTERVAL_S = 3600.0
 
 
 class CheckpointedMachine(Protocol):
-    """The part of a state machine that checkpoints need. All calls come in the reactor's thread."""
+    """The state machine's interface for checkpointing. Calls come in the reactor thread, except `check_loose`."""
 
     @property
     def loose_tables(self) -> Collection[bytes]:
-        """Tables whose items count only while an item of another table refers to them.
+        """The names of the "loose" tables, whose items matter only while an item of another table refers to them.
 
-        Their new items may be stored before what refers to them. Nobody reads them all, so each has its own checksum.
-        Their keys are short.
+        New items may be stored before the references to them. These tables are never loaded as a whole, so each item
+        has its own checksum. Their keys must not exceed KEY_BYTES_LIMIT.
         """
 
     def check_loose(self, read_table: ReadTable, read_part: Callable[[bytes, bytes, slice], bytes | None]) -> str:
-        """What is wrong with the stored items of `loose_tables`; empty if nothing. Called in another thread."""
+        """Verify the stored items of `loose_tables`, and return an error message or "". Runs in another thread."""
 
     @property
     def dirty_bytes(self) -> int:
@@ -57,59 +57,59 @@ class CheckpointedMachine(Protocol):
 
     @property
     def unstored_bytes(self) -> int:
-        """The memory that those changes hold, beside that of the state, until they are stored."""
+        """The extra memory, beyond the state itself, that pending changes occupy until they are checkpointed."""
 
     def load(self, read_table: ReadTable) -> None:
-        """Become the state that these tables hold."""
+        """Replace the state with the contents of a checkpoint's tables."""
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         """Apply commands whose log indexes are `first_index`, `first_index + 1`, ..; never raises for any command."""
 
     def take_changes(self) -> Changes:
-        """All that changed since the last call, as of the last applied command.
+        """Return all changes since the previous call, up to the last applied command.
 
-        Another thread reads it from here on, so the machine has to leave it as it is.
+        Another thread reads the result, so the state machine must not modify it afterwards.
         """
 
     def take_everything(self) -> Changes:
-        """As `take_changes`, but for an empty checkpoint: the stored one is damaged, and nothing of it is kept."""
+        """Like `take_changes`, but return the entire state, to rebuild a damaged checkpoint from scratch."""
 
     def changes_stored(self) -> None:
-        """The changes that were taken last are durable."""
+        """Called when the changes from the last `take_changes` or `take_everything` are durable."""
 
     def restore_changes(self, changes: Changes) -> None:
-        """Take back changes that could not be stored; newer ones win."""
+        """Mark changes that could not be stored as pending again. Newer changes to the same keys take precedence."""
 
 
 def checkpoint_pool() -> ThreadPool:
-    """The one thread that stores and reads checkpoints, when there is something to do."""
+    """Create the pool whose single thread, started on demand, writes and reads checkpoints."""
     return ThreadPool(0, 1, "checkpoint")
 
 
 class Increment(NamedTuple):
-    """What leads from the last checkpoint to the state that `snapshot` names; `cluster` goes with it."""
+    """The next checkpoint update: its log position, `snapshot`, and the `cluster` metadata to store with it."""
 
     snapshot: Snapshot
     cluster: Changes
-    #: Fires when the log is durable as far as the snapshot, which the write waits for; with False if it never will be.
+    #: Fires with True when the log is durable up to `snapshot`, or False if it never will be. The write waits for it.
     logged: Deferred[bool]
 
 
 class CheckpointListener(Protocol):
-    """Says what is to be stored, and is told the result."""
+    """The callbacks through which a `Checkpointer` learns the next checkpoint's position and reports the result."""
 
     def next_increment(self) -> Increment | None:
-        """What a checkpoint would be now; None if there is nothing to store."""
+        """Describe a checkpoint of the current state, or return None if there is nothing to store."""
 
     def checkpoint_stored(self, snapshot: Snapshot) -> None:
-        """A checkpoint is durable."""
+        """Called when the checkpoint at `snapshot` is durable."""
 
     def checkpoint_crashed(self, error: BaseException) -> None:
-        """A checkpoint met a fault of the program."""
+        """Called when checkpointing raised an unexpected exception, which indicates a bug."""
 
 
 class Checkpointer:
-    """Decides when `store` is written."""
+    """Schedules checkpoints, and writes the changes of `machine` to `store` in a background thread."""
 
     def __init__(
         self,
@@ -120,7 +120,7 @@ class Checkpointer:
         pool: ThreadPool,
     ) -> None:
         self.is_stuck = False
-        #: The last checkpoint was not stored. Unlike `is_stuck`, it stays while the next one is tried.
+        #: Whether the last checkpoint failed. Unlike `is_stuck`, this stays set during the retry.
         self.has_failed = False
         self._reactor = reactor
         self._options = options
@@ -128,35 +128,35 @@ class Checkpointer:
         self._machine = machine
         self._pool = pool
         self._busy: Deferred[None] = succeed(None)
-        self._submitted: Deferred[Any] = succeed(None)  # the thread has the checkpoint that was begun last
+        self._submitted: Deferred[Any] = succeed(None)  # fires once the latest checkpoint is queued for the thread
         self._begun_calls = self._ended_calls = 0
-        self._taken_index = 0  # the machine's unstored changes lead on from here, or from a later snapshot
-        # Of the machine's `unstored_bytes`: what the checkpoint under way has taken, what waits for the next one, and
-        # what did so after the first very large batch.
+        self._taken_index = 0  # the base index of the pending changes, unless a later snapshot was installed
+        # The memory held by unstored changes: those being written, those waiting for the next checkpoint, and those
+        # that were waiting right after the first very large batch.
         self._storing_bytes = self._waiting_bytes = self._burst_bytes = 0
         self._untrimmed_items = 0  # stored since the last malloc_trim
         self._scrubbed_s = reactor.seconds()
-        self._may_compact = True  # not after a failure, until the next scrub
+        self._may_compact = True  # False from a failed compaction until the next scrub
 
     def start(self, listener: CheckpointListener) -> None:
-        """Begin to store what changes."""
+        """Start the thread pool and the timer for periodic checkpoints."""
         self._listener = listener
         self._pool.start()
         self._schedule()
 
     def stop(self) -> None:
-        """Store nothing more; `idle` must have fired."""
+        """Stop the timer and the thread pool. Wait for `idle` first."""
         if self._timer.active():
             self._timer.cancel()
         self._pool.stop()
 
     @property
     def idle(self) -> Deferred[None]:
-        """Fires when the checkpoint that is being stored now is stored, or has failed."""
+        """A Deferred that fires when the checkpoint in progress, if any, has succeeded or failed."""
         return _after(self._busy)
 
     def in_thread(self, call: Callable[..., T], *arguments: object) -> Deferred[T]:
-        """Run the call in the thread that stores, behind what it is doing."""
+        """Run `call` in the checkpoint thread, after the work that is already queued there."""
         self._begun_calls += 1
         return deferToThreadPool(cast(Any, self._reactor), self._pool, call, *arguments).addBoth(self._call_ended)
 
@@ -166,13 +166,13 @@ class Checkpointer:
 
     @property
     def steps(self) -> int | None:
-        """Grows while the thread's work advances; None if it has none."""
+        """A progress counter of the checkpoint thread, for detecting a hung disk. None while the thread is idle."""
         return self._ended_calls + self.store.steps if self._begun_calls > self._ended_calls else None
 
     def digest(self, changes: Changes, rest: bytes) -> Deferred[int | None]:
-        """The 64-bit digest of the machine's state, given its unstored changes and what it has beside those tables.
+        """Compute the state's 64-bit digest from the stored tables' digests and the unstored `changes`.
 
-        It comes from the stored tables' digests, in the thread that stores. None while increments cannot be stored.
+        `rest` is the state outside those tables. Runs in the checkpoint thread; fires with None while checkpoints fail.
         """
 
         def compute(index: int) -> int | None:
@@ -184,7 +184,7 @@ class Checkpointer:
 
     @inlineCallbacks
     def verify(self) -> Generator[Deferred[Any], Any, bool]:
-        """Fires with whether the checkpoint was sound. A damaged one is rewritten from memory first."""
+        """Verify the checkpoint, and rewrite it from memory if it is damaged. Fires with whether it was intact."""
         yield self.in_thread(self._scrub)
         if not self.store.damage:
             return True
@@ -194,7 +194,7 @@ class Checkpointer:
         return False
 
     def grown(self) -> None:
-        """More was applied."""
+        """Account for newly applied commands, and start a checkpoint if enough changes are pending."""
         before_bytes, self._waiting_bytes = self._waiting_bytes, self._machine.unstored_bytes
         if not self._burst_bytes and 2 * (self._waiting_bytes - before_bytes) > self._options.unstored_limit_bytes:
             self._burst_bytes = self._waiting_bytes
@@ -202,9 +202,10 @@ class Checkpointer:
             self.begin()
 
     def has_work(self, index: int) -> bool:
-        """Whether there is anything to store of the state at `index`.
+        """Return whether a checkpoint at the applied index `index` would have anything to write.
 
-        A machine may drop old data without a command, or pack its history, which counts as backlog until it is stored.
+        It may even at an unchanged index: without a command, the state machine can drop old data or pack its history,
+        which counts as backlog until it is stored.
         """
         is_changed = index == self.store.index and self._machine.dirty_bytes + self._machine.unstored_bytes > 0
         return index > self.store.index or is_changed or bool(self.store.damage)
@@ -213,14 +214,14 @@ class Checkpointer:
     def _is_due(self) -> bool:
         machine, options = self._machine, self._options
         is_holding_much = 4 * self._waiting_bytes >= options.unstored_limit_bytes
-        # What waits in memory has each value twice: before and after its change.
+        # Pending changes hold each value twice in memory: the old one and the new one.
         return is_holding_much or max(machine.dirty_bytes, self._waiting_bytes // 2) >= options.checkpoint_bytes
 
     @property
     def unstored_bytes(self) -> int:
-        """What waits in memory for a checkpoint, as backpressure counts it.
+        """The memory held by changes that are not checkpointed yet, as counted for backpressure.
 
-        One deletion can exceed the limit many times. Until it is stored, a quarter stays for other writes.
+        One deletion can be many times the limit. It counts as at most 3/4 of the limit, so that other writes continue.
         """
         waiting_bytes = self._machine.unstored_bytes
         if self.has_failed:
@@ -231,17 +232,17 @@ class Checkpointer:
 
     @property
     def is_behind(self) -> bool:
-        """Half of the limit waits in memory, so that writes have to slow down."""
+        """Whether changes that await a checkpoint have reached half of their memory limit, so writes must slow down."""
         return 2 * (self._storing_bytes + self._waiting_bytes) >= self._options.unstored_limit_bytes
 
     @property
     def room_bytes(self) -> int | None:
-        """What may be added while a checkpoint holds more than the limit by itself; None at other times."""
+        """The bytes still allowed for new changes while the running checkpoint alone exceeds the limit; else None."""
         limit_bytes = self._options.unstored_limit_bytes
         return limit_bytes - self._machine.unstored_bytes if self._storing_bytes > limit_bytes else None
 
     def begin(self) -> Deferred[None]:
-        """Begin a checkpoint, unless one is under way or there is nothing to store; fires when the last one ended."""
+        """Start a checkpoint, unless one is running or nothing has changed. Fires when the running one has ended."""
         if self._busy.called and (increment := self._listener.next_increment()):
             self._taken_index = increment.snapshot.index
             self._storing_bytes, self._waiting_bytes, self._burst_bytes = self._machine.unstored_bytes, 0, 0
@@ -249,7 +250,7 @@ class Checkpointer:
             try:
                 changes = self._machine.take_everything() if damage else self._machine.take_changes()
             except Exception as error:
-                self._listener.checkpoint_crashed(error)  # what changed is not known any more; the log still has it
+                self._listener.checkpoint_crashed(error)  # the set of changes is lost, but the log has the commands
                 return self.idle
             self._busy = Deferred()
             self._submitted = increment.logged.addCallback(self._submit, increment, changes, damage)
@@ -270,7 +271,7 @@ class Checkpointer:
             busy.callback(None)
 
     def _write(self, changes: Changes, snapshot: Snapshot, damage: CheckpointFailed | None) -> None:
-        """In the thread."""
+        """Store the changes and compact if needed, or rebuild a damaged checkpoint. Runs in the checkpoint thread."""
         if damage:
             _log.error("{damage}; it is rewritten from memory, without its history. Check the disk", damage=damage)
             rewrite(self.store, changes, snapshot.index, snapshot.term, self._machine.loose_tables)
@@ -285,7 +286,7 @@ class Checkpointer:
             _log.warn("The checkpoint is not compacted: {error}", error=error)
 
     def _scrub(self) -> None:
-        """In the thread. What is found stays with the store, and the next checkpoint repairs it."""
+        """Verify the checkpoint, in its thread. Corruption sets `store.damage`, and the next checkpoint repairs it."""
         self._may_compact = True
         try:
             self.store.source().close()
@@ -298,7 +299,7 @@ class Checkpointer:
         self._machine.changes_stored()
         self._listener.checkpoint_stored(snapshot)
         if self._is_due and self._timer.active():
-            self._timer.reset(0)  # so much was applied meanwhile, and maybe nothing will be soon
+            self._timer.reset(0)  # the next checkpoint is already due, and no further command may come to start it
 
     def _give_back(self, changes: Changes) -> None:
         self._storing_bytes = 0
@@ -318,7 +319,7 @@ class Checkpointer:
         self.is_stuck = False
         self._waiting_bytes = self._machine.unstored_bytes  # a snapshot may have replaced the state
         self.begin()
-        self.has_failed &= not self._busy.called or self.is_stuck  # or nothing is left to store
+        self.has_failed &= not self._busy.called or self.is_stuck  # cleared if nothing is left to store
         if self._reactor.seconds() - self._scrubbed_s >= SCRUB_INTERVAL_S:
             self._scrubbed_s = self._reactor.seconds()
             self.in_thread(self._scrub)
@@ -328,7 +329,7 @@ class Checkpointer:
 
 
 def _after(deferred: Deferred[Any]) -> Deferred[None]:
-    """Fires after the callbacks that `deferred` has now, and does not hold up later ones."""
+    """Return a new Deferred that fires after the current callbacks of `deferred`, without delaying later ones."""
     after: Deferred[None] = Deferred()
     deferred.addCallback(lambda _result: after.callback(None))
     return after
@@ -341,10 +342,10 @@ def rewrite(store: Checkpoint, tables: Changes, index: int, term: int, loose_tab
 
 
 def compact_if_sparse(store: Checkpoint) -> int:
-    """Shrink the file if most of it is free pages, which LMDB reuses but never releases. Returns the bytes freed.
+    """Shrink the file if most of it is free pages, which LMDB reuses but never releases. Return the bytes freed.
 
-    Not while a snapshot or backup is read from it, nor if the copy would take room that the log may need. Raises
-    `CheckpointFailed`.
+    Do nothing while a snapshot or backup reads the file, or if the copy would take disk space that the log may need.
+    Raises `CheckpointFailed`.
     """
     path = os.path.join(store.path, DATA_FILE)
     size_bytes = os.path.getsize(path)
@@ -360,7 +361,7 @@ def compact_if_sparse(store: Checkpoint) -> int:
 
 @contextmanager
 def _replacement(store: Checkpoint) -> Iterator[str]:
-    """An empty directory. The durable checkpoint that is left in it takes the place of `store`."""
+    """Yield an empty directory in which to build a durable checkpoint. On exit, verify it and install it as `store`."""
     path = os.path.join(store.path, SCRATCH)
     shutil.rmtree(path, ignore_errors=True)
     try:
@@ -376,7 +377,7 @@ def _replacement(store: Checkpoint) -> Iterator[str]:
 
 
 def _find_malloc_trim() -> Callable[[int], object] | None:
-    """None where the C library is another one, or Python was built without ctypes."""
+    """Return glibc's `malloc_trim`, or None with another C library or a Python without ctypes."""
     try:
         import ctypes
 
@@ -390,9 +391,9 @@ _malloc_trim = _find_malloc_trim()
 
 
 def malloc_trim() -> None:
-    """Give memory that was needed once back to the system.
+    """Return freed heap memory to the operating system, if the C library supports that.
 
-    It takes some tens of ms with a large heap, and does not hold the interpreter meanwhile: for a thread.
+    Call this in a thread: it takes tens of ms with a large heap, and releases the GIL meanwhile.
     """
     if _malloc_trim is not None:
         _malloc_trim(0)

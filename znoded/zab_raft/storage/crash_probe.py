@@ -1,7 +1,7 @@
-"""Telling a damaged checkpoint from a crash: LMDB trusts its pages, so a bad one can kill the process that reads it.
+"""Detects checkpoint corruption that crashes the reader: LMDB trusts its pages, so a bad one can kill the process.
 
-A marker file exists while a start reads the checkpoint. A start that finds it has a child process read the file first.
-A command that reads a stopped member's directory always does.
+A marker file exists while startup reads the checkpoint. If the next startup finds the marker, a child process reads the
+checkpoint first. Commands that read a stopped member's directory always use the child process.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _CRASHES = (signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT, signal.SIGFPE, signal
 
 @contextmanager
 def watching_for_a_crash(state_path: str) -> Iterator[None]:
-    """Around the reading of a checkpoint. Raises `CheckpointDamaged` if that kills a process."""
+    """Keep a marker file while the `with` block loads the checkpoint. If a crash left the marker, run `probe` first."""
     marker = os.path.join(state_path, MARKER)
     if os.path.exists(marker):
         probe(state_path)
@@ -36,7 +36,7 @@ def watching_for_a_crash(state_path: str) -> Iterator[None]:
 
 
 def probe(state_path: str) -> None:
-    """Raise `CheckpointDamaged` if reading the checkpoint kills a process. Nobody may be writing to it."""
+    """Read the checkpoint in a child process, and raise `CheckpointDamaged` if it crashes. No writer may be active."""
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     child = subprocess.run(
         [sys.executable, "-m", __name__, state_path], env=environment, capture_output=True, check=False
@@ -47,5 +47,5 @@ def probe(state_path: str) -> None:
 
 
 if __name__ == "__main__":
-    with suppress(StorageError), closing(Checkpoint(sys.argv[1])) as store:  # the parent meets such errors itself
+    with suppress(StorageError), closing(Checkpoint(sys.argv[1])) as store:  # the parent will hit such errors too
         store.source().close()

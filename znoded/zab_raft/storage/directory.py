@@ -1,11 +1,11 @@
-"""The data directory: whose it is, its format, and the lock that keeps a second process out.
+"""The data directory: its owner, its format, and the lock that keeps a second process out.
 
-    DATA/meta     who owns the directory, and the numbers that hold for its whole life
+    DATA/meta     the member and cluster that own the directory, and its format
     DATA/lock     held (flock) by the process that runs on the directory
-    DATA/log/     the log's segments, unless `log_location` has them on another disk
+    DATA/log/     the log's segments, unless they are on another disk (see `log_location`)
     DATA/state/   the checkpoint
 
-Every name is made durable before anything rests on it.
+Every directory entry is synced before anything depends on it.
 """
 
 from __future__ import annotations
@@ -24,45 +24,45 @@ from znoded.zab_raft.peers.identity import CLUSTER_ID_BYTES, INCARNATION_BYTES, 
 from znoded.zab_raft.storage.files import FILE_MODE, Files, with_checksum, without_checksum
 from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root, separate_log
 
-#: The newest format; this version reads all up to it. In format 2 the log of a standalone member holds Raft's own
-#: entries beside commands, which a release that reads only format 1 refuses.
+#: The newest directory format; older ones can be read too. In format 2, a standalone server's log holds Raft's own
+#: entries as well as commands, which a release that reads only format 1 refuses.
 FORMAT = 2
-#: The directory of a cluster member is the same in both formats, and keeps the number that older releases read until
-#: the cluster's feature level rises.
+#: The format number for a cluster member's directory, which is the same in both formats. It keeps the number that older
+#: releases accept until the cluster's feature level rises.
 CLUSTER_FORMAT = 1
 STANDALONE_RAFT_ID = 1
 PID_DIGITS_MOST = 20
-#: An empty file that is there while a seed is being made.
+#: An empty marker file that exists while a seed (a new cluster's initial data, see `seed.py`) is being written.
 UNFINISHED_SEED = "unfinished-seed"
-#: An empty file in a seed that a member has started on. No copy of it has the same inode and change time.
+#: An empty file, created when a member starts on a seed. Its inode and ctime distinguish the directory from any copy.
 SEED_STAMP = "seed-stamp"
 
 
 class Origin(Enum):
-    """Where the state of a seed comes from, which decides how the new cluster's zxids go on."""
+    """The source of a seed, the data that a new cluster starts with. It decides how that cluster's zxids continue."""
 
-    #: A backup, or a survivor of a lost quorum: later writes may be lost.
+    #: A backup, or the surviving member after a quorum loss. Later writes may be lost.
     RESTORE = "restore"
-    #: All that a ZooKeeper ensemble had.
+    #: The complete data of a ZooKeeper ensemble.
     IMPORT = "import"
-    #: All that a standalone server had.
+    #: The complete data of a standalone server.
     STANDALONE = "standalone"
-    #: It is not used, and is being removed.
+    #: The seed is unused, and is being removed.
     SET_ASIDE = "set-aside"
 
 
 @dataclass(frozen=True, slots=True)
 class Meta:
-    """What `DATA/meta` says.
+    """The contents of the file `DATA/meta`, which identifies the member and cluster that own a data directory.
 
-    `cell` is the id of the cluster, 32 hexadecimal digits. `initialised` turns true when the log's first segment is
-    durable: from then on, a directory without a log lost it.
+    `cell` is the cluster id, 32 hexadecimal digits. `initialised` is set once the first log segment is durable: from
+    then on, a missing log means data loss.
 
-    A member of a cluster has an `incarnation`, which is drawn with the directory (32 hexadecimal digits), and a
-    `raft_id`; before it has entered its cluster, `cell` is empty and `raft_id` 0. A standalone member has neither.
+    A cluster member has a `raft_id` and an `incarnation`, the directory's random id (32 hexadecimal digits); a
+    standalone server has neither. Until a member has joined its cluster, `cell` is empty and `raft_id` is 0.
 
-    `seed` is set while the directory holds a state that belongs to no cluster yet; any member may start on it. `stamp`
-    then tells the directory that the incarnation was drawn for from a copy of it.
+    `seed` is set while the directory holds data that belongs to no cluster yet; any member may start on it. `stamp`
+    then distinguishes the directory that the incarnation was generated for from its copies.
     """
 
     cell: str
@@ -80,11 +80,11 @@ class Meta:
 
     @property
     def standalone(self) -> bool:
-        """The member is the only voter of its cluster and has no peers."""
+        """Whether the directory belongs to a standalone server: a single voter without peers."""
         return not self.incarnation
 
     def encode(self) -> bytes:
-        """The content of the file, its checksum last."""
+        """Return the contents of the `meta` file, ending with a checksum line."""
         text = (
             f"znoded data directory\nformat {self.format}\ncell {self.cell}\nmember {self.member}\n"
             f"initialised {int(self.initialised)}\n"
@@ -103,7 +103,7 @@ class Meta:
 
     @classmethod
     def decode(cls, content: bytes, path: str) -> Meta:
-        """Raise `DirectoryError` unless `content` is whole and of a format that this version knows."""
+        """Parse a `meta` file. Raises `DirectoryError` if it is damaged or needs a newer version."""
         lines = content.split(b"\n")
         if lines[0] != b"znoded data directory" or len(lines) < 2:
             raise FileDamaged(f"{path} is not a znoded meta file; if this is the right data directory, it is damaged")
@@ -136,7 +136,7 @@ class Meta:
 
 
 def find_meta(path: str) -> Meta | None:
-    """What the file `meta` of a directory says; None if it has none. Raises DirectoryError or OSError."""
+    """Read the `meta` file in the directory `path`, or return None if it has none. Raises DirectoryError or OSError."""
     meta_path = os.path.join(path, "meta")
     try:
         with open(meta_path, "rb") as file:
@@ -146,14 +146,14 @@ def find_meta(path: str) -> Meta | None:
 
 
 def read_meta(path: str) -> Meta:
-    """What the file `meta` of a data directory says. Raises DirectoryError or OSError."""
+    """Read the `meta` file in the directory `path`, which must have one. Raises DirectoryError or OSError."""
     if meta := find_meta(path):
         return meta
     raise DirectoryError(f"{path} is not a data directory: it has no file `meta`")
 
 
 class DataDirectory:
-    """An open data directory. It belongs to this process until `close`."""
+    """An open data directory, locked by this process until `close`."""
 
     def __init__(
         self,
@@ -165,10 +165,10 @@ class DataDirectory:
         log_dir: str | None = None,
         lock_only: bool = False,
     ) -> None:
-        """Open the directory, making one for this member when there is none. Who may run on it is for `Startup`.
+        """Lock and open the directory, creating it if necessary. `Startup` decides whether this member may use it.
 
-        Raises `DirectoryError` when another process has it, or it is damaged. With `lock_only` the member is an empty
-        one whose `meta` is in memory only, and the files stay as they are until `open` or `begin_empty`.
+        Raises `DirectoryError` if it is locked or damaged. With `lock_only`, `meta` describes a new, empty member and
+        is only in memory; existing files stay untouched until `open` or `begin_empty`.
         """
         self.has_old_files = True
         self.log_dir = log_dir
@@ -198,96 +198,96 @@ class DataDirectory:
 
     @classmethod
     def existing(cls, path: str, files: Files | None = None, log_dir: str | None = None) -> DataDirectory:
-        """Open a directory whoever it belongs to. Unlike a start, this makes none where there is none."""
+        """Open any member's existing data directory; never create one."""
         meta = read_meta(path)
         return cls(path, meta.member, files, standalone=meta.standalone, log_dir=log_dir)
 
     @property
     def meta_path(self) -> str:
-        """The file that says whose directory this is."""
         return os.path.join(self.path, "meta")
 
     @property
     def identity(self) -> Identity:
-        """Who the member is towards the others."""
+        """The ids with which this member identifies itself to its peers."""
         meta = self.meta
         cell = bytes.fromhex(meta.cell) or NO_CLUSTER
         raft_id = STANDALONE_RAFT_ID if meta.standalone else meta.raft_id
         return Identity(cell, meta.member, raft_id, bytes.fromhex(meta.incarnation))
 
     def has_other_files(self) -> bool:
-        """A volume was mounted since this was opened, or the old files have changed. Any thread may ask."""
+        """Return whether a volume was mounted over the directory, or files not yet opened have changed. Thread-safe."""
         for path, held in tuple(self._folders.items()):
-            with suppress(OSError):  # a folder that is only gone makes the log fail
+            with suppress(OSError):  # a folder that is merely missing makes the log fail instead
                 if not os.path.samestat(os.stat(path), held):
                     return True
         return self.has_old_files and self._list_files() != self._old_files
 
     def open(self, standalone: bool) -> None:
-        """Read `meta` or make it, and find the log. Raises DirectoryError or OSError."""
+        """Read or create the `meta` file, and locate the log. Raises DirectoryError or OSError."""
         self.has_old_files = False
         self.meta = find_meta(self.path) or self._found(self.meta.member, standalone)
         self._find_log()
 
     def begin_empty(self) -> None:
-        """The old files are gone: the directory is that of the empty member now. Raises DirectoryError or OSError."""
+        """Set up the directory for an empty member, once the old files are gone. Raises DirectoryError or OSError."""
         self.has_old_files = False
         self.set_meta(self.meta)
         self._find_log()
 
     def enter_cluster(self, cell: bytes, raft_id: int) -> None:
-        """Remember for good that the member is in this cluster under this id."""
+        """Record durably that the member has joined the cluster with id `cell` under `raft_id`."""
         self.set_meta(replace(self.meta, cell=cell.hex(), raft_id=raft_id, seed=None, stamp=""))
         with suppress(FileNotFoundError):
             os.unlink(os.path.join(self.path, SEED_STAMP))
 
     def renew(self, member: int, standalone: bool, seed: Origin | None) -> None:
-        """Give a directory that is in no cluster to this member, with a new identity.
+        """Assign a directory that belongs to no cluster to `member`, and generate new ids for it.
 
-        A seed that only restarts keeps its incarnation: the cluster may have bound its id to that already.
+        A member that merely restarts on a seed (restored or imported data) keeps its incarnation, the directory's id:
+        the cluster may already have bound a raft id to it.
         """
         cell = os.urandom(CLUSTER_ID_BYTES).hex() if standalone and not seed else ""
         incarnation = "" if standalone else os.urandom(INCARNATION_BYTES).hex()
         stamp = self._stamp() if seed and not standalone else ""
         if stamp and (stamp, member) == (self.meta.stamp, self.meta.member):
             incarnation = self.meta.incarnation
-        # No level is required yet: a cluster that it joins would adopt that, and shut its older members out.
+        # Require no feature level yet: the cluster that this member joins would adopt it, and lock out older members.
         self.set_meta(Meta(cell, member, self.meta.initialised, incarnation=incarnation, seed=seed, stamp=stamp))
 
     def require_level(self, level: int) -> None:
-        """Keep versions that do not support this feature level from opening the directory, durably. Raises OSError."""
+        """Record in `meta` that only versions with this feature level may open the directory. Raises OSError."""
         self.set_meta(replace(self.meta, level=level, format=FORMAT))
 
     def set_initialised(self) -> None:
-        """Remember that the log is there; call it once its first segment is durable, and before it is appended to.
+        """Record in `meta` that the log exists. Call this after its first segment is durable, and before any append.
 
-        This is also the whole conversion of a standalone directory of format 1: one atomic replacement of the file.
+        The same atomic write upgrades a standalone directory from format 1, which needs no other change.
         """
         meta = replace(self.meta, initialised=True, format=FORMAT if self.meta.standalone else self.meta.format)
         if meta != self.meta:
             self.set_meta(meta)
 
     def found_copy(self, path: str) -> None:
-        """Make `path`, which has a copy of the checkpoint, a seed: it must never pass for this member."""
+        """Write the `meta` file of the backup in `path`, as a seed that cannot be mistaken for this member."""
         self.files.make_directory(path)
         meta = replace(self.meta, cell="", initialised=False, raft_id=0, incarnation="", format=FORMAT, stamp="")
         meta = replace(meta, seed=Origin.RESTORE, copy_of=self.meta.cell)
         self.files.replace(os.path.join(path, "meta"), meta.encode())
 
     def close(self) -> None:
-        """Let another process have the directory."""
+        """Release the directory's locks and file descriptors."""
         for descriptor in self._descriptors:
             os.close(descriptor)
 
     def _hold(self, *paths: str) -> None:
-        """Only an open folder keeps its inode number on every file system."""
+        """Keep these folders open and record their inodes. Some file systems keep inode numbers only for open files."""
         for path in paths:
             with suppress(FileNotFoundError):  # recovery reports a missing log
                 self._descriptors.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
                 self._folders[path] = os.fstat(self._descriptors[-1])
 
     def _list_files(self) -> list[str]:
-        """The incarnation in `meta`, and the files of the log and the checkpoint, as far as they can be read."""
+        """Return the directory's id from `meta` and the paths of the log and checkpoint files, ignoring read errors."""
         found = []
         with suppress(DirectoryError, OSError):
             found.append(read_meta(self.path).incarnation)
@@ -298,6 +298,7 @@ class DataDirectory:
         return found
 
     def _stamp(self) -> str:
+        """Return the inode and ctime of the SEED_STAMP file, creating it if necessary. No copy has the same."""
         path = os.path.join(self.path, SEED_STAMP)
         if not os.path.exists(path):
             self.files.replace(path, b"")
@@ -320,14 +321,14 @@ class DataDirectory:
                 raise FileDamaged(f"{self.meta_path} is missing, but {path} is not empty: it has {min(names)}")
         if os.path.exists(os.path.join(self.path, LOCATION_FILE)):
             raise FileDamaged(f"{self.meta_path} is missing, but the directory has a log elsewhere")
-        # The names just made have to outlive a power cut before anything inside them counts.
+        # The new directory must survive a power cut before anything is stored in it.
         self.files.sync_directory(os.path.dirname(self.path))
         if standalone:
             return self.set_meta(Meta(os.urandom(CLUSTER_ID_BYTES).hex(), member, initialised=False))
         return self.set_meta(self.meta)
 
     def set_meta(self, meta: Meta) -> Meta:
-        """Replace the file, atomically and durably."""
+        """Set `meta`, and replace its file atomically and durably, unless the directory is still `lock_only`."""
         if not self.has_old_files:
             self.files.replace(self.meta_path, meta.encode())
         self.meta = meta
@@ -335,12 +336,12 @@ class DataDirectory:
 
 
 def empty_member(member: int) -> Meta:
-    """The `meta` of a cluster member that has not joined yet, with a new incarnation."""
+    """Return the `Meta` of a member that has not joined a cluster yet, with a new random directory id."""
     return Meta("", member, initialised=False, incarnation=os.urandom(INCARNATION_BYTES).hex(), format=CLUSTER_FORMAT)
 
 
 def take_lock(directory: str) -> int:
-    """The descriptor that holds the directory's lock. Raises DirectoryLocked if another process has it."""
+    """Lock the directory and return the lock's descriptor. Raises DirectoryLocked if another process holds it."""
     path = os.path.join(directory, "lock")
     lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
     try:
@@ -352,6 +353,6 @@ def take_lock(directory: str) -> int:
             f"{path} is locked by another process (pid {holder}); stop it or use another data directory"
         ) from error
     holder_line = b"%d\n" % os.getpid()
-    os.pwrite(lock, holder_line, 0)  # first: a full disk may have no block for it once this one was given back
+    os.pwrite(lock, holder_line, 0)  # before truncating: a full disk might not return a block once it is freed
     os.ftruncate(lock, len(holder_line))
     return lock

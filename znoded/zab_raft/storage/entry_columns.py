@@ -1,6 +1,6 @@
-"""What stands before the bytes of entries in a row, in the log as on the wire: their terms, kinds and lengths.
+"""Packs the terms, kinds and lengths of a batch of entries. They precede the entries' data in the log and on the wire.
 
-Each is a column that is packed as a whole, unsigned and big-endian: 8 bytes a term, 1 a kind, 4 a length.
+Each field is packed as one column, unsigned and big-endian: 8 bytes per term, 1 per kind, 4 per length.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ _TERM = Struct(">Q")
 
 
 def columns_and_data(entries: Sequence[Entry]) -> tuple[bytes, Sequence[bytes]]:
-    """The packed columns of these entries, and the data of each."""
+    """Return the entries' packed terms, kinds and lengths, and the sequence of their payloads."""
     if not entries:
         return b"", ()
     _, terms, kinds, data = zip(*entries, strict=True)
     count = len(entries)
-    if terms.count(terms[0]) == count:  # as nearly always
+    if terms.count(terms[0]) == count:  # the common case
         packed_terms = _TERM.pack(terms[0]) * count
     else:
         packed_terms = b"".join(map(_TERM.pack, terms))
@@ -29,11 +29,11 @@ def columns_and_data(entries: Sequence[Entry]) -> tuple[bytes, Sequence[bytes]]:
 
 @lru_cache(256)
 def columns_layout(count: int) -> Struct:
-    """All three columns of so many entries."""
+    """Return the Struct for the terms, kinds and lengths of `count` entries."""
     return Struct(f">{count}Q{count}B{count}I")
 
 
 @lru_cache(256)
 def lengths_layout(count: int) -> Struct:
-    """The column of so many lengths."""
+    """Return the Struct for the lengths of `count` entries."""
     return Struct(f">{count}I")

@@ -1,4 +1,4 @@
-"""The file operations that durability rests on, in one object, so that a test can record, cut and fail each of them."""
+"""The file operations that durability depends on, in one object, so that tests can record, interrupt or fail each."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from znoded.zab_raft.errors import FileDamaged
 _CHECKSUM_MARK = b"crc32c "
 
 
-#: The owner alone changes anything; its group, such as that of backups, may read.
+#: Only the owner may write. The group may read, for example to take backups.
 FILE_MODE = 0o640
 DIRECTORY_MODE = 0o750
 COPY_BYTES = 1 << 20
@@ -24,45 +24,45 @@ UNFINISHED = ".new"
 
 
 class Files:
-    """Every method raises `OSError` when the operation failed; none of them retries.
+    """Thin wrappers around file system calls. Every method raises `OSError` on failure, and none retries.
 
-    A call that the system lacks or refuses is replaced by a portable one with the same guarantee.
+    A call that the system does not support falls back to a portable one with the same guarantee.
     """
 
     def create(self, path: str) -> int:
-        """Make an empty file, in the place of whatever had that name, and return its descriptor, open for writing."""
+        """Create or truncate a file, and return its descriptor, open for writing."""
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
 
     def open(self, path: str) -> int:
-        """The descriptor of a file that is there, open for writing."""
+        """Open an existing file for writing, and return its descriptor."""
         return os.open(path, os.O_RDWR | os.O_CLOEXEC)
 
     def allocate(self, descriptor: int, size_bytes: int) -> None:
-        """Reserve the file's blocks, so that writing within `size_bytes` meets no full disk; they read as zeros."""
+        """Preallocate the file's blocks, so that writes within `size_bytes` find space. New blocks read as zeros."""
         if _if_supported(os, "posix_fallocate", descriptor, 0, size_bytes) is None:
             for offset in range(os.fstat(descriptor).st_size, size_bytes, ZEROS_BYTES):
                 _write_all(descriptor, bytes(min(ZEROS_BYTES, size_bytes - offset)), offset)
 
     def write(self, descriptor: int, offset: int, pieces: Sequence[bytes]) -> None:
-        """Write all pieces, one behind the other, from `offset` on."""
+        """Write all `pieces` consecutively, starting at `offset`."""
         written = _if_supported(os, "pwritev", descriptor, pieces, offset) or 0
         if written != sum(map(len, pieces)):
-            # The kernel stops short at a full disk or a signal; the second write gives the reason or the rest.
+            # A full disk or a signal causes a short write. The next write either finishes or raises the error.
             _write_all(descriptor, b"".join(pieces)[written:], offset + written)
 
     def truncate(self, descriptor: int, size_bytes: int) -> None:
-        """Give back the file's blocks behind its first bytes; others can have them once it is synced."""
+        """Truncate the file to `size_bytes`. The freed blocks become available once the file is synced."""
         os.ftruncate(descriptor, size_bytes)
 
     def sync(self, descriptor: int) -> None:
-        """Return when the file's data, and the metadata needed to read it back, is on the device."""
+        """Flush the file's data, and the metadata needed to read it back, to the device."""
         if _if_supported(os, "fdatasync", descriptor) is None:
             fsync(descriptor)
 
     def write_synced(self, descriptor: int, offset: int, pieces: Sequence[bytes]) -> None:
-        """`write`, then `sync`. Where the kernel does both in one call, the caller's thread is woken once less.
+        """Write and sync, in a single system call (RWF_DSYNC) if possible, which saves a thread wake-up.
 
-        Older kernels and sandboxes refuse that, and a Python built against an old glibc, as conda's is, cannot ask.
+        Older kernels and sandboxes refuse the flag, and a Python built against an old glibc, such as conda's, lacks it.
         """
         flag = getattr(os, "RWF_DSYNC", None)
         if flag and _if_supported(os, "pwritev", descriptor, pieces, offset, flag) == sum(map(len, pieces)):
@@ -88,34 +88,34 @@ class Files:
                 self.close(descriptor)
 
     def rename(self, source: str, target: str) -> None:
-        """Put `source` atomically in the place of `target`; durable only after `sync_directory`."""
+        """Rename `source` to `target`, replacing it atomically. Durable only after `sync_directory`."""
         os.rename(source, target)
 
     def remove(self, path: str) -> None:
-        """Remove a file that is there; durable only after `sync_directory`."""
+        """Remove an existing file. Durable only after `sync_directory`."""
         os.unlink(path)
 
     def make_directory(self, path: str) -> None:
-        """Make the directory unless it is there."""
+        """Create the directory and its parents if they do not exist."""
         os.makedirs(path, mode=DIRECTORY_MODE, exist_ok=True)
 
     def sync_directory(self, path: str) -> None:
-        """Return when the names in the directory (files made, renamed, removed) are on the device."""
+        """Sync a directory, so that the creation, renaming and removal of its files are durable."""
         try:
             fsync_directory(path)
         except OSError as error:
-            # Above a mounted volume lies a directory that we cannot have changed, and may be unable to open or sync.
+            # The parent of a mounted volume may be impossible to open or sync. If it is read-only, we changed nothing.
             if error.errno not in (errno.EACCES, *UNSUPPORTED) or os.access(path, os.W_OK):
                 raise
 
     def replace(self, path: str, content: bytes) -> None:
-        """Replace a file's content durably; a crash leaves the old one or the new one, whole."""
+        """Replace a file's content atomically and durably."""
         with replacing(self, path, path + UNFINISHED) as descriptor:
             self.write(descriptor, 0, [content])
 
 
 def _if_supported(module: object, name: str, *arguments: object) -> int | None:
-    """The result of a system call, 0 if it has none; None if the system lacks or refuses the call."""
+    """Call the function `name` of `module` and return its result or 0, or None if the system does not support it."""
     call = getattr(module, name, None)
     try:
         return None if call is None else call(*arguments) or 0
@@ -134,12 +134,12 @@ def _write_all(descriptor: int, data: bytes, offset: int) -> None:
 
 
 def with_checksum(text: bytes) -> bytes:
-    """The content of a small file, such as `meta`, that holds `text`: its lines, and one with their checksum."""
+    """Return `text` with a checksum line appended, as stored in small files such as `meta`."""
     return text + _last_line(text)
 
 
 def without_checksum(content: bytes, path: str) -> bytes:
-    """The text of the file `path`, which has this content. Raises FileDamaged if it is damaged."""
+    """Verify and strip the checksum line of a file's `content`. Raises FileDamaged, naming `path`, on a mismatch."""
     text, mark, _ = content.rpartition(_CHECKSUM_MARK)
     if not mark or content[len(text) :] != _last_line(text):
         raise FileDamaged(f"{path} is damaged: its checksum does not match")

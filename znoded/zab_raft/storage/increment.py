@@ -1,10 +1,10 @@
-"""An increment of the checkpoint: the changes in sorted portions, and its file.
+"""Sorts an increment (one atomic update of the checkpoint) into chunks, and writes and reads the increment file.
 
-An increment that is too large for one LMDB transaction (whose changed pages live in anonymous memory) is made durable
-as a file first. Then several transactions apply it and it still counts as one: a start after a crash finishes the work.
+An increment that is too large for one LMDB transaction, whose dirty pages take anonymous memory, is first written
+durably to a file. Several transactions then apply it. It is still atomic: after a crash, startup replays the file.
 
-    file      magic, format, crc32c of the rest, log index, term, portions
-    portion   table length, number of changes, table, changes
+    file      magic, format, crc32c of the rest, log index, term, chunks
+    chunk     table length, number of changes, table, changes
     change    key length, value length (-1: the key is deleted), key, value
 """
 
@@ -27,20 +27,19 @@ from znoded.zab_raft.storage.files import UNFINISHED, Files
 
 #: A key and its new value; `None` when the key is deleted.
 Item = tuple[bytes, bytes | None]
-#: What changed, by table: keys with their new values.
+#: Table name -> key -> new value, or None for a deleted key.
 Changes = Mapping[bytes, Mapping[bytes, bytes | None]]
 
 MAGIC = b"zincrmnt"
 FORMAT = 1
-#: How the name of an increment ends that is not written yet.
-#: Also the least that a transaction stores. With fewer, the turns at the interpreter's lock, one for each portion and
-#: step, take longer than the work.
+#: The number of changes per chunk; transactions are made of whole chunks. With fewer, reacquiring the GIL for each
+#: chunk and step would take longer than the work.
 PORTION_ITEMS = 256
 PORTION_BYTES = 1 << 19
 GIVE_WAY_S = 0.0001
-#: Fewer items are done in an instant, and large values are copied without the interpreter.
+#: Up to this many items need no pause: they take almost no time, and large values are copied without the GIL.
 FEW_ITEMS = 64
-#: How much of the file is synced at a time. The log's syncs, which clients wait for, queue behind it at the device.
+#: How much of the file is synced at a time. Each sync delays the log's syncs, which clients wait for.
 SYNC_BYTES = 1 << 18
 
 _START = Struct(">8sII")
@@ -48,12 +47,12 @@ _POSITION = Struct(">QQ")
 _PORTION = Struct(">II")
 _ITEM = Struct(">Ii")
 _SORTED_RUN_KEYS = 2048
-#: One key in so many is in the sample.
+#: `_sorted_keys` samples one key in this many.
 _SAMPLED = 32
 
 
 class Portion(NamedTuple):
-    """A few changes of one table, in the order of their keys."""
+    """A small batch of changes to one table, sorted by key."""
 
     table: bytes
     items: list[Item]
@@ -61,20 +60,19 @@ class Portion(NamedTuple):
 
 
 def give_way(items: int = PORTION_ITEMS) -> None:
-    """Let the reactor have the interpreter, after half a millisecond of work beside it at most, work on so many items.
+    """Sleep briefly so that the reactor thread gets the GIL. Call this after at most 0.5 ms of work, on `items` items.
 
-    A real sleep: a thread that lets go for an instant has the interpreter again before one that waits for it wakes up.
-    After a few items there is none: whoever comes back from a sleep takes the interpreter from the reactor once more.
+    Without a real sleep, this thread would retake the GIL before the reactor wakes up. After only a few items the sleep
+    is skipped, because waking up takes the GIL from the reactor once more.
     """
     if items > FEW_ITEMS:
         time.sleep(GIVE_WAY_S)
 
 
 class Portions:
-    """All changes in the order of their keys, which lets neighbours share the pages that have to be written.
+    """A reusable iterable of changes, in chunks sorted by key, so that neighbouring keys share LMDB page writes.
 
-    It can be iterated again. It sorts keys alone and makes each item when its turn comes: all items together would
-    take much memory.
+    To save memory, only the keys are sorted in advance. The items are built during the iteration.
     """
 
     def __init__(self, changes: Changes) -> None:
@@ -107,10 +105,10 @@ def _cut_by_size(table: bytes, items: list[Item]) -> Iterator[Portion]:
 
 
 def _sorted_keys(keys: Iterable[bytes]) -> list[bytes]:
-    """Sorted in short steps, because a sort holds the interpreter from start to end, and the reactor waits.
+    """Sort keys in many short steps, because one large sort would hold the GIL and stall the reactor.
 
-    First runs are sorted. A sample of them gives bounds that cut all runs into ranges of about a run's length, and
-    each range is sorted by itself. That is several times as fast as a merge in Python.
+    Short runs are sorted first. A sample of the runs gives bounds that split the keys into ranges of about a run's
+    length, and each range is sorted separately. That is several times as fast as a merge in Python.
     """
     rest, runs = iter(keys), []
     while run := sorted(islice(rest, _SORTED_RUN_KEYS)):
@@ -118,7 +116,7 @@ def _sorted_keys(keys: Iterable[bytes]) -> list[bytes]:
         give_way(len(run))
     if len(runs) < 2:
         return runs[0] if runs else []
-    # Each run is sampled from another place on: else the samples of similar runs would lie close together.
+    # Sample each run from a different offset, or the samples of similar runs would lie close together.
     sample = _sorted_keys(key for place, run in enumerate(runs) for key in run[place % _SAMPLED :: _SAMPLED])
     step = _SORTED_RUN_KEYS // _SAMPLED
     merged: list[bytes] = []
@@ -136,7 +134,7 @@ def _sorted_keys(keys: Iterable[bytes]) -> list[bytes]:
 
 
 def write_increment(files: Files, path: str, parts: Iterable[Portion], index: int, term: int) -> None:
-    """Put the increment in place durably; a crash or an `OSError` leaves all of it or none."""
+    """Write a checkpoint update to the increment file, durably. A crash or `OSError` leaves the whole file or none."""
     with replacing(files, path, path + UNFINISHED) as descriptor:
         position = _POSITION.pack(index, term)
         checksum = crc32c(position)
@@ -156,10 +154,10 @@ def write_increment(files: Files, path: str, parts: Iterable[Portion], index: in
 
 
 class IncrementReader:
-    """The increment in a file: `index` and `term` of the state it leads to, and its portions."""
+    """Reads a checkpoint update from an increment file. `index` and `term` are the log position after the update."""
 
     def __init__(self, path: str) -> None:
-        """Raise `CheckpointDamaged` unless the file is whole."""
+        """Map the file and verify its checksum. Raises `CheckpointDamaged`."""
         self._damaged = CheckpointDamaged(f"{path} is not valid: the increment is damaged")
         if os.path.getsize(path) < _START.size + _POSITION.size:
             raise self._damaged
@@ -173,7 +171,7 @@ class IncrementReader:
         self.index, self.term = _POSITION.unpack_from(self._data, _START.size)
 
     def portions(self) -> Iterator[Portion]:
-        """All of them, in the order in which they were written. Raises `CheckpointDamaged`."""
+        """Yield the file's chunks of changes in the order in which they were written. Raises `CheckpointDamaged`."""
         offset = _START.size + _POSITION.size
         while offset < len(self._data):
             try:
@@ -183,7 +181,6 @@ class IncrementReader:
             yield portion
 
     def close(self) -> None:
-        """Let go of the file."""
         self._data.close()
 
     def _portion_at(self, offset: int) -> tuple[Portion, int]:

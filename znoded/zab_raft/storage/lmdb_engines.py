@@ -12,7 +12,7 @@ import lmdb
 from znoded.zab_raft.storage.files import FILE_MODE
 
 TABLES_LIMIT = 64
-#: Errors that the content of the file causes, not the system. Only a py-lmdb with LMDB 1.0 has the last ones.
+#: Errors that indicate a corrupt file. The last two exist only in a py-lmdb with LMDB 1.0.
 DAMAGE_ERRORS: tuple[type[Exception], ...] = (
     lmdb.BadTxnError,
     lmdb.BadValsizeError,
@@ -26,15 +26,15 @@ DAMAGE_ERRORS: tuple[type[Exception], ...] = (
     *(getattr(lmdb, name) for name in ("ProblemError", "EnvEncryptionError") if hasattr(lmdb, name)),
 )
 
-#: An engine is known by its major version.
+#: The LMDB versions ("engines"), by major version.
 _VERSIONS = {0: "0.9", 1: "1.0"}
-#: The first page's header, which is one word longer in 1.0, and the magic number behind it.
+#: The first page's header, which is one word longer in 1.0, followed by the magic number.
 _HEADERS = {0: struct.Struct("N8xI"), 1: struct.Struct("2N8xI")}
 _MAGIC = 0xBEEFC0DE
 
 
 def installed_engines() -> dict[int, dict[str, int]]:
-    """Find py-lmdb's engines, each with the arguments of `lmdb.open` that select it."""
+    """Return the major LMDB versions that py-lmdb includes, each with the `lmdb.open` arguments that select it."""
     engines: dict[int, dict[str, int]] = {lmdb.version()[0]: {}}
     for engine in _VERSIONS:
         with suppress(TypeError, lmdb.Error):  # before py-lmdb 3, there is no such argument
@@ -44,10 +44,10 @@ def installed_engines() -> dict[int, dict[str, int]]:
 
 
 def open_environment(data_file: str, **options: Any) -> Any:
-    """Open the environment of a data file with the engine that wrote it. Raises lmdb.Error.
+    """Open a data file's environment with the LMDB version that wrote it. Raises lmdb.Error.
 
-    A new one gets the oldest engine, whatever py-lmdb's default is: znoded 0.5 and py-lmdb 2 need 0.9's files.
-    The error for a missing engine is none of DAMAGE_ERRORS, whereas LMDB itself would call the file invalid.
+    A new file gets the oldest version, whatever py-lmdb's default is: znoded 0.5 and py-lmdb 2 need 0.9's files. A
+    missing version raises an error outside DAMAGE_ERRORS, whereas LMDB itself would report the file as invalid.
     """
     engines = installed_engines()
     try:
@@ -65,9 +65,9 @@ def open_environment(data_file: str, **options: Any) -> Any:
 
 
 def engine_of(data_file: str) -> int | None:
-    """Tell which engine wrote a data file. None if there is none, or its header is damaged.
+    """Return the major LMDB version that wrote a data file, or None if the file is missing or its header is damaged.
 
-    The format's number is not used, because one flipped bit turns that of 0.9 into that of 1.0.
+    The header's format number is not used, because one flipped bit turns 0.9's number into 1.0's.
     """
     with suppress(FileNotFoundError, struct.error), open(data_file, "rb") as file:
         start = file.read(max(header.size for header in _HEADERS.values()))

@@ -1,4 +1,7 @@
-"""The log on disk, for writing: segments are allocated ahead, filled in turn, and removed behind the checkpoint."""
+"""Writes the log to segment files, which are preallocated, filled in order, and removed once a checkpoint covers them.
+
+The preallocated file that becomes the next segment is called the spare.
+"""
 
 from __future__ import annotations
 
@@ -30,17 +33,17 @@ from znoded.zab_raft.storage.sync_note import EARLIER_SALTS, NoteFile, SyncNote
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 #: How much of the next segment is filled with zeros in one step, between two batches.
 FILL_BYTES = 1 << 19
-#: A segment that repeats records is written in pieces of about this size.
+#: Records that are copied into a new segment are written in pieces of about this size.
 COPY_BYTES = 4 << 20
-#: On a full disk, a log that is begun makes do with less room than a segment's: with one of these parts of it.
+#: If a whole segment does not fit on the disk at startup, the segment size is divided by each of these in turn.
 ROOM_PARTS = (2, 4, 8, 16)
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Entries that become durable together, with their hard state.
+    """One atomic write to the log: encoded entries and their hard state.
 
-    `last_index` and `last_term` are where the log ends with them; a term of 0 is not known.
+    `last_index` and `last_term` are the end of the log after the write. A term of 0 means unknown.
     """
 
     first_index: int
@@ -52,16 +55,16 @@ class Batch:
 
 @dataclass(frozen=True, slots=True)
 class Readies(Batch):
-    """Readies that follow each other, as one record.
+    """A log write that merges consecutive Raft `Ready` objects into one record.
 
-    More `readies` may be added that change nothing of what is stored.
+    Readies that store nothing new may be appended to `readies` later.
     """
 
     readies: list[Ready]
 
     @classmethod
     def of_readies(cls, readies: list[Ready]) -> Readies:
-        """None of them has a snapshot. The first index is that of the first entry, or where the next one belongs."""
+        """Merge the entries and hard state of `readies` into one log record. None of them may have a snapshot."""
         entries: list[Entry] = []
         for ready in readies:
             if ready.entries:
@@ -77,7 +80,7 @@ class Readies(Batch):
 
 @dataclass(frozen=True, slots=True)
 class Restart(Batch):
-    """The log begins anew behind a snapshot, which is durable; everything before is forgotten."""
+    """A log write that discards the whole log, and restarts it after a snapshot that is already durable."""
 
     ready: Ready
 
@@ -88,7 +91,7 @@ class Restart(Batch):
 
 
 class Sealed(NamedTuple):
-    """A segment that is full, or that an earlier process filled last."""
+    """A log segment that is no longer appended to: it is full, or an earlier process wrote it."""
 
     path: str
     last_index: int
@@ -96,18 +99,19 @@ class Sealed(NamedTuple):
 
 
 class Log:
-    """The write side of the log in one directory. It is used by one thread at a time.
+    """Appends to the log's segment files in one directory. Only one thread at a time may use it.
 
-    A copy-on-write file system or a quota can refuse any operation for lack of room, even within an allocated file.
-    That is `DiskFull`, and the call may be repeated. A file whose write or sync failed is never written again, since
-    a second sync could report success without the lost pages: the spare is dropped, the current segment is copied.
+    A copy-on-write file system or a quota can fail any operation for lack of space, even within an allocated file. That
+    raises `DiskFull`, and the call may be retried. A file whose write or sync failed is never written again, since a
+    second sync could report success without the lost pages: the spare is dropped, and the current segment is copied.
+
     After any other `OSError` the log's state on disk is unknown, and it must not be written again.
     """
 
     def __init__(self, path: str, segment_bytes: int, files: Files) -> None:
-        #: How long its synced writes took.
+        #: The durations of synced writes, in seconds.
         self.syncs = Histogram()
-        #: How far it is durable, from `begin` on. Any thread may read this, and write it to `note_file`.
+        #: The durable end of the log, set from `begin` on. Any thread may read it, and write it to `note_file`.
         self.durable: SyncNote
         self.note_file = NoteFile(path, files)
         self._path = path
@@ -129,12 +133,15 @@ class Log:
 
     @property
     def has_spare(self) -> bool:
-        """The next segment is allocated."""
+        """Whether the file for the next segment is allocated."""
         return self._spare is not None
 
     @property
     def has_unfilled_spare(self) -> bool:
-        """It is time to fill the next segment: the checkpoint may free one to use again until this one is half full."""
+        """Whether to zero-fill the next segment now.
+
+        That waits until the current segment is half full, because a checkpoint may free a segment for reuse first.
+        """
         is_half_full = 2 * self._offset > self._size_bytes
         return self._spare is not None and self._filled_bytes < self._spare_bytes and is_half_full
 
@@ -148,21 +155,22 @@ class Log:
         segments: Sequence[Sealed] = (),
         last_term: int = 0,
     ) -> None:
-        """Start a new segment that replaces all others: it holds the hard state and, again, the payloads of the tail.
+        """Start a new segment with the hard state and the records in `tail`, and remove all older segments.
 
-        The tail is the entries `first_index` .. `last_index`. Older segments may end in a torn record, and were perhaps
-        read from a page cache that never reached the disk: from here on nobody reads them, and they are removed.
-        Raises `DiskFull` when there is no room, not even to go on with `segments`, those that were read.
+        `tail` holds the entries `first_index` .. `last_index`. They are rewritten because the old segments may end in a
+        torn record, or may have been read from a page cache that never reached the disk.
+
+        On a full disk, continue in the existing `segments` instead. Raises `DiskFull` if even that fails.
         """
         base_bytes = HEADER_BYTES + sum(PREFIX_BYTES + len(payload) for payload in tail)
         try:
             with self._needing_room():
                 if not self._has_next_spare:
-                    with suppress(FileNotFoundError):  # an earlier run's: it may be of another size
+                    with suppress(FileNotFoundError):  # left by an earlier process, perhaps with another size
                         self._files.remove(self._next_spare_path)
                 self._make_spare(self._segment_bytes + base_bytes - HEADER_BYTES)
                 while self._filled_bytes < self._spare_bytes:
-                    self._fill_part()  # synced below, all at once: nothing else wants the disk yet
+                    self._fill_part()  # synced all at once below: nothing else needs the disk yet
                 self._install(Header(sequence, self._new_salt(), first_index, hard_state, base_bytes), tail)
         except DiskFull:
             if not segments or self._needs_copy:
@@ -174,7 +182,7 @@ class Log:
         self._reached(hard_state, last_term, last_index)
 
     def resume(self, segments: Sequence[Sealed], hard_state: HardState, last_index: int, last_term: int) -> None:
-        """In place of `begin`, for a log that is too long to write again: go on in its segments. Raises `DiskFull`."""
+        """Continue in the existing segments, when the log is too long for `begin` to rewrite. Raises `DiskFull`."""
         with self._needing_room():
             self._go_on(segments)
         self._reached(hard_state, last_term, last_index)
@@ -185,7 +193,7 @@ class Log:
 
     def _remove_before(self, sequence: int) -> None:
         self._sealed.clear()
-        with suppress(DiskFull), self._needing_room():  # what stays is not read, and goes at the next start
+        with suppress(DiskFull), self._needing_room():  # leftovers are ignored, and removed at the next start
             for name in sorted(os.listdir(self._path)):
                 number = sequence_of(name)
                 if number is not None and number < sequence:
@@ -193,18 +201,18 @@ class Log:
             self._files.sync_directory(self._path)
 
     def _go_on(self, segments: Sequence[Sealed]) -> None:
-        """Put a copy in the place of the last segment, and go on in that. Raises `DiskFull`.
+        """Replace the last segment with a synced copy, and continue appending to that copy. Raises `DiskFull`.
 
-        All others were durable before the next one was begun, so this one alone may be torn or in a page cache only. It
-        takes little room: the last segment gives back what it has reserved behind its records, which is most of it as a
-        rule, since writes are refused when the one that would follow finds no room.
+        Only the last segment can be torn or unsynced: every other was durable before its successor began. The copy
+        needs little space, because the segment's unused blocks are freed first. On a full disk that is usually most of
+        them, since writes are refused as soon as the next segment cannot be allocated.
         """
         *sealed, last = segments
         with closing(SegmentReader(last.path)) as reader:
             end = max((record.end for record in reader.records()), default=HEADER_BYTES)
         descriptor = self._files.open(last.path)
         try:
-            self._files.truncate(descriptor, end)  # what is cut, zeros or a torn record, is read as nothing
+            self._files.truncate(descriptor, end)  # removes only zeros or a torn record, which readers ignore
             self._files.sync(descriptor)
         finally:
             self._files.close(descriptor)
@@ -222,7 +230,7 @@ class Log:
         self._make_spare(copied_bytes + self._segment_bytes // last_part)
 
     def append(self, batch: Batch) -> None:
-        """Return when the batch is durable. Raises `DiskFull`; then the same batch has to come next."""
+        """Write and sync a batch. Raises `DiskFull`; the next call must then retry the same batch."""
         if isinstance(batch, Restart):
             sequence = self._header.sequence + 1
             self.begin(sequence, batch.hard_state, batch.first_index, batch.last_index, (), last_term=batch.last_term)
@@ -247,7 +255,7 @@ class Log:
         self._reached(batch.hard_state, batch.last_term, batch.last_index)
 
     def _copy_segment(self) -> None:
-        """Put a new file with the durable records of the current segment in its place."""
+        """Replace the current segment, after a failed write or sync, with a new file that holds its durable records."""
         with closing(SegmentReader(self._segment_path(self._header.sequence))) as reader:
             end = max((each.end for each in reader.records() if each.end <= self._offset), default=HEADER_BYTES)
             if end != self._offset:
@@ -257,7 +265,7 @@ class Log:
             self._install(replace(self._header, salt=self._new_salt()), payloads)
 
     def prepare(self) -> None:
-        """Allocate the next segment. Raises `DiskFull` when there is no room for it."""
+        """Preallocate the next segment. Raises `DiskFull` if there is no space for it."""
         with self._needing_room():
             self._make_spare(self._segment_bytes)
 
@@ -279,12 +287,12 @@ class Log:
         self._filled_bytes += size_bytes
 
     def forget(self, index: int) -> None:
-        """Remove, or use again, the segments whose entries all lie at or before `index`; the one being filled stays.
+        """Remove or recycle the segments whose entries are all at or before `index`, except the current segment.
 
-        One of them is kept for the time when the spare is used up: a checkpoint frees several at once, and later than
-        half a segment. A log that had to be filled with zeros would be written twice.
+        One is kept as a second spare, because a checkpoint frees several at once, and often more than half a segment
+        later than a spare is needed. Recycling avoids zero-filling, which would double the bytes written.
         """
-        with suppress(DiskFull), self._needing_room():  # the next call goes on where this one ended
+        with suppress(DiskFull), self._needing_room():  # the next call continues the work
             self._forget(index)
 
     def _forget(self, index: int) -> None:
@@ -300,7 +308,7 @@ class Log:
             self._files.sync_directory(self._path)
 
     def _use_next_spare(self) -> None:
-        """Make the spare of a segment nobody needs: its blocks were written, and under a new salt none is a record."""
+        """Use a recycled file as the next segment. It needs no zeroing: a new salt invalidates its old records."""
         is_filled = self._spare is not None and self._filled_bytes == self._spare_bytes
         if is_filled or not self._has_next_spare:
             return
@@ -320,13 +328,13 @@ class Log:
     def _rotate(self, batch: Batch) -> None:
         self._make_spare(max(self._segment_bytes, HEADER_BYTES + PREFIX_BYTES + len(batch.payload)))
         sequence = self._header.sequence + 1
-        # Not the batch's hard state: it is durable with the batch's entries only.
+        # Use the previous hard state: the batch's own must become durable only together with its entries.
         header = Header(sequence, self._new_salt(), batch.first_index, self.durable.hard_state, base_bytes=0)
         full = Sealed(self._segment_path(self._header.sequence), self.durable.log_end.index, self._size_bytes)
         self._install(header, (), full)
 
     def _install(self, header: Header, payloads: Iterable[bytes], *sealed: Sealed) -> None:
-        """Make the spare file the segment that is filled next; it gets its name once all of this is durable."""
+        """Write the header and records to the preallocated file, sync it, and rename it to be the current segment."""
         assert self._spare is not None
         offset, piece = 0, bytearray(header.encode())
         for payload in payloads:
@@ -363,6 +371,7 @@ class Log:
 
     @contextmanager
     def _needing_room(self, size_bytes: int = 0) -> Iterator[None]:
+        """Convert an out-of-space `OSError` in the `with` block to `DiskFull`."""
         try:
             yield
         except OSError as error:
@@ -370,14 +379,17 @@ class Log:
             raise
 
     def _raise_if_full(self, error: OSError, size_bytes: int = 0) -> None:
-        """The spare files are given up: they cannot be trusted now, and the checkpoint may need their room more."""
+        """If `error` means that the disk is full, remove the spare segment files and raise `DiskFull`.
+
+        The spares cannot be trusted after the error, and the checkpoint may need their space more.
+        """
         if error.errno not in DISK_FULL:
             return
         if self._spare is not None:
             self._files.close(self._spare)
         self._spare, self._has_next_spare = None, False
         for path in (self._spare_path, self._next_spare_path):
-            with suppress(OSError):  # not there, or even this needs room; neither is read
+            with suppress(OSError):  # missing, or even removal needs space; a leftover is never read
                 self._files.remove(path)
         raise DiskFull(
             f"{self._path} has no room for a log segment of {size_bytes or self._segment_bytes} bytes; free disk space"

@@ -1,4 +1,4 @@
-"""Cuts a damaged log down to the entries that follow the checkpoint without a gap. Only for a copy of the log."""
+"""Truncates a damaged log to the entries that follow the checkpoint without a gap. Use it only on a copy of the log."""
 
 from __future__ import annotations
 
@@ -14,12 +14,15 @@ from znoded.zab_raft.storage.recovery import in_portions
 from znoded.zab_raft.storage.segment import HEADER_BYTES, Record, SegmentReader, encode_entries, sequence_of
 from znoded.zab_raft.storage.sync_note import SyncNote, read_note
 
-#: Nothing is appended to the new segment.
+#: Small, because nothing is appended to the new segment.
 _SEGMENT_BYTES = 4096
 
 
 def cut_log(path: str, checkpoint_index: int, checkpoint_term: int) -> int:
-    """Replace all files by one whole segment. Returns the last index that they told of. Raises DiskFull or OSError."""
+    """Rewrite a damaged log as one valid segment, with the entries that follow the checkpoint without a gap.
+
+    Return the last index that the old files mention, which may be of a lost entry. Raises DiskFull or OSError.
+    """
     note, tail = read_note(path), _Tail(checkpoint_index, checkpoint_term)
     term, last_index = checkpoint_term, 0
     for record, is_adjacent in _valid_records(path, note):
@@ -35,17 +38,17 @@ def cut_log(path: str, checkpoint_index: int, checkpoint_term: int) -> int:
 
 
 class _Tail:
-    """The entries after the checkpoint, as the log had them at some time."""
+    """Collects the entries after the checkpoint from a damaged log. The result is a state that the log once had."""
 
     def __init__(self, checkpoint_index: int, checkpoint_term: int) -> None:
         self._index, self._term = checkpoint_index, checkpoint_term
         self.entries: list[Entry] = []
         self.commit = checkpoint_index
         self._has_last_record = False
-        self._leads_elsewhere = False  # the checkpoint came from the leader, in the place of other entries
+        self._leads_elsewhere = False  # the checkpoint is a snapshot from the leader that superseded these entries
 
     def add(self, record: Record, is_adjacent: bool) -> None:
-        """Take the entries of the next valid record, if they continue those that are here."""
+        """Add the entries of the next valid record, if they continue the entries collected so far."""
         entries, commit = record.entries(), record.hard_state.commit
         if record.first_index <= self._index < record.first_index + len(entries):
             self._leads_elsewhere = entries[self._index - record.first_index].term != self._term
@@ -61,7 +64,10 @@ class _Tail:
         self.commit = max(self.commit, min(commit, record.first_index + len(entries) - 1))
 
     def _continues(self, record: Record, is_adjacent: bool) -> bool:
-        """A lost record may have replaced the entry before this one's, unless that is committed or of the same term."""
+        """Return whether the record's entries provably continue the entries collected so far.
+
+        A lost record may have replaced the preceding entry, unless that entry is committed or has the same term.
+        """
         count = record.first_index - self._index - 1
         if count > len(self.entries) or (count >= 0 and any(term < self._term for term in record.terms)):
             return False
@@ -71,7 +77,7 @@ class _Tail:
 
 
 def _valid_records(path: str, note: SyncNote | None) -> Iterator[tuple[Record, bool]]:
-    """All valid records in order, each with whether it directly follows the one before."""
+    """Yield (record, is_adjacent) for each valid record in the log; `is_adjacent` means that no gap precedes it."""
     state = None
     for name in sorted(os.listdir(path)):
         if (sequence := sequence_of(name)) is None:

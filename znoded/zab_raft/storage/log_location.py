@@ -1,11 +1,11 @@
-"""Where the log of a data directory is: in it, or on another disk (`log.dir`, ZooKeeper's `dataLogDir`).
+"""Locates the log: inside the data directory, or on another disk (`log.dir`, ZooKeeper's `dataLogDir`).
 
     DATA/log-location       a random id, and the path of LOG_DIR
     LOG_DIR/znoded/owner    the same id, and the path of DATA
     LOG_DIR/znoded/log/     the segments
 
-The id ties the two together, so that an empty volume or another member's log is never taken for this member's. The
-place is chosen before the first segment is written, and a log is never moved.
+The id links the two directories, so that an empty volume or another member's log is never mistaken for this member's.
+The location is chosen before the first segment is written, and a log is never moved.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ ID_BYTES = 16
 
 
 class Link(NamedTuple):
-    """The content of either file: the id, and the directory at the other end."""
+    """The contents of a `log-location` or `owner` file: their shared id, and the path of the other directory."""
 
     id: str
     path: str
@@ -37,10 +37,10 @@ class Link(NamedTuple):
 def separate_log(
     data_path: str, log_dir: str | None, initialised: bool, files: Files, lock: Callable[[str], None]
 ) -> str | None:
-    """The directory `LOG_DIR/znoded`, which is made at the first start; None if the log is in the data directory.
+    """Check, lock and return the separate log directory, or return None if the log is in the data directory.
 
-    Without a `log_dir` the recorded one counts. `initialised`: the member has had a log. `lock` takes the
-    directory for this process. Raises DirectoryError.
+    The directory is `LOG_DIR/znoded`, created at the first start. `log_dir` defaults to the recorded location.
+    `initialised` means that the member has had a log before. `lock` takes the lock. Raises DirectoryError.
     """
     location_path = os.path.join(data_path, LOCATION_FILE)
     location = _read(location_path)
@@ -67,9 +67,9 @@ def separate_log(
             f"the log of {data_path} is missing: there is no {owner_path}. Mount its volume, or correct log.dir "
             "(dataLogDir). Otherwise the log is lost"
         )
-    is_predecessor = owner and owner.path == own.path  # with another id, one of the volumes was emptied or replaced
+    is_predecessor = owner and owner.path == own.path  # if the ids differ, one volume was emptied or replaced
     if is_predecessor and not initialised and not contents_of(os.path.join(root, "log")):
-        owner = None  # it never began a log
+        owner = None  # the previous owner never wrote a log
     if owner and owner.id != link.id:
         raise (FileDamaged if is_predecessor else DirectoryError)(
             f"{root} holds the log of another data directory (last used as {owner.path}). Each member needs its own "
@@ -80,7 +80,7 @@ def separate_log(
             f"{data_path} was moved or copied from {owner.path}, whose log is in {link.path}; "
             "set log.dir (dataLogDir, --log-dir) to the log directory that belongs to it"
         )
-    # The data directory first: after a crash in between, the next start knows the id and finishes.
+    # Write to the data directory first: after a crash in between, the next start finds the id and finishes.
     if link != location:
         _write(location_path, link, files)
     if owner != own:
@@ -91,7 +91,7 @@ def separate_log(
 
 
 def own_log_root(data_path: str, log_dir: str | None) -> str | None:
-    """`LOG_DIR/znoded` of a data directory that may be damaged. None if it has none, or another directory's."""
+    """Return the separate log directory of a possibly damaged data directory, or None if it owns none."""
     location = read_link(os.path.join(data_path, LOCATION_FILE))
     log_dir = log_dir or (location and location.path)
     if not log_dir:
@@ -102,7 +102,7 @@ def own_log_root(data_path: str, log_dir: str | None) -> str | None:
 
 
 def read_link(path: str) -> Link | None:
-    """None if the file is missing or damaged."""
+    """Read a `log-location` or `owner` file. Return None if it is missing or damaged."""
     try:
         return _read(path)
     except FileDamaged:

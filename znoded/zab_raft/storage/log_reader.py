@@ -1,7 +1,7 @@
-"""Reading durable entries back from the log while it is written: those that are not in memory.
+"""Reads durable entries that are not in memory back from the log's files, while the log is being written.
 
-Everything here blocks. Files are read and not mapped: a page fault would stop the reactor's thread too, and an I/O
-error, or a segment that is reused meanwhile, would end the process.
+All calls block. Files are read and not mapped: a page fault would stall the reactor thread too, and an I/O error or a
+segment that is recycled meanwhile would kill the process.
 """
 
 from __future__ import annotations
@@ -27,27 +27,27 @@ from znoded.zab_raft.storage.segment import (
 )
 
 BUFFER_BYTES = 1 << 20
-#: About a millisecond of work.
+#: How many records to read before yielding the GIL: about a millisecond of work.
 RECORDS_PER_TURN = 256
 
 
 class LogReader:
-    """Reads on from `first_index`, and keeps no file open between two calls.
+    """Reads log entries from disk sequentially, starting at `first_index`. It keeps no file open between calls.
 
-    The log also holds entries that were replaced later. `term_runs` tell them apart: the first index and the term of
-    each run of equal terms, as the core has them.
+    The files also hold entries that were replaced later. These are skipped by checking `term_runs`, the valid entries'
+    terms as (first index, term) pairs from the Raft core.
     """
 
     def __init__(self, path: str, first_index: int) -> None:
-        #: Where the next call begins.
+        #: The index of the next entry to return.
         self.next_index = first_index
         self._path = path
         self._place: tuple[int, int] | None = None  # the segment and the offset of the next record
-        self._log_end = first_index  # behind the last record, whose entries may have been replaced
-        self._unread: deque[Entry] = deque()  # of the last record
+        self._log_end = first_index  # the index after the last record read, whose entries may have been replaced
+        self._unread: deque[Entry] = deque()  # the remaining entries of the last record read
 
     def read(self, end_index: int, most_bytes: int, term_runs: list[tuple[int, int]]) -> list[Entry]:
-        """At least one entry before `end_index`; of several, no more than `most_bytes`.
+        """Return the next entries before `end_index`: as many as fit in `max_bytes`, but at least one.
 
         Raises `LogDamaged` or `OSError`; `next_index` is then the entry that cannot be read.
         """
@@ -70,7 +70,7 @@ class LogReader:
         return entries
 
     def _records(self) -> Iterator[Record]:
-        """Never ends: what is asked for was durable, so it lies before the end of the log."""
+        """Yield the next records. Reaching the end raises `LogDamaged`, since only durable entries are requested."""
         if self._place:
             with suppress(LogDamaged, OSError):  # a checkpoint may have removed the segment of the last call
                 yield from self._records_from(*self._place)
@@ -98,14 +98,14 @@ class LogReader:
 
 
 def trim_log(path: str, checkpoint_index: int, tail_bytes: int, files: Files) -> None:
-    """Before a start reads the log into memory: remove the segments that were only kept for a follower.
+    """Remove old segments that were kept only for lagging followers, before startup reads the log into memory.
 
-    Those of `tail_bytes` stay, and one more, before the one with the checkpoint's last entry. Raises `OSError`.
+    Before the segment with `checkpoint_index`, keep `tail_bytes` of segments and one more. Raises `OSError`.
     """
     try:
         newest = _segment_with(path, checkpoint_index) or 0
     except LogDamaged:
-        return  # reading the log reports it
+        return  # recovery will report the damage
     older = [sequence for sequence in _sequences(path) if sequence < newest]
     while older and tail_bytes >= 0:
         tail_bytes -= os.path.getsize(_path_of(path, older.pop()))
@@ -114,7 +114,7 @@ def trim_log(path: str, checkpoint_index: int, tail_bytes: int, files: Files) ->
 
 
 def _segment_with(path: str, index: int) -> int | None:
-    """The newest segment that begins at or before an index: whatever older ones have there was replaced."""
+    """Return the number of the newest segment that starts at or before `index`, or None. It overrides older ones."""
     newest_first = reversed(_sequences(path))
     return next((each for each in newest_first if _header_of(_path_of(path, each)).first_index <= index), None)
 
@@ -133,7 +133,7 @@ def _header_of(path: str) -> Header:
 
 
 def _records_of(path: str, offset: int) -> Iterator[Record]:
-    """From an offset to the first record that is not valid."""
+    """Yield the records of a segment file from `offset` on, stopping at the first invalid one."""
     salt = _header_of(path).salt
     with open(path, "rb", buffering=BUFFER_BYTES) as file:
         left_bytes = os.fstat(file.fileno()).st_size - file.seek(offset)

@@ -1,6 +1,6 @@
-"""The one thread that writes the log: batches in, completions out, so that the reactor never waits for a disk.
+"""Writes the log in a dedicated thread, so that the reactor never waits for the disk.
 
-A second thread writes the sync note, so that no batch waits for that.
+A second thread writes the sync note (see `sync_note.py`), so that the note delays no batch.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from znoded.zab_raft.storage.sync_note import SyncNote
 
 _log = Logger()
 
-#: How long to wait at a full disk before the next segment is tried again.
+#: How long to wait before retrying when the disk is full.
 RETRY_INTERVAL_S = 1.0
 
 
 class LogThread:
-    """Owns the log from `start` until `stop` has fired.
+    """Runs all operations on a `Log` in a background thread, which owns the log from `start` until `stop` has fired.
 
-    Its callbacks run in the reactor's thread: `on_synced(batch)` for each batch, in order, once it is durable;
-    `on_writable(flag)` when the disk is full, and when it has room again; `on_fatal(error)` when the log cannot be
-    trusted any more. After that nothing is written and no batch is acknowledged: a failed sync may have lost pages, and
-    the next one would report success without them.
+    The callbacks run in the reactor thread: `on_synced(batch)` for each durable batch, in order; `on_writable(flag)`
+    when the disk fills up or has space again; `on_fatal(error)` when the log can no longer be trusted. After `on_fatal`
+    nothing is written or acknowledged: a failed sync may have lost pages, and the next sync would report success
+    without them.
     """
 
     def __init__(
@@ -59,26 +59,26 @@ class LogThread:
         self._note_thread = threading.Thread(target=self._write_notes, name="log note", daemon=True)
 
     def start(self) -> None:
-        """Begin to write; the log must not be used by anybody else from here on."""
+        """Start the writer threads. From now on, no other thread may use the log."""
         self._note_thread.start()
         self._thread.start()
 
     def append(self, batch: Batch) -> None:
-        """Have the batch made durable."""
+        """Queue a batch to be written and synced."""
         self._queue.put(partial(self._append, batch))
 
     def note(self, note: SyncNote) -> None:
-        """Have the note written, in the place of any that still waits."""
+        """Schedule a write of the note that records how far the log is synced, replacing any note still pending."""
         self._note = note
         self._note_is_due.set()
 
     def forget(self, index: int) -> None:
-        """Have the segments removed that hold nothing behind `index`."""
+        """Queue the removal of the segments that hold no entry after `index`."""
         self._forgettable = index
         self._queue.put(self._forget)
 
     def stop(self) -> Deferred[None]:
-        """Fires when all that was asked for is done, or given up at a full disk, and the log is closed."""
+        """Finish the queued work, or abandon it if the disk is full. The Deferred fires when the log is closed."""
         self._stopping.set()
         self._queue.put(None)
         return self._stopped
@@ -110,7 +110,7 @@ class LogThread:
         self._note_thread.join()
 
     def _next(self) -> Callable[[], None] | None:
-        """The next thing to do. While nothing else is, the next segment is made ready; at a full disk, now and then."""
+        """Wait for the next task; None means stop. If idle, zero-fill the next segment or retry its allocation."""
         fills = self._log.has_unfilled_spare
         try:
             return self._queue.get(block=not fills, timeout=None if self._writable else RETRY_INTERVAL_S)
@@ -124,9 +124,9 @@ class LogThread:
                 break
             except DiskFull:
                 self._report(False)
-                self._forget()  # what stands behind this in the queue may be what makes room
+                self._forget()  # a removal that is queued after this batch may free the space
                 if self._stopping.wait(RETRY_INTERVAL_S):
-                    self._abandoned = True  # a later batch might fit, and must not be there without this one
+                    self._abandoned = True  # a later batch might fit, but must not be stored without this one
                     return
         self._call_in_reactor(self._on_synced, batch)
         if not self._log.has_spare:
@@ -156,7 +156,7 @@ class LogThread:
 
 
 def tell_room(has_room: bool, path: str) -> None:
-    """Tell the operator that the disk with the log in `path` is full, or that it has room again."""
+    """Log that the disk that holds the log directory `path` is full, or that it has space again."""
     if has_room:
         _log.info("disk space is available again; accepting writes")
     else:

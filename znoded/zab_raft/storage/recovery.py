@@ -1,4 +1,4 @@
-"""Reading the log back at a start: its end may not be committed, and may have been replaced more than once."""
+"""Reads and validates the log at startup. Its tail may be uncommitted, and may have been replaced more than once."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ MEMORY_BYTES = 32 << 20
 
 
 class Recovery:
-    """What the log holds, also before the checkpoint where it is kept for members that lag. Call `read` first.
+    """Rebuilds the Raft log and hard state from the segment files. Call `read` before using the attributes.
 
-    `entries` is all of it in order from `first_index`, without what was replaced. `last_index` and `last_term` belong
-    to the last entry, or to the checkpoint when the log holds nothing newer. `hard_state` is the last one stored,
-    `sequence` the highest segment's number, `segments` those that were read.
+    `entries` is the log from `first_index` on, without replaced entries. It includes entries before the checkpoint that
+    are kept for lagging followers. `last_index` and `last_term` belong to the last entry, or to the checkpoint if the
+    log has nothing newer. `sequence` is the highest segment number, and `segments` lists the segments that were read.
 
-    Of a log that is longer than `memory_bytes`, all is checked, and `entries` are only the newest. If older ones are
-    after the checkpoint they are `unread`, and the segments have to be kept.
+    A log larger than `memory_bytes` is validated in full, but `entries` keeps only its newest part. Older entries after
+    the checkpoint are then described by `unread`, and their segments must be kept.
     """
 
     def __init__(
@@ -57,15 +57,15 @@ class Recovery:
         self._note = read_note(log_path)
         self._memory_bytes = memory_bytes
         self._entries_bytes = 0
-        self._dropped_runs: list[tuple[int, int]] = []  # the first index and the term of each, before `entries`
+        self._dropped_runs: list[tuple[int, int]] = []  # (first index, term) of each term before `entries`
 
     @property
     def empty(self) -> bool:
-        """There is no segment at all."""
+        """Whether the log directory has no segment files."""
         return not self._sequences
 
     def read(self) -> None:
-        """Raises `LogDamaged` when something that was durable is not there or not whole, or `DirectoryError`."""
+        """Read and validate all segments. Raises `LogDamaged` if synced data is lost, or `DirectoryError`."""
         previous_path = ""
         noted_commit = 0
         for reader in self._chain():
@@ -97,14 +97,14 @@ class Recovery:
         self.learn_commit(noted_commit)
 
     def learn_commit(self, index: int) -> None:
-        """The entry at this index was applied here, so it is committed, although no record may say so."""
+        """Raise the commit index to `index`, which this member is known to have applied, even if no record says so."""
         if self.hard_state.commit < index <= self.last_index:
             self.hard_state = self.hard_state._replace(commit=index)
 
     def stored(self, configuration: Configuration) -> StoredLog:
-        """The log as the core begins with it; the configuration is the checkpoint's.
+        """Return the `StoredLog` that the Raft core starts with. `configuration` must be the checkpoint's.
 
-        The first entry from before the checkpoint only tells the term in front of the others.
+        If the log starts before the checkpoint, its first entry only supplies the previous term for the second.
         """
         checkpoint = Snapshot(self._checkpoint_index, self._checkpoint_term, configuration)
         if self.unread:
@@ -118,16 +118,16 @@ class Recovery:
         return stored
 
     def portions(self) -> Iterator[Sequence[Entry]]:
-        """The unread entries, and then `entries`. Raises `LogDamaged` or `OSError`."""
+        """Yield the log's entries in chunks: those left on disk, then `entries`. Raises `LogDamaged` or `OSError`."""
         reader = LogReader(self._path, self.unread.first_index)
         while reader.next_index < self.unread.end_index:
             yield reader.read(self.unread.end_index, TAIL_RECORD_BYTES, self._dropped_runs)
         yield self.entries
 
     def cut_tail(self, limit_bytes: int) -> None:
-        """Leave out what is far from the end and only there for members that lag: the log is written again without.
+        """Drop the oldest entries before the checkpoint until the log fits in `limit_bytes`, before it is rewritten.
 
-        Else it would grow with each start of a member that writes less than a segment between two of them.
+        Only lagging followers need them. Otherwise the log would keep growing if each run writes less than a segment.
         """
         left_bytes = size_bytes(self.entries)
         place = 0
@@ -138,7 +138,7 @@ class Recovery:
         self.first_index += place
 
     def tail(self) -> Iterator[tuple[int, bytes]]:
-        """The payloads of records that hold the entries again, each with the last index in it."""
+        """Encode `entries` as log records for a new segment, and yield (last index, payload) for each record."""
         for entries in in_portions(self.entries):
             yield entries[-1].index, encode_entries(entries[0].index, self.hard_state, entries)
 
@@ -147,16 +147,17 @@ class Recovery:
         return self.first_index + len(self.entries)
 
     def _chain(self) -> Iterator[SegmentReader]:
-        """The segments that count, oldest first: back to the last that replaced all before it, or to a gap.
+        """Yield a reader for each live segment, oldest first.
 
-        Segments from before that are leftovers of a removal that a crash cut short.
+        The chain starts after the last gap in the numbering, or at the last segment that replaced all earlier ones.
+        Older segments are leftovers of a removal that a crash interrupted.
         """
         chain: list[SegmentReader] = []
         for sequence in reversed(self._sequences):
             if chain and (chain[0].header.base_bytes or chain[0].header.sequence != sequence + 1):
                 break
             chain.insert(0, SegmentReader(os.path.join(self._path, segment_name(sequence))))
-            chain[0].close()  # one is open at a time
+            chain[0].close()  # keep only one segment open at a time
         if chain and chain[0].header.first_index > self._checkpoint_index + 1:
             raise LogDamaged(
                 f"{chain[0].path} begins with index {chain[0].header.first_index}, but the checkpoint ends with "
@@ -167,7 +168,7 @@ class Recovery:
                 yield reader
 
     def _check_leftovers(self) -> None:
-        """Raise DirectoryError if a segment that the start would remove is of another log.
+        """Raise DirectoryError if a leftover segment, which startup would remove, belongs to another cluster's log.
 
         Within one cluster, entries with the same index and term are equal.
         """
@@ -194,10 +195,10 @@ class Recovery:
             if record.commands:
                 self._replace_from(record.first_index)
                 self._add(record.entries())
-            if not is_repetition:  # otherwise the header is newer
+            if not is_repetition:  # for a rewritten record, the header's hard state is newer
                 self.hard_state = record.hard_state
         if reader.torn_offset is not None and reader.header.sequence != self.sequence:
-            raise LogDamaged(  # a segment is begun when all before it is durable
+            raise LogDamaged(  # a segment is started only when all earlier ones are durable
                 f"{reader.path} is damaged at offset {reader.torn_offset}: this is not a torn write, since "
                 "another segment follows"
             )
@@ -209,7 +210,7 @@ class Recovery:
             self._drop(max(1, len(self.entries) // 4))
 
     def _drop(self, count: int) -> None:
-        """Keep of the oldest entries only what the core has to know before it reads them again."""
+        """Evict the oldest `count` entries from memory, keeping only their terms, size and configuration changes."""
         dropped, runs = self.entries[:count], self._dropped_runs
         del self.entries[:count]
         while (place := bisect_right(dropped, runs[-1][1] if runs else -1, key=attrgetter("term"))) < count:
@@ -221,7 +222,10 @@ class Recovery:
         self.unread.end_index = self.first_index = self.first_index + count
 
     def _check_note(self, note: SyncNote, reader: SegmentReader) -> int:
-        """Raise unless what was synced is there. Returns the noted commit index, or 0 for another segment's note."""
+        """Raise `LogDamaged` if the segment lacks data that `note` records as synced.
+
+        Return the note's commit index, or 0 if the note is about another segment.
+        """
         if reader.header.sequence == self.sequence and reader.header.salt in note.earlier_salts:
             path = os.path.join(self._path, segment_name(note.sequence))
             raise LogDamaged(f"{path} is missing: it was synced up to offset {note.end}")
@@ -239,9 +243,9 @@ class Recovery:
         return note.hard_state.commit
 
     def _replace_from(self, index: int) -> None:
-        """What is here from this index on was never committed.
+        """Discard the entries from `index` on, which were never committed and which a later record replaces.
 
-        It may begin before all that is here: what was in front of that was in a segment that is forgotten.
+        `index` may precede `first_index`, as when the earlier entries were in a segment that has been removed.
         """
         if index < self.first_index:
             self.first_index = index
@@ -251,7 +255,7 @@ class Recovery:
         del self.entries[index - self.first_index :]
 
     def _check_place(self, reader: SegmentReader, record: Record, is_repetition: bool) -> None:
-        """Entries follow what is there or replace its end, but nothing that was committed."""
+        """Raise `LogDamaged` if the record would leave a gap in the log or replace a committed entry."""
         least = self._next_index if is_repetition or not record.commands else self.hard_state.commit + 1
         if not least <= record.first_index <= self._next_index:
             raise LogDamaged(
@@ -260,7 +264,7 @@ class Recovery:
             )
 
     def _fit_checkpoint(self) -> None:
-        """A checkpoint that came from the leader takes the place of a log that does not lead to it."""
+        """Reconcile the log and hard state with the checkpoint. Discard a log that a leader's snapshot superseded."""
         index, term = self._checkpoint_index, self._checkpoint_term
         if not self._leads_to_checkpoint() or (self.unread and not self.segments):
             self.unread = Unread()
@@ -274,6 +278,7 @@ class Recovery:
         self.last_term = self.entries[-1].term if self.entries else term
 
     def _leads_to_checkpoint(self) -> bool:
+        """Return whether the log contains the checkpoint's last entry, or starts directly after it."""
         index, term, runs = self._checkpoint_index, self._checkpoint_term, self._dropped_runs
         if index >= self.first_index:
             return index < self._next_index and self.entries[index - self.first_index].term == term
@@ -282,7 +287,7 @@ class Recovery:
 
 
 def in_portions(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
-    """The entries in portions of about `TAIL_RECORD_BYTES`."""
+    """Split the entries into chunks of about `TAIL_RECORD_BYTES`."""
     begin = portion_bytes = 0
     for place, entry in enumerate(entries):
         portion_bytes += size_bytes([entry])
@@ -294,7 +299,7 @@ def in_portions(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
 
 
 def read_log(directory: DataDirectory, store: Checkpoint, memory_bytes: int = MEMORY_BYTES) -> Recovery:
-    """What the log has beside the checkpoint. Raises LogDamaged, also if there is none and there was."""
+    """Read and validate a data directory's log. Raises LogDamaged if it is corrupt, or once existed and is missing."""
     recovery = Recovery(directory.log_path, store.index, store.term, memory_bytes)
     if recovery.empty and directory.meta.initialised:
         raise LogDamaged(f"{directory.log_path} has no segment")

@@ -1,7 +1,7 @@
-"""What a log that may be damaged still tells for sure: the member's term and vote, and where the log ended.
+"""Extracts a member's term, its vote and the end of its log from log files that may be damaged.
 
-Every record carries all three, so the last record of the newest segment is enough, whatever is wrong before it. So is
-the sync note, if no valid record follows the noted end.
+Every record holds all three, so the last record of the newest segment is enough, whatever is damaged before it. The
+sync note is enough too, if no valid record follows the offset that it records.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from znoded.zab_raft.storage.sync_note import SyncNote, read_note
 
 
 class Promises(NamedTuple):
-    """What a member must keep to when its log is discarded. `floor` is at least where that log ended."""
+    """The Raft state that a member must honour after discarding its log. `floor` is at or after that log's end."""
 
     term: int
     vote: int
@@ -25,7 +25,7 @@ class Promises(NamedTuple):
 
 
 def salvage(log_path: str) -> Promises | None:
-    """None if the end of the log is lost, and with it perhaps a vote."""
+    """Return the term, vote and end of a damaged log, or None if its end is lost, and with it perhaps a vote."""
     sequences = [number for name in os.listdir(log_path) if (number := sequence_of(name)) is not None]
     if not sequences:
         return None
@@ -42,7 +42,7 @@ def salvage(log_path: str) -> Promises | None:
 
 
 def _is_cut_off(reader: SegmentReader, note: SyncNote) -> bool:
-    """The noted end is gone, and with it the records that may have followed before the next note."""
+    """Return whether the log's files end before the synced position in `note`, so later records may be lost too."""
     if reader.header.salt == note.salt:
         is_wiped_out = not reader.has_header and next(reader.valid_records(), None) is None
         return (reader.size_bytes < note.end or is_wiped_out) and not note.is_final
@@ -57,7 +57,7 @@ def _promises(reader: SegmentReader, note: SyncNote | None) -> Promises | None:
     for record in reader.valid_records(end):
         if record.commands or record.offset != end:  # an invalid record may have replaced the last entry
             last_term = record.last_term
-        if record.offset >= header.base_bytes:  # otherwise the header is newer
+        if record.offset >= header.base_bytes:  # for a rewritten record, the header's hard state is newer
             state = record.hard_state
         end, last_index = record.end, record.first_index + len(record.commands) - 1
     if end == HEADER_BYTES and not (note or reader.has_header):
@@ -68,5 +68,8 @@ def _promises(reader: SegmentReader, note: SyncNote | None) -> Promises | None:
 
 
 def _beyond_term(state: HardState) -> Promises:
-    """The last entries are lost, but not the term. Any entry of a later term is beyond them; an election makes one."""
+    """Return the state to keep if the term is known but the last entries are lost: require a log of the next term.
+
+    Any entry of a later term is newer than the lost ones, and the next election creates such an entry.
+    """
     return Promises(state.term + 1, NOBODY, LogEnd(state.term + 1, 0))

@@ -1,7 +1,7 @@
-"""Seeds: data directories that hold a state and belong to no cluster yet. A bootstrap makes a cluster of them.
+"""Creates seeds: data directories with restored or imported data, from which a new cluster bootstraps.
 
-A seed is made in place, since its directory may be a mount point with a read-only parent. `meta` is written last, and
-no member starts on a directory that a killed attempt left; another attempt replaces that.
+A seed is built in place, since its directory may be a mount point with a read-only parent. `meta` is written last. No
+member starts on the remains of an interrupted attempt, and the next attempt replaces them.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from znoded.zab_raft.storage.files import DIRECTORY_MODE, Files
 from znoded.zab_raft.storage.increment import Changes
 from znoded.zab_raft.storage.marks import marks_in
 
-#: What an operator who prepares a directory, or an attempt that was killed, leaves there.
+#: Files that an unused directory may contain, left by an operator's preparation or by an interrupted attempt.
 _HARMLESS = frozenset({"myid", "lock", "operator-token", "meta.new", UNFINISHED_SEED})
 _PARTS = ("state", "log")
 
 
 @contextmanager
 def new_seed(path: str, origin: Origin, member: int | None = None, beside: Collection[str] = ()) -> Iterator[str]:
-    """Make `path` a seed. The block puts a checkpoint into the directory `state` of the path that it gets.
+    """Create a data directory for a new cluster, and yield its path. The caller writes a checkpoint to its `state`.
 
-    The directory is missing or empty, except for the names in `beside`. Any member may start on a seed; `member`, if
-    given, is written to `myid` for a zoo.cfg. After an exception nothing is left. Raises StorageError or OSError.
+    `path` must be missing or empty, except for the names in `beside`. Any member may start on it; `member`, if set, is
+    written to `myid` for a zoo.cfg. An exception undoes everything. Raises StorageError or OSError.
     """
     path, files = os.path.abspath(path), Files()
     check_unused(path, beside)
@@ -37,7 +37,7 @@ def new_seed(path: str, origin: Origin, member: int | None = None, beside: Colle
         _make_directories(path, files, on_error)
         names_before = set(os.listdir(path))
         held.callback(os.close, take_lock(path))
-        check_unused(path, beside)  # another process may have been first
+        check_unused(path, beside)  # again, under the lock: another process may have been first
         on_error.callback(_undo, path, names_before)
         if member is not None:
             write_myid(path, member, files)
@@ -65,7 +65,7 @@ def write_seed(
     loose_tables: Collection[bytes] = (),
     beside: Collection[str] = (),
 ) -> None:
-    """Make a seed of all tables of a state machine, as the state of log index 1. See `new_seed`."""
+    """Create a data directory for a new cluster, with the tables in `changes` as its checkpoint at log index 1."""
     with (
         new_seed(path, origin, member, beside) as seed,
         closing(Checkpoint(os.path.join(seed, "state"), loose_tables=loose_tables)) as store,
@@ -74,7 +74,7 @@ def write_seed(
 
 
 def check_unused(path: str, beside: Collection[str] = ()) -> None:
-    """Raise DirectoryError unless a seed can be made at `path`."""
+    """Raise DirectoryError unless `path` is missing or holds no data. The names in `beside` are ignored."""
     if not os.path.lexists(path):
         return
     if not os.path.isdir(path):
@@ -104,7 +104,7 @@ def _remove_if_empty(path: str) -> None:
 
 
 def write_myid(path: str, member: int, files: Files) -> None:
-    """Raises DirectoryError if the directory has the file with another number."""
+    """Write the member number to `myid` in the directory `path`. Raises DirectoryError if it holds another number."""
     myid = os.path.join(path, "myid")
     try:
         with open(myid, encoding="utf-8-sig", errors="replace") as file:
@@ -138,7 +138,7 @@ def _undo(path: str, names_before: Collection[str]) -> None:
 
 
 def _hand_over(path: str, names_before: Collection[str]) -> None:
-    """What root made belongs to the owner of the directory, who runs the member."""
+    """When running as root, chown the new files to the directory's owner, who will run the member."""
     owner = os.stat(path)
     if os.geteuid() != 0 or owner.st_uid == 0:
         return
@@ -149,16 +149,16 @@ def _hand_over(path: str, names_before: Collection[str]) -> None:
 
 
 def copy_checkpoint(directory: DataDirectory, store: Checkpoint, path: str) -> None:
-    """Make a data directory `path` with the checkpoint and no log. Blocks; raises CheckpointFailed or OSError."""
+    """Create a backup at `path`: a data directory with no log. Blocks; raises CheckpointFailed or OSError."""
     try:
         os.mkdir(path, DIRECTORY_MODE)
     except FileExistsError:
-        # It may be of this state. But a member that was restored comes to the same zxid again with another one.
+        # The existing backup may hold other data: a restored member can reach the same zxid with a different state.
         raise BackupExists(f"{path} already exists: move it away to make a new backup") from None
     try:
         store.backup(os.path.join(path, "state"))
-        directory.found_copy(path)  # the last of it, which makes it one to start on
+        directory.found_copy(path)  # last, because `meta` makes the directory usable
         directory.files.sync_directory(os.path.dirname(os.path.abspath(path)))
     except BaseException:
-        shutil.rmtree(path, ignore_errors=True)  # it was not there before
+        shutil.rmtree(path, ignore_errors=True)  # safe: this call created the directory
         raise

@@ -44,19 +44,19 @@ HEADER_BYTES = _HEADER_START.size + _HEADER_REST.size
 PREFIX_BYTES = _PREFIX.size
 RECORD_BYTES = _RECORD.size
 ALIGNMENT_BYTES = 8
-#: So much of a segment stays mapped in while it is read: one that version 0.4 wrote at a start holds the whole log.
+#: How much of a mapped segment stays resident while it is read. A segment from version 0.4 can hold the whole log.
 _RESIDENT_BYTES = 16 << 20
 _SALT_BYTES = 8
 _SALT_OFFSET = _HEADER_START.size + 8
-#: The search for valid records may read a segment so often in vain, and make so many more tries. A try costs about as
-#: much as a checksum of `_TRY_BYTES`.
+#: The budget of a search for valid records: failed tries may cost this many passes over the segment, plus this many
+#: tries. One try costs about as much as a checksum of `_TRY_BYTES`.
 _SEARCH_PASSES, _SEARCH_TRIES, _TRY_BYTES = 16, 4096, 4096
 
 _NAME = re.compile(r"(\d{16})\.log")
 
 
 class Record(NamedTuple):
-    """A valid record. `offset` and `end` are where it lies in its file, `payload` its bytes behind the checksum."""
+    """A decoded log record, which spans `offset` to `end` in its file. `payload` is its bytes after the checksum."""
 
     offset: int
     end: int
@@ -69,17 +69,17 @@ class Record(NamedTuple):
     kinds: tuple[int, ...]
 
     def entries(self) -> list[Entry]:
-        """What the record holds, as the core knows it; `commands` are their data."""
+        """Return the record's contents as Raft log entries."""
         columns = zip(count(self.first_index), self.terms, map(EntryKind, self.kinds), self.commands, strict=False)
         return [Entry(*fields) for fields in columns]
 
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The head of a segment.
+    """The header of a log segment file.
 
-    `base_bytes` is 0, or the length with which the segment was made durable before it replaced all older ones; what
-    lies within it repeats entries of theirs.
+    A nonzero `base_bytes` means that this segment replaced all older ones. Its first `base_bytes` bytes hold copies of
+    their entries, and were durable before the replacement.
     """
 
     sequence: int
@@ -94,7 +94,7 @@ class Header:
 
     @classmethod
     def decode(cls, data: bytes, path: str) -> Header:
-        """Raise `LogDamaged` unless `data` begins with a valid header of a known format."""
+        """Parse the header at the start of `data`. Raises `LogDamaged` if it is invalid or has an unknown format."""
         if len(data) < HEADER_BYTES:
             raise LogDamaged(f"{path} is damaged at offset 0: it ends within its header")
         magic, version, checksum = _HEADER_START.unpack_from(data)
@@ -118,9 +118,9 @@ def sequence_of(name: str) -> int | None:
 
 
 def encode_entries(first_index: int, hard_state: HardState, entries: Sequence[Entry]) -> bytes:
-    """The part of a record that does not depend on its segment.
+    """Encode a log record's payload: everything except the salt and checksum, which depend on the segment.
 
-    `first_index` is where the next entry belongs if there are none.
+    If `entries` is empty, `first_index` is the index that the next entry will have.
     """
     columns, data = columns_and_data(entries)
     joined = b"".join(data)
@@ -131,22 +131,22 @@ def encode_entries(first_index: int, hard_state: HardState, entries: Sequence[En
 
 
 def record_prefix(salt: int, payload: bytes) -> bytes:
-    """What stands before a payload in a segment of this salt."""
+    """Return the salt and checksum that precede `payload` in a log record."""
     return _PREFIX.pack(salt, crc32c(payload, salt & 0xFFFFFFFF))
 
 
 class SegmentReader:
-    """A segment opened for reading; close it with `close`.
+    """Reads the records of one segment file through a memory map. The caller must close it.
 
-    Once all records were read, `end` is where the last of them ends, and `torn_offset` where an unfinished one begins,
-    or None.
+    Once `records` is exhausted, `end` is the offset after the last record, and `torn_offset` is the start of a partly
+    written record, or None.
     """
 
     def __init__(self, path: str, *, lenient: bool = False, noted_salt: int = 0) -> None:
-        """Raise `LogDamaged` when the header is not valid.
+        """Map the file and parse its header. Raises `LogDamaged` if the header is invalid.
 
-        If `lenient`, then `has_header` is false instead, and only `valid_records` is of use. That needs the salt: the
-        first record's, or else `noted_salt`.
+        With `lenient`, an invalid header only clears `has_header`, and only `valid_records` can be used. The salt then
+        comes from the first record, or else from `noted_salt`.
         """
         self.path = path
         with open(path, "rb") as file:
@@ -158,7 +158,7 @@ class SegmentReader:
         try:
             self.header = Header.decode(self._data[:HEADER_BYTES], path)
         except LogDamaged:
-            # Only a mark that the header nearly confirms: a reused file holds old records under another salt.
+            # Trust the first record's salt only if the header's nearly matches: a recycled file holds old records.
             salt, first_mark = (self._data[at : at + _SALT_BYTES] for at in (_SALT_OFFSET, HEADER_BYTES))
             is_confirmed = all(first_mark) and sum(map(eq, salt, first_mark)) >= _SALT_BYTES - 1
             if not lenient or not (is_confirmed or noted_salt):
@@ -173,10 +173,9 @@ class SegmentReader:
         self._data.close()
 
     def records(self) -> Iterator[Record]:
-        """All records, in order.
+        """Yield all records in order, stopping before a final record that a power cut left incomplete.
 
-        A record that was being written when the power went may be incomplete: then the records end before it. Raises
-        `LogDamaged` at an invalid record that cannot be such a torn tail: it was durable once, or valid records follow.
+        Raises `LogDamaged` at an invalid record that cannot be a torn write: it was durable, or valid records follow.
         """
         offset = HEADER_BYTES
         while record := self._record_at(offset):
@@ -191,9 +190,9 @@ class SegmentReader:
             self.torn_offset = offset
 
     def valid_records(self, offset: int = HEADER_BYTES) -> Iterator[Record]:
-        """All valid records from `offset` on, also those behind an invalid one.
+        """Yield all valid records from `offset` on, skipping over corrupt data.
 
-        Raises `LogDamaged` if far more looks like a record than a segment can hold: each try may read most of the file.
+        Raises `LogDamaged` after too many invalid candidates, because checking each one may read most of the file.
         """
         start, left_bytes = offset, _SEARCH_PASSES * self.size_bytes + _SEARCH_TRIES * _TRY_BYTES
         while (offset := self._data.find(self._mark, offset)) >= 0:

@@ -1,11 +1,11 @@
-"""`log/synced`: how far the log is known to be durable and committed.
+"""The sync note: the file `log/synced`, which records how far the log is known to be durable and committed.
 
-Without it, a corrupt last record looks like a write that a power cut interrupted. The note is a file of its own, so
-that damage to the end of a segment does not take it along. It only repeats what is already durable, and names segments
-by their random salts: a note that is missing, torn, corrupt or left over from another log is ignored.
+Without it, a corrupt last record looks like a write that a power cut interrupted. The note is a separate file, so that
+it survives damage to the end of a segment. It only repeats what is already durable, and identifies segments by their
+random salts. A note that is missing, torn, corrupt or left over from another log is ignored.
 
     magic, crc32c of the rest, sequence, salt, end, hard state (term, vote, commit), last term, last index, final,
-    the salts of the segments before
+    the salts of the earlier segments
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from znoded.zab_raft.core.messages import HardState, LogEnd
 from znoded.zab_raft.storage.files import Files
 
 NOTE_FILE = "synced"
-#: So many fit into one disk sector together with the rest.
+#: How many earlier segments' salts a note holds. With this many, the note still fits in one disk sector.
 EARLIER_SALTS = 48
 
 _MAGIC = b"znodesyn"
@@ -33,9 +33,10 @@ _log = Logger()
 
 
 class SyncNote(NamedTuple):
-    """The segment with this `sequence` and `salt` is durable up to offset `end`, where the log has this state.
+    """A record of how far the log is durable: up to offset `end` of the segment with this `sequence` and `salt`.
 
-    The term of `log_end` is 0 if it is not known. `is_final`: the log was closed there, so no record follows.
+    `hard_state` and `log_end` are as of that offset; the term of `log_end` is 0 if unknown. `is_final` means that the
+    log was closed there, so no record follows.
     """
 
     sequence: int
@@ -47,7 +48,7 @@ class SyncNote(NamedTuple):
     is_final: bool = False
 
     def committed(self, index: int) -> SyncNote:
-        """The same note, with the entries up to `index` known to be committed."""
+        """Return a copy of the note whose commit index is at least `index`."""
         return self._replace(hard_state=self.hard_state._replace(commit=max(index, self.hard_state.commit)))
 
     def encode(self) -> bytes:
@@ -57,7 +58,7 @@ class SyncNote(NamedTuple):
 
 
 def read_note(log_path: str) -> SyncNote | None:
-    """The note in a log's directory, if there is a valid one."""
+    """Read the file that records how far the log is synced. Return None if it is missing or invalid."""
     try:
         with open(os.path.join(log_path, NOTE_FILE), "rb") as file:
             head, rest = file.read(_HEAD.size), file.read(_FIELDS.size)
@@ -71,17 +72,17 @@ def read_note(log_path: str) -> SyncNote | None:
 
 
 class NoteFile:
-    """The write side. It is used by one thread at a time, which need not be the log's."""
+    """Writes the file `log/synced`. Only one thread at a time may use it, which need not be the log's thread."""
 
     def __init__(self, log_path: str, files: Files) -> None:
         self._log_path = log_path
         self._path = os.path.join(log_path, NOTE_FILE)
         self._files = files
-        self._is_named = False  # its name is durable
+        self._is_named = False  # whether the file's directory entry is synced
         self._has_failed = False
 
     def write(self, note: SyncNote) -> None:
-        """Overwrite the note in place, which needs no free space. A failure is logged, and the log goes on."""
+        """Overwrite the note in place, which needs no free space. A failure is only logged."""
         files = self._files
         try:
             descriptor = files.open(self._path) if os.path.exists(self._path) else files.create(self._path)

@@ -1,8 +1,8 @@
-"""Digests of the checkpoint's tables: LMDB's pages carry no checksum, and a disk may return what was never written.
+"""Digests that detect corruption of the checkpoint's tables, since LMDB's pages have no checksums.
 
-The digest of a table is the sum of the checksums of its items. It does not depend on their order, so each transaction
-carries it on by what it puts and removes, and whoever reads a whole table can tell that it is the one that was written.
-The digests are a table too; the digest of that one, the seal, lies with the position of the checkpoint.
+A table's digest is the sum of its items' checksums. It does not depend on their order, so each transaction updates it
+incrementally, and a reader of the whole table can verify it. The digests are stored in a table too. That table's own
+digest, the "seal", is stored with the checkpoint's log position.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any, Protocol
 from znoded.jute.checksum import crc32c
 from znoded.zab_raft.storage.increment import PORTION_BYTES, PORTION_ITEMS, Item, give_way
 
-#: Given all items of a table, and a part of a value by table and key: what is wrong with the loose tables, if anything.
+#: The signature of `CheckpointedMachine.check_loose`: (read a table, read part of a value) -> an error message or "".
 CheckLoose = Callable[
     [Callable[[bytes], Sequence[tuple[bytes, bytes]]], Callable[[bytes, bytes, slice], bytes | None]], str
 ]
@@ -38,23 +38,23 @@ _WRAP = 1 << 64
 
 
 class DigestDiffers(Exception):
-    """A table does not hold what was stored in it."""
+    """Data in the checkpoint does not match its digest or checksum."""
 
 
 def digest_of(items: Iterable[tuple[bytes, bytes]]) -> int:
-    """What these items add to the digest of their table. All of it runs at C speed, since a start waits for it."""
+    """Return the sum of the items' checksums. It runs entirely in C, because startup waits for it."""
     return sum(map(crc32c, map(b"".join, items)))
 
 
 def state_digest(tables_sum: int, rest: bytes) -> int:
-    """The 64 bits that processes compare: of the sum of some tables' digests, and of the state beside those."""
+    """Hash the sum of the tables' digests and the `rest` of the state into the 64-bit digest that servers compare."""
     return int.from_bytes(hashlib.blake2b(b"%d %s" % (tables_sum % _WRAP, rest), digest_size=8).digest())
 
 
 def digest_change(transaction: Any, handle: Any | None, items: Sequence[Item]) -> int:
-    """What these changes would add to the digest of a table; `handle` is None if it does not exist yet.
+    """Return the amount that the changes in `items` would add to a table's digest. `handle` is None for a new table.
 
-    The transaction has to give buffers: copies of the old values may take far more memory than the changes.
+    Open the transaction with `buffers=True`: copies of the old values may take far more memory than the changes.
     """
     added = digest_of([(key, value) for key, value in items if value is not None])
     if handle is None:
@@ -64,10 +64,10 @@ def digest_change(transaction: Any, handle: Any | None, items: Sequence[Item]) -
 
 
 class TableDigests:
-    """The digests as a transaction sees them."""
+    """Reads and updates the digests of the checkpoint's tables within one LMDB transaction."""
 
     def __init__(self, transaction: Any, handle: Any | None) -> None:
-        """`handle` is that of the table of digests, None when there is none."""
+        """Load the digests from the LMDB table `handle`, which is None if that table does not exist yet."""
         self._transaction = transaction
         stored = [] if handle is None else list(transaction.cursor(handle))
         self._handle = handle
@@ -75,13 +75,13 @@ class TableDigests:
 
     @property
     def seal(self) -> int:
-        """The digest of the digests that are stored."""
+        """The digest of the table of digests itself."""
         return digest_of([(table, _DIGEST.pack(digest)) for table, digest in self.by_table.items()]) % _WRAP
 
     def carry_on(self, table: bytes, handle: Any, items: Sequence[Item]) -> None:
-        """Take account of changes that are about to be made to a table.
+        """Update a table's stored digest for the changes in `items`. Call this before writing them.
 
-        Deletes alone give no table a digest. So whoever finishes an increment need not know which tables are loose.
+        Deletes alone never create a digest, so replaying an increment file need not know which tables have none.
         """
         if table not in self.by_table and all(value is None for _, value in items):
             return
@@ -93,9 +93,9 @@ class TableDigests:
 def checked(
     items: Iterable[tuple[bytes, bytes]], digest: int, chunk_items: int
 ) -> Iterator[Sequence[tuple[bytes, bytes]]]:
-    """All items of a table, many at a time. Raises DigestDiffers before the last of them.
+    """Yield a table's items in chunks, and raise DigestDiffers before the last chunk if they do not match `digest`.
 
-    So nobody comes to see the items of a damaged table if they are few.
+    So the caller never sees any item of a small corrupt table.
     """
     found = 0
     last: Sequence[tuple[bytes, bytes]] = ()
@@ -110,7 +110,7 @@ def checked(
 
 
 class Tables(Protocol):
-    """The stored tables as of one moment. `seal` is the digest of the table of digests."""
+    """A consistent read view of the checkpoint's tables. `seal` is the digest of the table of digests."""
 
     seal: int
 
@@ -122,7 +122,7 @@ class Tables(Protocol):
 
 
 def verify_tables(tables: Tables) -> None:
-    """Raise `DigestDiffers` unless each table that has a digest holds what was stored. Blocks; uses little memory."""
+    """Raise `DigestDiffers` if any table does not match its stored digest. Blocks, but uses little memory."""
     for table, digest in _digests(tables).items():
         if sum(map(digest_of, _portions(tables, table))) % _WRAP != digest:
             raise DigestDiffers(f"table {table.decode()!r} does not match its digest")
@@ -136,7 +136,7 @@ def _digests(tables: Tables) -> Mapping[bytes, int]:
 
 
 def _portions(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
-    """Each key is also looked up: a scan does not read the B-tree's inner keys, but updates rely on them."""
+    """Yield a table's items in chunks. Also look up each key: a scan skips the inner B-tree keys that updates use."""
     after = b""
     while items := tables.items(table, after, PORTION_ITEMS, PORTION_BYTES):
         if items[-1][0] <= after or tables.look_up(table, [key for key, _ in items]) != items:
@@ -148,20 +148,20 @@ def _portions(tables: Tables, table: bytes) -> Iterator[list[tuple[bytes, bytes]
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """The last entry that a checkpoint has applied. `seal` is the digest of the table of digests."""
+    """The index and term of the last log entry in a checkpoint. `seal` is the digest of the table of digests."""
 
     index: int
     term: int
     seal: int
 
     def encode(self) -> bytes:
-        """The form in which it is stored, with its own checksum."""
+        """Return the packed fields, followed by their checksum."""
         fields = _FIELDS.pack(self.index, self.term, self.seal)
         return fields + _CHECKSUM.pack(crc32c(fields))
 
     @classmethod
     def decode(cls, stored: bytes | None) -> Position:
-        """From its stored form, None being a checkpoint that holds nothing. Raises DigestDiffers."""
+        """Parse the output of `encode`; None means an empty checkpoint. Raises DigestDiffers for a bad checksum."""
         if stored is None:
             return cls(0, 0, 0)
         fields = stored[: _FIELDS.size]
