@@ -1,4 +1,4 @@
-"""Messages between members that are no part of Raft: bytes under a `FrameKind`. Any of them may be lost."""
+"""Best-effort messaging between members outside Raft. A message is a `FrameKind` and a payload of bytes."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ from collections.abc import Callable, Iterable
 
 from znoded.zab_raft.peers.wire import FrameKind
 
-#: Gets the sender's raft id and the payload.
+#: A message callback, called with the sender's raft id and the payload.
 Handler = Callable[[int, bytes], None]
 
 
 class PeerBus:
-    """A kind in `wire.TO_LEADER` goes to the leader, which may be this member; any other to all other members.
+    """Sends non-Raft messages to members, and dispatches received messages to one handler per kind.
 
-    A member that is too old for a kind (`wire.FRAME_LEVELS`) is not sent it.
+    A kind in `wire.TO_LEADER` goes to the leader, which may be this member; any other kind goes to all other members.
+    Members whose feature level is too low for a kind (`wire.FRAME_LEVELS`) are skipped.
     """
 
     def __init__(
@@ -24,18 +25,18 @@ class PeerBus:
     ) -> None:
         self._own_id = own_id
         self.recipients = recipients
-        #: To one other member, by its raft id.
+        #: Sends a message to one other member, by raft id.
         self.send_to = send
         self._handlers: dict[FrameKind, Handler] = {}
 
     def on(self, kind: FrameKind, handler: Handler) -> None:
-        """Call `handler` with each message of this kind. Raises ValueError if the kind has one already."""
+        """Register the handler for messages of this kind. Raises ValueError if one is already registered."""
         if kind in self._handlers:
             raise ValueError(f"{kind.name} frames have a handler already")
         self._handlers[kind] = handler
 
     def send(self, kind: FrameKind, payload: bytes) -> None:
-        """Send to those that are connected now; nothing is queued for the others."""
+        """Send a message to the recipients of its kind. Nothing is queued for disconnected members."""
         for raft_id in self.recipients(kind):
             if raft_id == self._own_id():
                 self.deliver(raft_id, kind, payload)
@@ -43,6 +44,6 @@ class PeerBus:
                 self.send_to(raft_id, kind, payload)
 
     def deliver(self, raft_id: int, kind: FrameKind, payload: bytes) -> None:
-        """A message came from a member. One without a handler is dropped."""
+        """Pass a received message to the handler for its kind, or drop it if there is no handler."""
         if handler := self._handlers.get(kind):
             handler(raft_id, payload)

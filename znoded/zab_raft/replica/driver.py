@@ -1,4 +1,4 @@
-"""Runs the Raft core on the reactor: schedules the turns of its loop, and stops everything at the first error."""
+"""Runs the Raft core on the reactor: schedules the iterations of its loop, and stops everything at the first error."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from znoded.zab_raft.replica.waiters import Waiters
 
 
 class Driver:
-    """`on_failed(error)` is called once, at the first error."""
+    """Schedules the replica's loop and tracks failure. `on_failed(error)` is called once, at the first error."""
 
     def __init__(self, reactor: Reactor, on_failed: Callable[[BaseException], None]) -> None:
-        #: No more commands are taken.
+        #: Whether new commands are rejected.
         self.closed = False
-        #: The core is not touched any more: after an error, or at the end of an orderly stop.
+        #: Whether the Raft core must no longer be called: after an error, or at the end of an orderly stop.
         self.failed = False
-        #: After one, the state in memory must not be stored.
+        #: The first error, if any. After an error, the state in memory must not be stored.
         self.error: BaseException | None = None
         self.waiters = Waiters(reactor)
         self.reactor = reactor
@@ -28,17 +28,17 @@ class Driver:
         self._turn_is_due = False
 
     def start(self, take_turn: Callable[[], None]) -> None:
-        """Turns do nothing before this."""
+        """Set the function that runs one loop iteration. Until then, iterations do nothing."""
         self._take_turn = take_turn
 
     def turn(self) -> None:
-        """Take a turn now. One that is due stays due: otherwise each would schedule another, and they would add up."""
+        """Run one loop iteration now. A scheduled one stays marked as due, or wake-ups would pile up."""
         if not self.failed:
             self.guarded(self._take_turn)
             self.waiters.poke()
 
     def wake(self) -> None:
-        """Take a turn soon, together with all else that comes in meanwhile."""
+        """Schedule one loop iteration, which handles everything that arrives until it runs."""
         if not self._turn_is_due:
             self._turn_is_due = True
             self.call_soon(self._woken)
@@ -48,19 +48,19 @@ class Driver:
         self.turn()
 
     def halt(self) -> None:
-        """An orderly stop has closed the log; only a last checkpoint follows."""
+        """Stop the loop without an error, once an orderly stop has closed the log. A last checkpoint follows."""
         self.failed = True
         self.waiters.poke()
 
     def guarded(self, call: Callable[..., object], *arguments: object) -> None:
-        """Whatever goes wrong in the core or the machine, this member's state cannot be trusted any more."""
+        """Call a function, and fail the replica if it raises, since the state can then no longer be trusted."""
         try:
             call(*arguments)
         except Exception as error:
             self.fail(error)
 
     def fail(self, error: BaseException) -> None:
-        """Nothing more is sent, stored or applied."""
+        """Stop the replica because of a fatal error. Nothing more is sent, stored or applied."""
         if self.failed:
             return
         self.failed = self.closed = True
@@ -69,5 +69,5 @@ class Driver:
         self._on_failed(error)
 
     def wait_until(self, condition: Callable[[], bool], timeout_s: float | None) -> Deferred[None]:
-        """Fires when the condition holds, when the member has failed, or after the timeout."""
+        """Return a Deferred that fires when the condition holds, the replica fails, or the timeout expires."""
         return self.waiters.until(lambda: self.failed or condition(), timeout_s)

@@ -1,4 +1,4 @@
-"""The log lines about elections, fitness, backpressure and snapshots. It only observes: the core does no I/O."""
+"""Logs elections, fitness, backpressure and snapshots on behalf of the Raft core, which does no I/O."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from znoded.zab_raft.replica.fitness.ranking import Fault, Rank
 
 LINES_PER_MINUTE = 60
 BACKPRESSURE_LINES_PER_MINUTE = 4
-#: While no leader is found, a member campaigns every second or so. It repeats the line only after this time.
+#: The minimum interval between log lines about one term's election, which is retried about once a second.
 REPEAT_S = 30.0
 
 log = Logger()
 
 
 class EventLog:
-    """`number_of(raft_id)` is the member number that operators know."""
+    """Writes rate-limited log lines about replica events. `number_of` maps a raft id to its member number."""
 
     def __init__(self, reactor: Reactor, number_of: Callable[[int], int], standalone: bool) -> None:
         self._seconds: Callable[[], float] = reactor.seconds
@@ -41,11 +41,11 @@ class EventLog:
     # ---- elections
 
     def leader_disconnected(self) -> None:
-        """The leader closed its connection."""
+        """Record that the leader closed its connection, as the cause for the next "lost the leader" line."""
         self._is_disconnected = True
 
     def look(self, node: Node) -> None:
-        """Log what changed in the core since the last call."""
+        """Log any change of leader, term or role since the last call."""
         if self._standalone:
             return
         leader, term, role = node.leader, node.term, node.role
@@ -116,14 +116,14 @@ class EventLog:
     # ---- fitness
 
     def fitness_changed(self, cause: str, why: str) -> None:
-        """Both are empty if this member is fit again."""
+        """Log that this member has become unfit or, if `cause` and `why` are empty, fit again."""
         if cause:
             self._elections.warn("this member is unfit: {why}", event="member_unfit", cause=cause, why=why)
         else:
             self._elections.info("this member is fit again", event="member_fit")
 
     def handing_over(self, target: int, own: Rank, theirs: Rank) -> None:
-        """This leader tries to hand over to a voter that ranks better."""
+        """Log that this leader is transferring the leadership to a better-ranked voter, and why."""
         if own.cause == "network":
             text = "severe packet loss to the other voters: handing the leadership over"
             self._elections.warn(text, event="lossy_leader")
@@ -138,7 +138,7 @@ class EventLog:
     # ---- backpressure
 
     def backpressure(self, is_on: bool, behind: list[int]) -> None:
-        """Writes are slowed down from now on, or no longer. `behind` has the raft ids of the voters known to be so."""
+        """Log that backpressure turned on or off. `behind` has the raft ids of voters whose checkpoints lag."""
         if not is_on:
             self._backpressure.info("the checkpoint has caught up: writes are at full speed", event="backpressure_off")
             return
@@ -149,29 +149,29 @@ class EventLog:
         self._backpressure.warn(text, event="backpressure_on", where=where, members=members)
 
     def backlog_full(self, backlog_bytes: int) -> None:
-        """This follower begins to lag."""
+        """Log that this follower has stopped accepting entries because its checkpoint is too far behind."""
         text = "the checkpoint is {backlog_bytes} bytes behind: taking no entries until it catches up. Check the disk"
         self._backpressure.warn(text, event="backlog_full", backlog_bytes=backlog_bytes)
 
     # ---- snapshots
 
     def fell_behind(self, raft_id: int) -> None:
-        """The log no longer has what a follower needs."""
+        """Log that a follower needs a snapshot because the entries that it lacks were compacted."""
         text = "member {member} is too far behind the log and needs a snapshot"
         self._snapshots.warn(text, event="snapshot_needed", member=self._number_of(raft_id))
 
     def log_unreadable(self, raft_id: int, why: str) -> None:
-        """What a follower needs cannot be read from the log on disk."""
+        """Log that a follower needs a snapshot because the entries that it lacks cannot be read from disk."""
         text = "cannot read the log for member {member}, which gets a snapshot instead: {why}. Check the disk"
         self._snapshots.warn(text, event="log_unreadable", member=self._number_of(raft_id), why=why)
 
     def snapshot_started(self, raft_id: int, index: int) -> None:
-        """This leader begins to send one."""
+        """Log that this leader has started sending a snapshot to a member."""
         text = "sending the snapshot at index {index} to member {member}"
         self._snapshots.info(text, event="snapshot_sending", index=index, member=self._number_of(raft_id))
 
     def snapshot_finished(self, raft_id: int, delivered: bool) -> None:
-        """The transfer is over."""
+        """Log whether a snapshot was delivered to a member."""
         member = self._number_of(raft_id)
         if delivered:
             self._snapshots.info("sent the snapshot to member {member}", event="snapshot_sent", member=member)
@@ -180,5 +180,5 @@ class EventLog:
             self._snapshots.warn(text, event="snapshot_failed", member=member)
 
     def snapshot_installed(self, index: int) -> None:
-        """This follower replaced its state."""
+        """Log that this follower has installed a snapshot."""
         self._snapshots.info("installed the snapshot at index {index}", event="snapshot_installed", index=index)

@@ -1,4 +1,4 @@
-"""The interfaces that a replica calls: the state machine, and the parts that follow leadership and membership."""
+"""The interfaces that an application implements for a replica: the state machine and its listeners."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from znoded.zab_raft.storage.increment import Changes
 
 
 class Refusal(Enum):
-    """Why the core does not make a change of the members that was planned."""
+    """The reason why a planned membership change is rejected."""
 
     PENDING = "the previous membership change is not finished"
     NO_QUORUM = "too few voters of the new membership are connected and up to date"
@@ -24,9 +24,9 @@ class Refusal(Enum):
 
 
 class Plan(NamedTuple):
-    """A change of the members: for the core, with a command as its context, and the membership that it leads to.
+    """A planned membership change: the Raft `change`, whose context is a command, and the resulting membership.
 
-    `has_moved`: members whose addresses change are reached as before, since the change follows their move.
+    `has_moved`: members whose addresses change have already moved, so they stay reachable.
     """
 
     change: ConfChange
@@ -35,25 +35,25 @@ class Plan(NamedTuple):
 
 
 class Flow(NamedTuple):
-    """Under backpressure, commands of one `key` stay in order. One that is no write only waits for those before it."""
+    """A command's throttling class. Commands with one `key` stay in order; non-writes skip the rate limit."""
 
     key: bytes
     is_write: bool
 
 
 class Costs(NamedTuple):
-    """Estimates from the machine's present state, which decide when a command runs."""
+    """Functions that estimate a command's cost from the machine's current state, for scheduling."""
 
-    #: The bytes that a command brings, touches, records and returns.
+    #: Returns the bytes that a command carries, touches, records and returns.
     of: Callable[[bytes], int]
-    #: The same by its size alone, which takes no time.
+    #: Returns a quick estimate of that cost from the command's size alone.
     assumed: Callable[[bytes], int]
-    #: Whether each of these costs so little that it waits only under backpressure. It has to be quick.
+    #: Returns whether every command is cheap enough to wait only under backpressure. Must be fast.
     are_light: Callable[[Sequence[bytes]], bool]
 
 
 class OfflineMachine(Protocol):
-    """A state machine that serves nobody; its other calls are those of `StateMachine` and `MembershipPlanner`."""
+    """A state machine without clients, for stored data. See also `StateMachine` and `MembershipPlanner`."""
 
     @property
     def membership(self) -> Membership: ...
@@ -63,7 +63,7 @@ class OfflineMachine(Protocol):
 
     @property
     def zxid(self) -> int:
-        """That of the last command applied."""
+        """The zxid of the last applied command."""
 
     @property
     def is_unused(self) -> bool: ...
@@ -73,7 +73,7 @@ class OfflineMachine(Protocol):
 
     @property
     def history(self) -> bytes:
-        """The same for two states if and only if their zxids tell which is newer; see `SeedMark`."""
+        """The id of the state's history. Two states' zxids are comparable only if it is equal; see `SeedMark`."""
 
     def bootstrap(self, membership: Membership) -> None: ...
 
@@ -84,17 +84,17 @@ class OfflineMachine(Protocol):
     def take_changes(self) -> Changes: ...
 
     def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:
-        """Apply the first entry of a new cluster with these members; a standalone one has none."""
+        """Apply the first entry of a new cluster. `membership` is empty for a standalone server."""
 
 
 class StateMachine(CheckpointedMachine, Protocol):
-    """The replicated state. All calls but `read_ahead` come in the reactor's thread.
+    """The replicated state machine. All methods except `read_ahead` are called in the reactor's thread.
 
-    `load` may come at any time: a snapshot from the leader took the place of the state, and of what had changed in it
-    since the last checkpoint. What was proposed here and not applied may be in it, and comes to be applied once more.
+    `load` may be called at any time, when a snapshot from the leader replaces the state and its unstored changes.
+    The snapshot may already include this member's pending proposals, which then reach `apply_batch` again.
 
-    A change of the members reaches `apply_batch` as the command that is its context, alone. Places in the log that hold
-    nothing for the machine reach nobody, so that indexes leave gaps.
+    A membership change reaches `apply_batch` as a batch of one command, the change's context. Log entries without a
+    command are skipped, so indexes may have gaps.
     """
 
     @property
@@ -103,84 +103,82 @@ class StateMachine(CheckpointedMachine, Protocol):
 
     @property
     def is_unused(self) -> bool:
-        """Whether the state began empty, and no client has ever written to it. A session is no write."""
+        """Whether the state began empty, and no client has ever written to it. Sessions do not count as writes."""
 
     @property
     def has_writes(self) -> bool:
         """Whether a client has ever written to the state, also before a restore or an import."""
 
     def digest_input(self) -> tuple[Changes, bytes]:
-        """The tables that all members have in common, each with a copy of its unstored changes; and all other state."""
+        """Return the data to digest: a copy of each replicated table's unstored changes, and all other state."""
 
     def read_ahead(self, read_table: ReadTable) -> ReadTable:
-        """Read what takes long to read of the tables that are to be loaded next, and give those that `load` gets then.
+        """Prefetch the slow parts of a snapshot's tables, and return the reader to pass to `load`.
 
-        Called while the member runs, in another thread, and while the old state is in use. Nothing is applied in the
-        meantime.
+        Called in another thread while the old state is still in use. Nothing is applied in the meantime.
         """
 
     def work_ahead(self) -> None:
-        """There is a moment to spare: do now what would otherwise delay `apply_batch`."""
+        """Use idle time for work that would otherwise delay `apply_batch`."""
 
     def offline(self) -> OfflineMachine:
-        """A new, empty machine of the same kind, in which a seed is prepared."""
+        """Return a new, empty machine of the same kind, for preparing a seed (a new cluster's initial data)."""
 
 
 class LeaderListener(Protocol):
-    """Is told who leads, and makes the commands that only a leader makes."""
+    """Receives leader changes, and builds the commands that only a leader proposes."""
 
     @property
     def stamp_bytes(self) -> int:
-        """How many bytes at the start of a command `stamped` may change."""
+        """The length of the timestamp prefix that `stamped` may overwrite in a command."""
 
     def lead(self, term: int) -> list[bytes]:
-        """This member leads now, and everything of earlier terms is applied: the commands to propose first."""
+        """Start leading, and return the commands to propose first. All entries of earlier terms are applied."""
 
     def probe(self) -> bytes:
-        """A command that changes nothing."""
+        """Return a no-op command."""
 
     def new_term(self) -> bytes:
-        """At the leader: the command that puts the replica's required feature level in force."""
+        """Return the command with which the leader activates the replica's required feature level."""
 
     def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
-        """At the leader: commands that another member forwarded, with this member's time in them."""
+        """Return commands that another member forwarded, with their timestamps set to this leader's time."""
 
     def count_clients(self, commands: list[bytes]) -> int:
-        """At the leader: how many different clients these come from. Only the timing of batches depends on it."""
+        """Return how many distinct clients sent `commands`. The leader uses this only to time its batches."""
 
     def leader_changed(self, leader: int, term: int) -> None:
-        """The member with this number leads; 0: none is known."""
+        """Handle a change of leader or term. `leader` is a member number, or 0 if no leader is known."""
 
     def leader_reached(self) -> None:
-        """There is a way to the leader again: what it was sent last may be lost."""
+        """Handle a new connection to the leader. Messages sent over the previous one may have been lost."""
 
 
 class MembershipPlanner(Protocol):
-    """Knows the members that the state names, and turns a client's command into a change of them."""
+    """Exposes the replicated membership, and turns a client's reconfig command into a membership change."""
 
     @property
     def membership(self) -> Membership:
-        """The members as of the last applied command; the first ones if none has told of others."""
+        """The membership as of the last applied command, or the initial one if it has never changed."""
 
     def bootstrap(self, membership: Membership) -> None:
-        """The cluster began with these members. A state may be loaded after that."""
+        """Set the cluster's initial membership. A stored state may be loaded afterwards."""
 
     def plan_change(self, command: bytes) -> Plan | bytes:
-        """What a client's change comes to, in the state as it is.
+        """Plan a client's membership change against the current state, or return a command that rejects it.
 
-        Or a command that refuses it, which is proposed instead. A command may come twice: a change that was made
-        already has to be refused.
+        The rejection is proposed instead. A request may arrive twice, so a change already made must be rejected.
         """
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
-        """The command to propose instead of a change that was planned and cannot be made."""
+        """Return the command that rejects a planned membership change, to be proposed in its place."""
 
     def original(self, command: bytes) -> bytes:
-        """What was proposed, given what `plan_change` or `refused_change` made of it; any other command as it is."""
+        """Return the client's request from which a membership command was built; any other command unchanged."""
 
 
 class DigestListener(Protocol):
-    """The proxies that follow this member, which compare their copies with the same digests."""
+    """Passes state digests on to this member's proxies, which check their own copies against them."""
 
     @property
     def has_proxies(self) -> bool:
@@ -188,21 +186,21 @@ class DigestListener(Protocol):
 
     @property
     def diverged_proxies(self) -> int:
-        """How often a proxy or worker has come back to this member because its copy differed."""
+        """How often a proxy or worker has reconnected to this member because its copy had diverged."""
 
     def digest_begun(self, index: int) -> None:
-        """The digest of the state as it is now, at this log index, is being computed."""
+        """Handle the start of a digest computation for the current state, which is at log index `index`."""
 
     def digest_settled(self, index: int, value: int) -> None:
-        """This is the cluster's digest at that index, whatever this member's is."""
+        """Handle the cluster's agreed digest for log index `index`, which may differ from this member's own."""
 
 
-#: Makes the command by which the leader of a term puts a membership in force; None while that is too early in the term.
+#: Builds the command with which a term's leader activates a membership. Returns None if it is too early in the term.
 MembershipCommand = Callable[[Membership, int], bytes | None]
 
 
 class Application(NamedTuple):
-    """The listener of a replica: all that it calls, given to `Replica.start`."""
+    """The state machine, listeners and callbacks that a replica calls. Passed to `Replica.start`."""
 
     machine: StateMachine
     leader: LeaderListener
@@ -210,14 +208,14 @@ class Application(NamedTuple):
     digests: DigestListener
     #: Called with a member's number, and the log index at which its state differed from the cluster's. May be repeated.
     on_diverged: Callable[[int, int], None]
-    #: Called when the member must not go on: the process has to exit.
+    #: Called on a fatal error. The process must then exit.
     on_fatal: Callable[[BaseException], None]
-    #: Takes the proxies that dial the peer port.
+    #: Accepts the proxies that connect to the peer port.
     proxies: Proxies | None = None
-    #: Called with the reason, in place of `on_fatal`, for a failure that a new start gets over.
+    #: Called with the reason, instead of `on_fatal`, for a failure that a restart resolves.
     restart: Callable[[str], None] | None = None
-    #: With this, a leader replaces the members that come back without their data.
+    #: If set, the leader automatically replaces members that come back without their data.
     membership_command: MembershipCommand | None = None
-    #: The flow of a command; None for one that never waits.
+    #: Returns a command's `Flow`, or None if the command is never throttled.
     flow_of: Callable[[bytes], Flow | None] = lambda _command: Flow(b"", is_write=True)
     costs: Costs = Costs(len, len, lambda _commands: True)

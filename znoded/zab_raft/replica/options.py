@@ -1,4 +1,4 @@
-"""What a member of a cluster is told about itself, its cluster and its limits."""
+"""A replica's settings, and the system dependencies that a simulation can replace."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log_thread import LogThread
 from znoded.zab_raft.storage.options import StorageOptions
 
-#: About how much is applied in one go, which takes some milliseconds: everybody waits for that.
+#: Roughly how many bytes of entries are applied in one step, which blocks all other work for some milliseconds.
 APPLYING_BYTES = 1 << 17
-#: Without heartbeats to answer meanwhile, a whole batch may be.
+#: A standalone server has no heartbeats to answer, so it may apply a whole batch in one step.
 STANDALONE_APPLYING_BYTES = 1 << 20
-#: Who streams a snapshot gives it up sooner, and tells the core; this is for a stream that nobody tells of.
+#: The core's fallback timeout for a snapshot transfer. Normally the stream times out first and notifies the core.
 SNAPSHOT_MS = 30_000
 LOG_BACKLOG_BYTES = 32 << 20
-#: The writes that may wait under backpressure.
+#: The total size of the writes that may queue under backpressure.
 WAITING_BYTES = 256 << 20
 
 
 def founding_table(membership: Membership) -> Table:
-    """What blank members compare before they found a cluster."""
+    """Return the summary of the configured members that empty members compare before they bootstrap a cluster."""
     return Table(
         digest=sha256(membership.encode()).digest(),
         voters=frozenset(membership.members[raft_id].number for raft_id in membership.voters),
@@ -43,10 +43,10 @@ def founding_table(membership: Membership) -> Table:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaOptions:
-    """`membership` and `table` are the configured members, who bootstrap a cluster; none if standalone.
+    """A replica's settings. `membership` and `table` list the configured members for a bootstrap; none if standalone.
 
-    Of the log, `log_tail_bytes` before the checkpoint are kept for members that lag, in memory too. However far
-    the checkpoint is behind, memory holds only `log_backlog_bytes` more of applied entries; the rest is read from disk.
+    `log_tail_bytes` of log before the checkpoint are kept for lagging members, on disk and in memory. However far
+    the checkpoint lags, memory holds only `log_backlog_bytes` more of applied entries; the rest is read from disk.
     """
 
     storage: StorageOptions
@@ -58,21 +58,21 @@ class ReplicaOptions:
     batch_delays: bool = True
     log_backlog_bytes: int = LOG_BACKLOG_BYTES
     waiting_bytes: int = WAITING_BYTES
-    #: See `Levels.hold`.
+    #: The operator's cap on the feature level; 0 for none. See `Levels.hold`.
     hold_level: int = 0
     priority: int = 0
     zone: str = ""
-    #: The installer has left its record: see `znoded.common.bootstrap_marks`.
+    #: Whether the installer set this member up: see `znoded.common.bootstrap_marks`.
     is_installed: bool = False
 
     @property
     def time_scale(self) -> float:
-        """The factor for the periods over which fitness is judged."""
+        """The factor that stretches the health-check periods when the election timeout is above one second."""
         return max(1.0, self.election_ms / 1000)
 
     @property
     def standalone(self) -> bool:
-        """The member is the only voter of its cluster and opens no peer port."""
+        """Whether this is a standalone server: the only voter, with no peer port."""
         return not self.membership.members
 
     @property
@@ -82,18 +82,18 @@ class ReplicaOptions:
 
     @property
     def lacks_own_host(self) -> bool:
-        """Whether the own address is none that the others can dial: a wildcard, or loopback among other machines."""
+        """Whether peers cannot dial this member's address: it is a wildcard, or loopback while some are remote."""
         is_local = {number: is_loopback(host_of(peer)) for number, peer in self.table.addresses.items()}
         return is_wildcard(self.own_address) or (
             is_local.get(self.storage.member, False) and not all(is_local.values())
         )
 
     def listens_at(self, address: str) -> bool:
-        """Whether this member was started at a peer address. With a wildcard host, the port decides."""
+        """Return whether `address` is this member's peer address. With a wildcard host, only the port counts."""
         return listens_at(self.own_address, address)
 
     def with_own_line(self, line: str) -> ReplicaOptions:
-        """The options with this member as another member's file has it. Raises BadServers."""
+        """Return a copy with this member's addresses taken from a server line from a peer. Raises BadServers."""
         members = self.membership.by_number
         for named in parse_members(line):
             own = members[self.storage.member]
@@ -105,7 +105,7 @@ class ReplicaOptions:
 
     @property
     def tail_bytes(self) -> int:
-        """How much of the log before the checkpoint is kept: nothing where no member can lag."""
+        """How much of the log before the checkpoint is kept; 0 if standalone, since no member can lag."""
         return 0 if self.standalone else self.log_tail_bytes
 
     @property
@@ -114,7 +114,8 @@ class ReplicaOptions:
             election_ticks=max(2, self.election_ms // self.heartbeat_ms),
             snapshot_ticks=max(100, SNAPSHOT_MS // self.heartbeat_ms),
             applying_bytes=STANDALONE_APPLYING_BYTES if self.standalone else APPLYING_BYTES,
-            # It fits into the log's reserved space: a full disk may need a checkpoint, which waits for these entries.
+            # These entries must fit into the log's reserved space: a full disk may need a checkpoint, which waits for
+            # them.
             ahead_bytes=min(Options().window_bytes, self.storage.segment_bytes // 2),
             applied_bytes=self.tail_bytes + self.log_backlog_bytes,
         )

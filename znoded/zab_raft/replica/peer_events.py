@@ -1,4 +1,4 @@
-"""Passes what the peer connections report to the part of the replica that it is for."""
+"""Dispatches events from the peer connections to the replica's components."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from znoded.zab_raft.replica.bus import PeerBus
 from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.running import RunningReplica
 
-#: A TELL frame that asks the leader to hand over: this, then the number of the successor or nothing. It is shorter than
-#: one session id, so a leader of an older release ignores it.
+#: The prefix of a TELL frame that requests a leadership transfer; the successor's number may follow. The frame is
+#: shorter than one session id, so a leader of an older release ignores it.
 TRANSFER_REQUEST = b"T"
 
 
 class PeerEvents:
-    """A `PeerHandler`. The peer port opens before the member joins its cluster: without `running`, it does little."""
+    """The replica's `PeerHandler`. It ignores most events until the member has joined and `running` is set."""
 
     def __init__(self, driver: Driver, bus: PeerBus) -> None:
         self._driver = driver
@@ -33,7 +33,7 @@ class PeerEvents:
         node = to.node
         if kind is RAFT:
             if type(record) is AppendRequest and record.term == node.term and to.backpressure.refuses_entries:
-                return  # as if it were lost: the leader asks again with each heartbeat
+                return  # drop it; the leader retries with each heartbeat
             self._driver.guarded(node.step, record)
         elif kind is FrameKind.LINEAGE and isinstance(record, bytes):
             to.rollbacks.received(raft_id, record)
@@ -48,7 +48,7 @@ class PeerEvents:
                 to.handover.requested(record[1] if len(record) > 1 else None)
             elif node.role is Role.LEADER:
                 self._bus.deliver(raft_id, kind, record)
-            return  # the core has no part in it
+            return  # the Raft core is not involved
         else:
             self._driver.guarded(to.digests.received, node, raft_id, record)
         self._driver.wake()
@@ -106,5 +106,5 @@ class PeerEvents:
             to.copy_check.original_answers(address)
 
     def abandoned(self, reason: str) -> None:
-        """What this member acknowledges from now on would be known to no one."""
+        """Fail the replica because its cluster was abandoned: any further write it acknowledged would be lost."""
         self._driver.fail(ClusterAbandoned(reason))

@@ -1,4 +1,4 @@
-"""A member's replica: its start and stop, its status, and what can be asked of it."""
+"""The server's interface to its replica: start and stop, status, proposals, reads and backups."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ from znoded.zab_raft.storage.checkpoint import CheckpointSource
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.seed import copy_checkpoint
 
-#: So many commands may wait while the disk of a standalone member is full.
+#: The number of pending proposals at which a standalone server with a full disk rejects session reconnects.
 ATTACHES_LIMIT = 1_000
-#: While so much waits for a full disk, no more is taken from proxies.
+#: The size of the pending proposals at which a member with a full disk rejects commands from proxies.
 MAX_ACCEPTED_BYTES = 16 << 20
 
 
 class Replica:
     """One member's replicated log and state machine. A standalone member is a cluster of one, with no peer port.
 
-    It answers from its construction on, also while `Startup` waits for the other members; the work is done by the
-    `RunningReplica` that follows. `writable` is false before that, while the disk is full, and from `stop` or a fatal
-    error on; without a leader, what is proposed waits.
+    Its status can be read even while `Startup` waits for the other members; afterwards it delegates to a
+    `RunningReplica`. `writable` is false until then, while the disk is full, and after `stop` or a fatal error.
+    Without a leader, proposals are queued.
     """
 
     def __init__(
@@ -65,13 +65,13 @@ class Replica:
         self._reads = ReadBarrier()
         self._peer_events = PeerEvents(self._driver, self.bus)
         self._startup = Startup(options, self._environment, make_peers, self._peer_events, self._driver)
-        self._application: Application  # from `start` on
+        self._application: Application  # set by `start`
         self._running: RunningReplica | None = None
         self._is_open = False
 
     @property
     def directory(self) -> DataDirectory:
-        """There from `start` on."""
+        """The data directory. Available once `start` has been called."""
         return self._startup.directory
 
     @property
@@ -84,7 +84,7 @@ class Replica:
 
     @property
     def mode(self) -> str:
-        """ZooKeeper's word for what the member is now."""
+        """The member's role in ZooKeeper's terms: standalone, leader, follower or observer."""
         if self.standalone:
             return "standalone"
         if self._running is None:
@@ -95,7 +95,7 @@ class Replica:
 
     @property
     def cluster_id(self) -> str:
-        """In hexadecimal. A restore or a recovery makes a new one. Empty until it has joined."""
+        """The cluster's id in hexadecimal; empty until the member has joined. A restore or recovery changes it."""
         return self.directory.meta.cell if hasattr(self._startup, "directory") else ""
 
     @property
@@ -112,37 +112,37 @@ class Replica:
 
     @property
     def leads(self) -> bool:
-        """This member leads, and everything of earlier terms is applied here."""
+        """Whether this member is the leader and has applied all entries of earlier terms."""
         return self._running is not None and self._running.members.leads
 
     @property
     def leader(self) -> int:
-        """The number of the member that leads. 0 also if none is known: see `has_leader`."""
+        """The leader's member number, or 0 if no leader is known. 0 is also a valid number: see `has_leader`."""
         return self._running.members.number(self._running.node.leader) if self._running else 0
 
     @property
     def required_level(self) -> int:
-        """The feature level that every peer of this member supports. The state's own follows it."""
+        """The feature level that this member requires of every peer. The state machine's level is raised later."""
         return self._startup.peers.levels.required
 
     @property
     def placement(self) -> Placement:
-        """Which addresses of the membership are not dialled, since the cluster has moved or was copied."""
+        """The policy for which peer addresses must not be dialled, because the cluster has moved or was copied."""
         return self._startup.peers.placement
 
     @property
     def has_entered(self) -> bool:
-        """It is in its cluster: `start` does not wait for the others any more."""
+        """Whether the member has joined its cluster, so that `start` no longer waits for other members."""
         return self._running is not None
 
     @property
     def waits_for_peers(self) -> bool:
-        """Its directory and its peer port are open, and `start` waits for the others."""
+        """Whether `start` has opened the directory and the peer port, and is waiting for other members."""
         return self._is_open and not self.has_entered
 
     @property
     def lacks_role(self) -> str:
-        """Why the cluster cannot count on this member yet, although it is meant to; empty if it can."""
+        """Why this member does not yet fill its role, such as a join or repair in progress; empty if it does."""
         if self._running is None:
             return "this member waits until its cluster accepts it" if self._startup.facts.has_standing else ""
         if self._is_being_repaired:
@@ -156,14 +156,14 @@ class Replica:
 
     @property
     def sync_fault(self) -> str:
-        """As `lacks_role`, and also while it catches up with a leader that it has just met."""
+        """Why this member is not in sync: it is joining, under repair or in its initial catch-up; else empty."""
         if self.reaches_leader and not self._joined.has_synced:
             return ", and ".join(filter(None, (self.lacks_role, "it is catching up with the leader")))
         return self.lacks_role
 
     @property
     def obstacles(self) -> list[str]:
-        """What is known to keep it from its cluster or from a leader. Some may be empty."""
+        """The known reasons why this member cannot join its cluster or find a leader. May contain empty strings."""
         if not self._is_open:
             return []
         peers, running = self._startup.peers, self._running
@@ -178,12 +178,12 @@ class Replica:
 
     @property
     def reaches_leader(self) -> bool:
-        """There is a leader, and what is meant for it has a way there."""
+        """Whether this member is the leader or is connected to the leader."""
         return self._running is not None and self._running.reaches_leader
 
     @property
     def disk_slack_ms(self) -> int:
-        """What to add to a timeout that waits for a commit: 0 on good disks."""
+        """The extra time that timeouts should allow for a commit on slow disks; 0 on fast disks."""
         return self._running.node.raft.pace.slack_ticks * self._options.heartbeat_ms if self._running else 0
 
     @property
@@ -210,13 +210,16 @@ class Replica:
 
     @property
     def disk_fault(self) -> str:
-        """Says that a write to the log hangs; empty if none does."""
+        """A message if a log write hangs; otherwise empty."""
         hangs = self._running and self._running.meter.hangs
         return "the disk hangs, a write to the log does not finish" if hangs else ""
 
     @property
     def grade(self) -> int:
-        """See `Backend`. It has lasted, and still holds. All requests go to the leader, so that is never too far."""
+        """This member's health `Grade`: the better of its current and its debounced grade.
+
+        The leader is never `FAR`, since all requests go to it anyway.
+        """
         if (running := self._running) is None:
             return FIT
         grade = min(running.fitness.verdicts[running.node.id].grade, running.fitness.ranks[running.node.id].grade)
@@ -224,11 +227,11 @@ class Replica:
 
     @property
     def unfit_cause(self) -> str:
-        """A key of `ranking.CAUSES`; empty while this member is fit."""
+        """Why this member is unfit, as a key of `ranking.CAUSES`; empty while it is fit."""
         return self._running.fitness.verdicts[self._running.node.id].cause if self._running else ""
 
     def note_memory(self, is_lacking: bool) -> None:
-        """Whether the state is too large for this member, for its report."""
+        """Record whether this member has too little memory for the state, for its health report."""
         self._joined.meter.lacks_memory = is_lacking
 
     @property
@@ -238,7 +241,7 @@ class Replica:
 
     @property
     def outstanding_bytes(self) -> int:
-        """Their size."""
+        """The total size of this member's unapplied proposals."""
         return self._running.proposals.size_bytes if self._running else 0
 
     @property
@@ -248,7 +251,7 @@ class Replica:
 
     @property
     def has_unapplied(self) -> bool:
-        """Something is on its way through the log. What waits under backpressure is not."""
+        """Whether any proposal or log entry is still unapplied, not counting writes queued in the throttle."""
         return self._running is not None and (bool(self._running.proposals.own) or self.applied_index < self.last_index)
 
     @property
@@ -258,22 +261,22 @@ class Replica:
 
     @property
     def unstored_bytes(self) -> int:
-        """What waits in memory for a checkpoint."""
+        """The size of the changes in memory that are not yet in a checkpoint."""
         return self._running.checkpointer.unstored_bytes if self._running else 0
 
     @property
     def has_backpressure(self) -> bool:
-        """Writes are slowed down, because a checkpoint is behind."""
+        """Whether writes are being slowed down because a checkpoint lags."""
         return self._running is not None and self._running.backpressure.is_limited
 
     @property
     def membership(self) -> Membership:
-        """The members, as of the last applied entry; none if standalone, even where the state came from a cluster."""
+        """The membership as of the last applied entry. Empty if standalone, even with a state from a cluster."""
         return self._running.members.membership if self._running else Membership()
 
     @property
     def configuration(self) -> Configuration:
-        """The configuration of the core, as of the last applied entry."""
+        """The Raft configuration as of the last applied entry."""
         return self._joined.members.cluster.configuration
 
     @property
@@ -282,22 +285,22 @@ class Replica:
         return self._joined.members.cluster.founding_membership
 
     def members(self) -> list[MemberStatus]:
-        """What this member knows of all, for the operator: at the leader, also how far each one is."""
+        """Return every member's status for the operator. At the leader, this includes replication progress."""
         return list(map(self._joined.fitness.described, self._joined.members.statuses()))
 
     def level_of(self, raft_id: int) -> int:
-        """The feature level that another member supports; 0 while there is no connection to it."""
+        """Return the feature level that another member supports; 0 while it is not connected."""
         return self._startup.peers.level_of(raft_id) if self._startup.peers.connected(raft_id) else 0
 
     def file_reports(self) -> dict[int, bytes]:
-        """What the connected members sent last in a CONFIGURED frame, by member number."""
+        """Return each connected member's latest report of its configuration file, by member number."""
         return self._running.members.file_reports() if self._running else {}
 
-    # ---- life
+    # ---- start and stop
 
     @inlineCallbacks
     def start(self, application: Application) -> Generator[Deferred[Any], Any, None]:
-        """Open the directory, enter the cluster if it is blank, and begin to take part.
+        """Open the data directory, join or bootstrap the cluster if the directory is empty, and start running Raft.
 
         Fires when the member is in its cluster: there may be no leader yet. A standalone member leads by then, and has
         applied its whole log. Fails with `StorageError` or `OSError`.
@@ -333,19 +336,19 @@ class Replica:
         self.writable = writable
 
     def keep_alive(self) -> None:
-        """Called often from long work on the reactor, so that one large request does not cause an election."""
+        """Send overdue heartbeats. Call this often during long work on the reactor, to prevent an election."""
         if self._running:
             self._running.keep_alive()
 
     def drained(self) -> Deferred[None]:
-        """Fires when the proposals made here are applied, or cannot be for now."""
+        """Return a Deferred that fires when this member's proposals are applied, or cannot be applied for now."""
         return self._running.drained() if self._running else succeed(None)
 
     @inlineCallbacks
     def stop(self) -> Generator[Deferred[Any], Any, None]:
-        """Take no more commands; have those that were taken applied, hand the leadership over, and close everything.
+        """Reject new commands, wait for pending ones, transfer the leadership, and close everything.
 
-        Without a quorum, what was proposed stays undone.
+        Without a quorum, pending proposals stay unapplied.
         """
         self.writable = False
         self._driver.closed = True
@@ -357,7 +360,7 @@ class Replica:
         self._startup.close()
 
     def fail(self, error: BaseException) -> None:
-        """Nothing more is sent, stored or applied."""
+        """Stop the replica because of a fatal error. Nothing more is sent, stored or applied."""
         self._driver.fail(error)
 
     def _on_failed(self, error: BaseException) -> None:
@@ -376,24 +379,24 @@ class Replica:
     # ---- the checkpoint
 
     def read_stored(self, table: bytes, key: bytes, part: slice) -> bytes | None:
-        """A part of a value in the checkpoint, which may be newer than the last one that is known to be stored.
+        """Read a slice of a value from the checkpoint, which may be newer than the last one reported as stored.
 
-        None too if it cannot be read now, as while a snapshot takes its place.
+        Return None if the key is missing or cannot be read now, as during a snapshot's installation.
         """
         is_replaced = self._running and self._running.snapshots.is_replaced
         return None if is_replaced else self._startup.store.get(table, key, part)
 
     @inlineCallbacks
     def backup(self, path: str) -> Generator[Deferred[Any], Any, None]:
-        """Make a new data directory `path` with all that is applied now; fires when it is there.
+        """Write everything applied so far to a new data directory at `path`.
 
-        It is a seed. Fails with `CheckpointFailed` or `OSError`.
+        A new cluster can bootstrap from that directory. Fails with `CheckpointFailed` or `OSError`.
         """
         yield self._store_applied()
         yield self._joined.checkpointer.in_thread(copy_checkpoint, self.directory, self._startup.store, path)
 
     def backup_source(self) -> Deferred[CheckpointSource]:
-        """Fires with a verified view of all that is applied now, to be closed. Fails with `CheckpointFailed`."""
+        """Open a verified view of the applied state, which the caller must close. Fails with `CheckpointFailed`."""
         return self._store_applied().addCallback(
             lambda _none: self._joined.checkpointer.in_thread(self._startup.store.source)
         )
@@ -406,10 +409,10 @@ class Replica:
     # ---- requests
 
     def propose(self, commands: list[bytes]) -> bool:
-        """Have commands committed and applied, in the order of the calls; False, and nothing done, if not `writable`.
+        """Submit commands to be committed and applied in call order. Return False, doing nothing, if not `writable`.
 
-        They are with the leader as soon as there is one, and again with the next one, until they are applied here.
-        Under backpressure they may wait first, and only those of one `Flow` keep their order.
+        They are sent to the leader as soon as there is one, and resent to each new leader until they are applied here.
+        Under backpressure they may be delayed, and only commands of the same `Flow` keep their order.
         """
         if not self.writable:
             return False
@@ -417,24 +420,24 @@ class Replica:
         return True
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
-        """As `propose`, by a leader at once: whoever asks for a read from here on is answered with what they did.
+        """Propose commands at once at the leader, so that every later linearizable read sees their effect.
 
-        False, and none of them proposed, if it does not lead or its log takes nothing for now.
+        Return False, with nothing proposed, if this member does not lead or cannot append to its log now.
         """
         return self.writable and self._joined.proposals.propose_ahead_of_reads(commands)
 
     def propose_accepted(self, commands: list[bytes]) -> bool:
-        """As `propose`, also on a full disk: like those under way here, they go into the log's reserved space."""
+        """Propose commands that a proxy has already accepted. On a full disk they use the log's reserved space."""
         if self.writable or self._driver.closed or not self._running or self.outstanding_bytes >= MAX_ACCEPTED_BYTES:
             return self.propose(commands)
         self._joined.proposals.add(commands)
         return True
 
     def propose_attach(self, command: bytes) -> bool:
-        """Have a command committed without which a client cannot even read.
+        """Propose a command that attaches a client to its session, without which the client cannot even read.
 
-        A standalone member takes it while its disk is full too, since its clients have nowhere else to go: most often
-        it finds room in the segment that is being filled. False, and nothing done, if too many found none.
+        A standalone server accepts it even on a full disk, since its clients have nowhere else to go; it usually fits
+        into the current log segment. Return False, doing nothing, if too many commands are already pending.
         """
         if self.writable or not self.standalone:
             return self.propose([command])
@@ -444,10 +447,10 @@ class Replica:
         return True
 
     def propose_change(self, command: bytes) -> bool:
-        """Have the members changed as this command says, in order with the others'. False if not `writable`.
+        """Propose a membership change, in order with other commands. Return False if not `writable`.
 
-        The command, or one of the machine's `refused_change`, comes to be applied. A standalone member proposes it
-        as an ordinary command, which the machine refuses.
+        Either the command or its rejection (`refused_change`) is eventually applied. A standalone member proposes it
+        as an ordinary command, which the state machine rejects.
         """
         if self.standalone:
             return self.propose([command])
@@ -457,24 +460,24 @@ class Replica:
         return True
 
     def confirm_reads(self, then: Callable[[bool], None], can_wait: bool = False) -> None:
-        """Call `then(True)` once all that was committed anywhere before this call is applied here.
+        """Call `then(True)` once this member has applied everything that was committed before this call.
 
-        `then(False)` if there is no leader to confirm that. For `can_wait` see `Node.read_index`. No read waits while
-        packets are lost: the lease needs the time, and the measurement of the loss needs the packets.
+        Call `then(False)` if there is no leader. `can_wait` (see `Node.read_index`) is ignored during packet loss:
+        the lease cannot afford the delay, and measuring the loss needs the packets.
         """
         self._reads.add(then, can_wait and not self._startup.peers.has_any_loss())
         self._driver.wake()
 
     def tell_leader(self, payload: bytes) -> None:
-        """Report the sessions that were heard here, if there is a leader."""
+        """Send the leader, if there is one, a report of the sessions that were active at this member."""
         self.bus.send(FrameKind.TELL, payload)
 
     def tell_members(self, payload: bytes) -> None:
-        """Report what tenants used here to all other members."""
+        """Send all other members a report of the tenants' usage at this member."""
         self.bus.send(FrameKind.USAGE, payload)
 
     def require_level(self, level: int) -> None:
-        """Refuse peers that do not support this feature level, without waiting for their word. Raises OSError."""
+        """Refuse peers below this feature level from now on, without waiting for their consent. Raises OSError."""
         self._startup.peers.levels.require(level)
 
     def transfer_leadership(self, number: int | None) -> None:

@@ -1,4 +1,4 @@
-"""A replica that is in its cluster: the assembly of its parts, their tick, and their orderly stop."""
+"""Assembles the components of a replica that has joined its cluster, ticks them, and stops them in order."""
 
 from __future__ import annotations
 
@@ -42,16 +42,17 @@ from znoded.zab_raft.storage.checkpointer import Checkpointer
 from znoded.zab_raft.storage.log import Batch
 from znoded.zab_raft.storage.log_thread import tell_room
 
-#: A member that is busy for longer falls silent, so that the others replace it.
+#: How long `keep_alive` covers for a blocked reactor. After that, heartbeats stop so that the cluster can fail over.
 BUSY_LIMIT_S = 30.0
-#: How long a member that stops waits for its proposals, and then for another leader.
+#: How long a stopping member waits for its proposals, and then again for the leadership transfer.
 STOP_TIMEOUT_S = 2.0
 
 
 class RunningReplica:
-    """Each part is built after those that it calls. It is the `LogListener`, since the log comes first.
+    """Owns and ticks the components of a replica that has joined its cluster.
 
-    `on_writable(flag)` is called when the disk is full, and when it has room again. For `on_copy` see `CopyCheck`.
+    It is the `LogListener`, because the log is built before the components that handle its events.
+    `on_writable(flag)` is called when the disk fills up or has space again. For `on_copy` see `CopyCheck`.
     """
 
     def __init__(
@@ -69,7 +70,7 @@ class RunningReplica:
         on_writable: Callable[[bool], None],
         on_copy: Callable[[str], None],
     ) -> None:
-        """Raises OSError."""
+        """Build the components, each after those that it calls. Raises OSError."""
         node, options, directory, peers = recovered.node, recovered.options, recovered.directory, recovered.peers
         reactor, machine = driver.reactor, application.machine
         self.node = node
@@ -183,7 +184,7 @@ class RunningReplica:
         self._tick_timer.start(self._options.heartbeat_ms / 1000, now=False)
         self._on_writable(not self._driver.closed)
         if self.node.configuration.voters == {self.node.id}:
-            self.node.campaign()  # nobody else could
+            self.node.campaign()  # a sole voter need not wait for an election timeout
         self._driver.turn()
 
     @property
@@ -192,7 +193,10 @@ class RunningReplica:
 
     @property
     def has_synced(self) -> bool:
-        """It has applied what its leader had committed when they met. Later lag does not count, as in ZooKeeper."""
+        """Whether this member has applied all that the leader had committed when they connected.
+
+        Later lag does not count, as in ZooKeeper.
+        """
         node = self.node
         return self._had_synced or (
             node.applied_index >= self.rollbacks.committed_at(node.leader)
@@ -203,7 +207,10 @@ class RunningReplica:
         return self.members.leads and not self.proposals.waiting and self.node.applied_index == self.node.last_index
 
     def drained(self) -> Deferred[None]:
-        """A standalone member waits for a slow disk. Nobody waits for a checkpoint, so not for the throttle."""
+        """Wait until this member's proposals are applied: up to a timeout or, if standalone, until the disk is full.
+
+        Writes queued in the throttle are ignored, since they may be waiting for a checkpoint.
+        """
         own = self.proposals.own
         if self._options.standalone:
             return self._driver.wait_until(lambda: not own or not self.log.has_room, timeout_s=None)
@@ -211,7 +218,7 @@ class RunningReplica:
 
     @inlineCallbacks
     def stop(self) -> Generator[Deferred[Any], Any, None]:
-        """Finish the proposals, hand over, close the connections and the log, and store a last checkpoint."""
+        """Drain proposals, transfer the leadership, close the links and the log, and store a last checkpoint."""
         yield self.drained()
         self.handover.resign()
         yield self._driver.wait_until(lambda: not self.handover.is_handing_over, STOP_TIMEOUT_S)
@@ -264,7 +271,7 @@ class RunningReplica:
         self._driver.turn()
 
     def keep_alive(self) -> None:
-        """Called often from long work on the reactor: while the tick is overdue, send heartbeats in its place."""
+        """Send heartbeats if the regular tick is overdue. Called often during long work on the reactor."""
         if (
             self._options.standalone
             or (now_s := self._reactor.seconds()) < self._keep_alive_at_s
@@ -280,7 +287,7 @@ class RunningReplica:
             self._peers.send(message.to, FrameKind.RAFT, message)
         self._peers.push()
 
-    # ---- what the log reports
+    # ---- LogListener
 
     def written(self, batch: Batch) -> None:
         self._loop.written(batch)
@@ -296,10 +303,10 @@ class RunningReplica:
 
 
 def signs_of_life(node: Node) -> list[Heartbeat | HeartbeatResponse]:
-    """A leader's heartbeats, which reset election timers, or a follower's response, which counts for check-quorum.
+    """Return keep-alive messages: a leader's heartbeats, or a follower's response, which counts for check-quorum.
 
     They are sent in the middle of a command. Therefore the Raft core is only read here, and the messages carry no
-    commit index and confirm no read: they are what a delayed first heartbeat of the term would be.
+    commit index and confirm no read, just like a delayed first heartbeat of the term.
     """
     if node.role is Role.LEADER:
         return [Heartbeat(node.id, member, node.term, 0, 0) for member in node.progress if member != node.id]

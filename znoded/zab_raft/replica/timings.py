@@ -1,4 +1,4 @@
-"""How long a replica's commits, elections and checkpoints take. Measured once per batch; nothing depends on it."""
+"""Latency metrics for a replica's commits, elections and checkpoints. Measured once per batch, for monitoring only."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ from znoded.zab_raft.replica.loop.coalescing import DelayTimer
 
 
 class Timings:
-    """`monotonic_s` is the reactor's clock."""
+    """Collects a replica's latency histograms and election counters. `monotonic_s` is the reactor's clock."""
 
     def __init__(self, monotonic_s: Callable[[], float]) -> None:
         self._monotonic_s = monotonic_s
-        #: Of each entry, from when it is appended to this member's log until it is known here to be committed.
+        #: The time from appending each entry to this member's log until this member learns of its commit.
         self.commits = Histogram()
-        #: Of each synced write of the log; the log's thread observes it.
+        #: The duration of each fsynced log write, recorded by the log thread.
         self.syncs = Histogram()
-        #: From when no leader is known until one is.
+        #: The duration of each period without a known leader.
         self.elections = Histogram()
         self.checkpoints = Histogram()
-        #: Of proposals that this member held back as the leader, to make a larger batch.
+        #: The time for which this member, as leader, held proposals back to form larger batches.
         self.batch_delay = DelayTimer(monotonic_s)
         #: Leaders seen after the first one.
         self.leader_changes = 0
-        #: How often it knew no leader, its start included.
+        #: The number of periods without a known leader, including the one at startup.
         self.leaderless_count = 1
         #: The log index of the last checkpoint written, and when, in seconds since 1970.
         self.last_checkpoint: tuple[int, int] | None = None
@@ -38,7 +38,7 @@ class Timings:
         self._checkpoint_began_s = 0.0
 
     def took(self, ready: Ready) -> None:
-        """The driver took this from the core."""
+        """Record a Ready's appended and committed entries, to measure commit latency."""
         if ready.snapshot:
             self._appended.clear()
         if ready.entries:
@@ -47,37 +47,36 @@ class Timings:
             self._commit(ready.committed[-1].index)
 
     def _append(self, first_index: int, last_index: int) -> None:
-        """Entries went to the log. They replace any that had these indexes."""
+        """Record when a range of entries was appended, discarding the ranges that it overwrites."""
         while self._appended and self._appended[-1][1] >= first_index:
             self._appended.pop()
         self._appended.append((first_index, last_index, self._monotonic_s()))
 
     def _commit(self, index: int) -> None:
-        """Everything up to `index` is committed."""
+        """Record the commit latency of the appended ranges up to `index`."""
         now_s = self._monotonic_s()
         while self._appended and self._appended[0][1] <= index:
             first_index, last_index, appended_s = self._appended.popleft()
             self.commits.observe(now_s - appended_s, last_index - first_index + 1)
 
     def leader_seen(self, leader: int, term: int) -> None:
-        """The leader, a raft id or `NOBODY`, or the term is another now."""
+        """Update the election metrics after a change of leader or term. `leader` is a raft id or `NOBODY`."""
         now_s = self._monotonic_s()
         if leader == NOBODY:
             if self._leaderless_since_s is None:
                 self._leaderless_since_s = now_s
                 self.leaderless_count += 1
             return
-        if term != self._leader_term:  # else the same leader is heard again
+        if term != self._leader_term:  # otherwise the same leader is back
             self.leader_changes += self._leader_term != 0
             self._leader_term = term
             self.elections.observe(0.0 if self._leaderless_since_s is None else now_s - self._leaderless_since_s)
         self._leaderless_since_s = None
 
     def checkpoint_began(self) -> None:
-        """A checkpoint is about to be written."""
         self._checkpoint_began_s = self._monotonic_s()
 
     def checkpoint_stored(self, index: int) -> None:
-        """It is durable."""
+        """Record the duration, index and time of a checkpoint that has become durable."""
         self.checkpoints.observe(self._monotonic_s() - self._checkpoint_began_s)
         self.last_checkpoint = (index, wall_ms() // 1000)

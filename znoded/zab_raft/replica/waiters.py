@@ -1,4 +1,4 @@
-"""Deferreds that fire when a condition on the replica holds, as its start and its stop need them."""
+"""Deferreds that fire when a condition on the replica holds, used mainly during start and stop."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from znoded.net.reactor.interface import Reactor, call_soon_of
 
 
 class Waiters:
-    """Conditions are checked in the reactor turn after `poke`, so that nothing resumes in the middle of a Ready."""
+    """Fires Deferreds once their conditions hold. Checks are deferred, so nothing resumes during a Ready."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
@@ -18,7 +18,7 @@ class Waiters:
         self._waiting: dict[Deferred[None], Callable[[], bool]] = {}
 
     def until(self, condition: Callable[[], bool], timeout_s: float | None = None) -> Deferred[None]:
-        """Fires when the condition holds, or after the timeout."""
+        """Return a Deferred that fires when the condition holds, or after the timeout."""
         if condition():
             return succeed(None)
         waiter: Deferred[None] = Deferred()
@@ -29,7 +29,7 @@ class Waiters:
         return waiter
 
     def poke(self) -> None:
-        """Something has changed."""
+        """Schedule a check of all pending conditions. Call this after any change of state."""
         if self._waiting:
             self._call_soon(self._check)
 

@@ -34,14 +34,14 @@ _CHUNK, _END = bytes([Part.CHUNK]), bytes([Part.END])
 
 
 class ArchiveDamaged(StorageError):
-    """It is no archive, or not a whole one. The message completes a sentence that begins with the file's name."""
+    """The file is not a complete, valid archive. The message is worded to follow the file's name."""
 
 
 class Header(NamedTuple):
-    """What is in an archive: the state as of `log_index` and `term`, whose last change has `zxid`.
+    """An archive's metadata. The state is as of `log_index` and `term`, and its last change has `zxid`.
 
-    `created` is ISO 8601. `current`: a quorum confirmed that it has every write acknowledged before it was asked for.
-    `cluster_id` is hexadecimal; versions before 0.6 neither write nor read it.
+    `current`: a quorum confirmed that the state has every write acknowledged before the backup was requested.
+    `created` is ISO 8601. `cluster_id` is hexadecimal; versions before 0.6 neither write nor read it.
     """
 
     zxid: int
@@ -54,10 +54,10 @@ class Header(NamedTuple):
 
 
 class ArchiveWriter:
-    """The archive of a verified checkpoint, piece by piece, for a reader of any speed. Any thread may use it."""
+    """Encodes a verified checkpoint as an archive, piece by piece, at the consumer's pace. Thread-safe."""
 
     def __init__(self, source: CheckpointSource, header: Header) -> None:
-        """Reads the source once, for `size_bytes`."""
+        """Create the writer. This reads the whole source once, to compute `size_bytes`."""
         self.header = header
         self._source = SpoolingSource(source)
         self._head = TITLE + FORMAT + frame(json.dumps(header._asdict()).encode())
@@ -68,7 +68,7 @@ class ArchiveWriter:
         self.size_bytes = len(self._head) + self._chunks_bytes + len(encode_part(Part.END, hashlib.sha256().digest()))
 
     def next(self) -> bytes:
-        """The next piece; empty after the last. Raises CheckpointFailed."""
+        """Return the next piece of the archive, or empty bytes at the end. Raises CheckpointFailed."""
         with self._lock:
             self._failure = self._failure or self._source.failure
             if not self._failure:
@@ -111,7 +111,7 @@ class ArchiveReader:
         self.header = _decode_header(self._payload(MAX_HEADER_BYTES))
 
     def chunks(self) -> Iterator[bytes]:
-        """The payloads of the chunks. The archive is known to be whole only when this has ended."""
+        """Yield each chunk's payload. The archive's checksum is verified only after the last chunk."""
         while True:
             expected = _END + self._digest.digest()
             payload = self._payload()
@@ -167,7 +167,7 @@ def _decode_header(payload: bytes) -> Header:
 
 
 def _transactions(payloads: Iterator[bytes]) -> Iterator[list[bytes]]:
-    """Chunks in groups that are worth an fsync."""
+    """Group chunks into batches of about `TRANSACTION_BYTES`, so that several share one fsync."""
     group: list[bytes] = []
     size_bytes = 0
     for payload in payloads:

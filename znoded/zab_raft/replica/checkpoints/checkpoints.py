@@ -1,4 +1,4 @@
-"""A replica's checkpoints: what goes into one, and how much of the log is dropped after it."""
+"""Decides what goes into a replica's next checkpoint, and how much of the log to drop once it is stored."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.seed import copy_checkpoint
 
 EVIDENCE_FOLDER = "diverged"
-#: The repair needs room for the old checkpoint and for the leader's.
+#: The share of free disk space that a diverged state's copy may use. The repair needs space for two checkpoints.
 FREE_SPACE_SHARE = 1 / 4
 
 
 class Arrival(NamedTuple):
-    """A snapshot that came from the leader, and the directory with its checkpoint."""
+    """A snapshot received from the leader, and the directory that holds its checkpoint."""
 
     snapshot: Snapshot
     path: str
 
 
 class Checkpoints:
-    """The `CheckpointListener` of a replica."""
+    """The replica's `CheckpointListener`: supplies each checkpoint's content, then compacts the log."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class Checkpoints:
         timings: Timings,
     ) -> None:
         self.checkpointer = checkpointer
-        #: A snapshot of the leader that is about to replace the checkpoint.
+        #: The received snapshot that is about to replace the checkpoint, if any.
         self.arrival: Arrival | None = None
         self._node = node
         self._driver = driver
@@ -65,15 +65,15 @@ class Checkpoints:
         self._saving_bytes = 0
 
     def digest(self, machine: StateMachine) -> Deferred[int | None] | None:
-        """The digest of the machine's state at the time of the call; None if it cannot be computed now."""
+        """Start computing the digest of the machine's current state. Return None if that is not possible now."""
         return None if self.arrival or self._driver.closed else self.checkpointer.digest(*machine.digest_input())
 
     @inlineCallbacks
     def store_applied(self) -> Generator[Deferred[Any], Any, None]:
-        """Fires when all that is applied now is in the checkpoint, for a backup. Fails with `CheckpointFailed`."""
+        """Checkpoint everything applied so far, for a backup. Fails with `CheckpointFailed`."""
         index = self._node.applied_index
         if self._store.index == index and not self.arrival and self.checkpointer.has_work(index):
-            yield self._store_now()  # if it fails, the backup only has more history
+            yield self._store_now()  # a failure only leaves extra history in the backup
         while self._store.index < index:
             if self.arrival:
                 raise CheckpointFailed("no backup was made: a snapshot of the leader is put in place just now")
@@ -82,7 +82,7 @@ class Checkpoints:
 
     @inlineCallbacks
     def _store_now(self) -> Generator[Deferred[Any], Any, bool]:
-        """False if the checkpoint fails, or waits for entries that a full disk does not take."""
+        """Store a checkpoint. Fires with False if it fails, or if a full disk blocks log entries that it needs."""
         node, stored = self._node, self.checkpointer.begin().addCallback(lambda _none: self._driver.waiters.poke())
         yield self._driver.wait_until(
             lambda: stored.called or (not self._log.has_room and node.durably_applied_index < node.applied_index), None
@@ -91,7 +91,10 @@ class Checkpoints:
 
     @inlineCallbacks
     def keep_evidence(self) -> Generator[Deferred[Any], Any, str]:
-        """A checkpoint first: the log would not bring back what is wrong in memory."""
+        """Save a copy of the diverged state for diagnosis. Fires with a sentence that says where the copy is.
+
+        A checkpoint is stored first, because replaying the log would not reproduce corruption in memory.
+        """
         yield self.checkpointer.idle
         yield self.checkpointer.begin()
         where: str = yield self.checkpointer.in_thread(keep_evidence, self._directory, self._store)
@@ -107,7 +110,7 @@ class Checkpoints:
         return Increment(snapshot, self._members.changes(), self._logged(snapshot.index))
 
     def _logged(self, index: int) -> Deferred[bool]:
-        """Fires when the log is durable up to `index`; with False if it is closed or replaced by a snapshot first."""
+        """Wait until the log is durable up to `index`. Fires with False if a stop or a snapshot comes first."""
         log = self._node.raft.log
         waiting = self._driver.wait_until(lambda: log.durably_applied >= index or bool(log.unstable.snapshot), None)
         return waiting.addCallback(lambda _none: log.durably_applied >= index)
@@ -128,18 +131,18 @@ class Checkpoints:
             if index < keep_from:
                 self._events.fell_behind(raft_id)
         self._driver.guarded(self._node.compact, snapshot, keep_from)
-        # Also what could not be read, which the next start must not meet.
+        # Drop unreadable entries too, so that the next start does not run into them.
         readable_from = min(self._node.raft.log.stored.oldest_index, snapshot.index + 1)
         self._log.thread.forget(max(keep_from, readable_from) - 1)
         if advancing is not None and advancing <= snapshot.index and not self._driver.failed:
             checkpoint_file = os.path.join(self._store.path, DATA_FILE)
             self.checkpointer.in_thread(self._log.retention.measure_room, self._directory.log_path, checkpoint_file)
-        self._driver.wake()  # a member may have waited for it
+        self._driver.wake()  # a follower may be waiting for this checkpoint
 
     def _followers(self) -> dict[int, Progress]:
-        """The members for which the log is kept, by raft id. None at a disk that is full.
+        """Return the followers for which the log is retained, by raft id. A full disk retains it for none.
 
-        One that is catching up does not lose it with its connection: a slow link may be a bad one too.
+        A follower that is catching up counts even while disconnected, since a slow link may also be unreliable.
         """
         node = self._node
         oldest_index = node.raft.log.oldest_index if self._log.has_room else node.last_index + 1

@@ -1,4 +1,4 @@
-"""Snapshots between members: the leader streams its checkpoint, and a follower puts it in place of its own."""
+"""Snapshot transfer: the leader streams its checkpoint to a follower, which installs it in place of its own."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ _log = Logger()
 
 
 class SyncCounts:
-    """How this leader brought other members up to date, for the metrics.
+    """Counts how often this leader synced a member from the log or from a snapshot, for the metrics.
 
-    As in ZooKeeper, a member is synced once for each term and each connection, even if it lacks nothing.
+    As in ZooKeeper, a member counts once per term and connection, even if it was already up to date.
     """
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class SyncCounts:
         self._counted: set[int] = set()  # raft ids
 
     def connected(self, raft_id: int) -> None:
-        """There is a new connection to this member."""
+        """Record a new connection to a member, so that its next sync is counted again."""
         self._counted.discard(raft_id)
 
     def snapshot_started(self, term: int, raft_id: int) -> None:
@@ -78,7 +78,7 @@ class SnapshotTransfer:
         counts: SyncCounts,
     ) -> None:
         self.counts = counts
-        #: The checkpoint was replaced by one that the machine does not have yet.
+        #: True from the start of a snapshot's installation until the state machine has loaded it.
         self.is_replaced = False
         self._node = node
         self._driver = driver
@@ -97,9 +97,9 @@ class SnapshotTransfer:
 
     @inlineCallbacks
     def send(self, message: InstallSnapshot) -> Generator[Deferred[Any], Any, None]:
-        """Stream the checkpoint as it is now, which may be newer than the one the core thought of."""
+        """Stream the current checkpoint to a follower. It may be newer than the snapshot named in `message`."""
         if message.to in self._verifying_for:
-            return  # asked for in an earlier term
+            return  # already requested in an earlier term
         self._verifying_for.add(message.to)
         try:
             source, cluster = yield self._checkpointer.in_thread(self._open_source)
@@ -127,7 +127,10 @@ class SnapshotTransfer:
         self._peers.send_snapshot(message._replace(term=node.term, snapshot=snapshot), source)
 
     def tick(self) -> None:
-        """The core waits while a snapshot is verified or streamed: only the stream knows whether it advances."""
+        """Reset the core's timeout for snapshots being verified or streamed, and update the sync counts.
+
+        Only the stream itself can detect that a transfer has stalled.
+        """
         self._sources = {raft_id: source for raft_id, source in self._sources.items() if source.is_open}
         if leadership := self._node.raft.leadership:
             for raft_id in (*self._verifying_for, *self._sources):
@@ -143,12 +146,12 @@ class SnapshotTransfer:
         return SpoolingSource(source), cluster
 
     def progressed(self, raft_id: int) -> None:
-        """The member took a part of the snapshot that is streamed to it."""
+        """Notify the Raft core that a member has received another part of its snapshot."""
         if not self._driver.failed:
             self._node.snapshot_progressed(raft_id)
 
     def finished(self, raft_id: int, delivered: bool) -> None:
-        """The stream of a snapshot to the member ended."""
+        """Log the end of a snapshot transfer to a member, and report the outcome to the Raft core."""
         if not self._driver.failed:
             self._events.snapshot_finished(raft_id, delivered)
             self._node.snapshot_finished(raft_id, delivered)
@@ -157,18 +160,18 @@ class SnapshotTransfer:
     # ---- receiving
 
     def wants(self, message: InstallSnapshot) -> bool:
-        """Whether a state would be of use: not if it is old, or while another one is put in place."""
+        """Return whether to accept an offered snapshot: not if it is stale, or another is being installed."""
         node = self._node
         if self._driver.failed or self._checkpoints.arrival or message.sender in node.raft.conflicts:
             return False
         if message.term >= node.term and message.snapshot.index > node.committed_index:
             return True
-        self._driver.guarded(node.step, message)  # whose answer tells the leader what is here already
+        self._driver.guarded(node.step, message)  # the response shows the leader what this member already has
         self._driver.wake()
         return False
 
     def arrived(self, message: InstallSnapshot, path: str) -> None:
-        """A state is there. The core decides if it takes the place of this member's."""
+        """Pass a fully received snapshot to the Raft core, which decides whether to install it."""
         if not self.wants(message):
             return
         self._checkpoints.arrival = Arrival(message.snapshot, path)
@@ -178,7 +181,7 @@ class SnapshotTransfer:
             self._checkpoints.arrival = None
 
     def install(self, ready: Ready) -> None:
-        """Put the snapshot's checkpoint in place, then begin the log anew behind it; a crash in between is no harm."""
+        """Install the received snapshot as the checkpoint, then restart the log. A crash in between is safe."""
         arrival = self._checkpoints.arrival
         if arrival is None or arrival.snapshot != ready.snapshot:
             raise LogDamaged(f"the data of snapshot {ready.snapshot} is missing")
@@ -189,7 +192,10 @@ class SnapshotTransfer:
 
     @inlineCallbacks
     def _load(self, ready: Ready) -> Generator[Deferred[Any], Any, None]:
-        """A large state takes seconds to read: nothing is applied or stored meanwhile, but the leader is answered."""
+        """Load the installed snapshot into the state machine, then restart the log after it.
+
+        A large state takes seconds to read. Meanwhile nothing is applied or stored, but the leader gets responses.
+        """
         with self._store.reading() as stored:
             read_table = yield self._checkpointer.in_thread(self._machine.read_ahead, stored)
             if self._driver.failed:
@@ -203,7 +209,7 @@ class SnapshotTransfer:
         self._driver.fail(failure.value or RuntimeError("cannot install the snapshot"))
 
     def installed(self) -> None:
-        """The snapshot is durable and the core goes on from it: so do the writes that waited. Another may arrive."""
+        """Finish installing a durable snapshot: resume queued log writes, and accept snapshots again."""
         self._checkpoints.arrival = None
         self._events.snapshot_installed(self._store.index)
         self._log.queue.installed()

@@ -1,7 +1,7 @@
-"""A view of the checkpoint for a reader of any speed: a snapshot transfer or a backup.
+"""A read view of the checkpoint that tolerates slow readers, such as snapshot transfers and backups.
 
-LMDB reuses no page that a reader can see, and cannot enlarge its map under one. So when the checkpoint asks for it, the
-view moves to a file without a name, which goes with the process.
+While a reader is open, LMDB can neither reuse the pages that it sees nor enlarge its map. So at the checkpoint's
+request, the unread data is copied (spooled) to an unnamed temporary file, which disappears with the process.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Items = list[tuple[bytes, bytes]]
 
 
 class SpoolingSource:
-    """A `SnapshotSource` that outlives the checkpoint's growth. Any thread may use it; it closes `source`."""
+    """A thread-safe `SnapshotSource` that moves to a temporary file when the checkpoint grows. Owns `source`."""
 
     def __init__(self, source: CheckpointSource) -> None:
         self.index, self.term = source.index, source.term
@@ -38,7 +38,7 @@ class SpoolingSource:
         self._left_bytes = source.used_bytes()
         self._needed_after = b"", b""
         self._spool: _Spool | None = None
-        #: Why it cannot be read any more.
+        #: Why the source can no longer be read; empty while it can.
         self.failure = ""
         self._lock = threading.Lock()
         source.on_release_request(self._release)
@@ -47,7 +47,7 @@ class SpoolingSource:
         return self._tables
 
     def items(self, table: bytes, after: bytes, count: int, bytes_most: int = sys.maxsize) -> Items:
-        """Raises `CheckpointFailed`."""
+        """Return up to `count` key-value pairs of `table` after the key `after`. Raises `CheckpointFailed`."""
         with self._lock:
             if self.failure:
                 raise CheckpointFailed(self.failure)
@@ -57,7 +57,7 @@ class SpoolingSource:
                 raise CheckpointFailed(f"the checkpoint in {self._source.path} cannot be read: {error}") from error
 
     def passed(self, position: tuple[bytes, bytes], left_bytes: int) -> None:
-        """The reader will not come back to this table and key, so less has to be spooled."""
+        """Record the table and key that the reader has reached, so that earlier data need not be spooled."""
         self._needed_after, self._left_bytes = position, left_bytes
 
     def close(self) -> None:
@@ -69,9 +69,9 @@ class SpoolingSource:
                 self._spool.close()
 
     def _release(self, grown_bytes: int) -> None:
-        """Neither the spool nor the checkpoint's growth may take more than half of the free space: the log needs it.
+        """Copy the unread data to a temporary file and release the LMDB view. Reading continues meanwhile.
 
-        The reader goes on while the spool is written.
+        Neither the copy nor the checkpoint's growth may use over half of the free disk space: the log needs it.
         """
         path = self._source.path
         try:
@@ -94,7 +94,7 @@ class SpoolingSource:
 
 
 class _Spool:
-    """The chunks behind a table and key. They have checksums, so a bad disk is noticed."""
+    """A temporary file of the checkpoint's chunks after a given table and key. Checksums detect a bad disk."""
 
     def __init__(self, source: CheckpointSource, after: tuple[bytes, bytes]) -> None:
         self._ends: list[tuple[bytes, bytes]] = []  # the last table and key of each chunk
@@ -126,7 +126,7 @@ class _Spool:
         return found
 
     def close(self) -> None:
-        """In a thread: freeing gigabytes may take seconds, and the caller may be the reactor."""
+        """Close the file in a thread: freeing gigabytes may take seconds, and the caller may be the reactor."""
         threading.Thread(target=self._close_file, name="spool", daemon=True).start()
 
     def _close_file(self) -> None:

@@ -1,6 +1,6 @@
-"""Exchanges reports with the other members, and keeps of their ranking what has lasted.
+"""Exchanges health reports with the other members, ranks the members, and debounces the ranking.
 
-While all members are well, each reports and ranks once a second. From the first sign of a change it does at every tick.
+While all members are healthy, this runs once a second. From the first sign of a change, it runs at every tick.
 """
 
 from __future__ import annotations
@@ -43,14 +43,17 @@ from znoded.zab_raft.replica.options import ReplicaOptions
 
 
 class Fitness:
-    """By raft id, its own too: the recent `reports`, the `ranks` that follow, and the `verdicts` that have lasted."""
+    """Tracks the health of every member, including this one.
+
+    By raft id, it holds the latest `reports`, the `ranks` computed from them, and `verdicts`: the debounced ranks.
+    """
 
     def __init__(
         self, node: Node, options: ReplicaOptions, peers: Peers, events: EventLog, seconds: Callable[[], float]
     ) -> None:
         self.reports = {node.id: Report(priority=options.priority, zone=options.zone)}
         self.ranks = self.verdicts = rank(self.reports, node.configuration)
-        #: The raft id that an operator has last made the leader, and for which term.
+        #: The raft id of the member that an operator last chose as leader, and the term of that choice.
         self.chosen = NOBODY, 0
         self._node = node
         self._peers = peers
@@ -62,11 +65,12 @@ class Fitness:
         self._alert_until_tick = self._window_ticks
         self._configuration = node.configuration
         self._ticks, self._ticked_s, self._step_s = 0, seconds(), 0.0
-        #: The tick and the time of each one's last report. It ages by ticks: a busy member has not read the next one.
+        #: When each member's last report arrived: (tick, ms). Reports expire by ticks, since a busy member may not have
+        #: read the next report yet.
         self._heard: dict[int, tuple[int, int]] = {}
-        #: Of the members that send whole reports: the tick at which each was measured, and the round trip.
+        #: Recent (tick, round-trip time) samples for each member that sends full reports.
         self._round_trips_ms: dict[int, deque[tuple[int, int]]] = {}
-        #: By raft id and grade: for how long it has had that grade or a worse one.
+        #: By raft id and grade: how long the member has had that grade or a worse one.
         self._scores_s: dict[tuple[int, int], float] = {}
         self._past_causes: set[tuple[int, str]] = set()
 
@@ -94,23 +98,24 @@ class Fitness:
         self.reports[raft_id], self._heard[raft_id] = report, (self._ticks, now_ms)
 
     def reconnected(self, raft_id: int) -> None:
-        """The member may run elsewhere now, or another release."""
+        """Discard a reconnected member's round-trip samples: it may have moved, or run another release."""
         self._round_trips_ms.pop(raft_id, None)
         self.alert()
 
     def alert(self) -> None:
-        """Something has changed or is wrong: report and rank at every tick, for one window from now."""
+        """Report and rank at every tick for the next measurement window, because something changed or is wrong."""
         self._alert_until_tick = self._ticks + self._window_ticks
 
     def tick(self, measured: Report) -> None:
-        """Send this member's report and rank all, if that is due."""
+        """Send this member's report and rank all members, if a report is due."""
         node, now_s = self._node, self._seconds()
         self._ticks += 1
-        self._step_s, self._ticked_s = min((now_s - self._ticked_s) / self._scale, 1), now_s  # one pause does not last
+        # The step is capped, so that a single pause does not count as a lasting fault.
+        self._step_s, self._ticked_s = min((now_s - self._ticked_s) / self._scale, 1), now_s
         self._forget_before(self._ticks - self._window_ticks)
         if (
             is_urgent(measured, self.reports[node.id])
-            or self._peers.has_any_loss()  # between followers, reports are the packets by which loss is measured
+            or self._peers.has_any_loss()  # between followers, loss is measured on the reports' packets
             or node.configuration is not self._configuration
         ):
             self._configuration = node.configuration
@@ -120,7 +125,7 @@ class Fitness:
             return
         for raft_id, progress in node.progress.items():
             if raft_id != node.id and progress.match_index < node.committed_index:
-                self.send_to(raft_id)  # no heartbeat tells it how far it is behind
+                self.send_to(raft_id)  # heartbeats do not show a follower how far it lags
 
     def _forget_before(self, first_tick: int) -> None:
         for raft_id, (tick, _) in list(self._heard.items()):
@@ -154,18 +159,18 @@ class Fitness:
         self._peers.send(raft_id, FrameKind.REPORT, report.encode())
 
     def _older_members(self) -> list[int]:
-        """Those that are connected and send no whole report: they run znoded 0.5 or older."""
+        """Return the connected members that send no full report, because they run znoded 0.5 or older."""
         unheard = self._node.configuration.members.difference(self._round_trips_ms, [self._node.id])
         return list(filter(self._peers.connected, unheard))
 
     def _round_trip_ms(self, raft_id: int) -> int:
-        """The least one, since the others also waited in queues."""
+        """Return the lowest recent round-trip time to a member. Higher samples include queueing delay."""
         if not self._peers.connected(raft_id) or (raft_id in self._round_trips_ms and raft_id not in self.reports):
             return UNREACHABLE
         return min((each for _, each in self._round_trips_ms.get(raft_id, ())), default=0)
 
     def _to_quorum(self, cost_of: Callable[[int], int]) -> int:
-        """The highest cost within the cheapest quorum."""
+        """Return the cost of reaching a quorum: that of the most expensive voter in the cheapest quorum."""
         node, configuration = self._node, self._node.configuration
         negated = {each: -cost_of(each) for each in configuration.deciders if each != node.id}
         return max(0, -joint_committed(configuration.voters, configuration.outgoing, negated))
@@ -173,7 +178,10 @@ class Fitness:
     # ---- the ranking
 
     def _judge(self, reports: dict[int, Report]) -> None:
-        """A grade counts from when it has held for `LASTING_S` more than it has not, until the reverse."""
+        """Recompute `ranks` from the reports, and debounce them into `verdicts`.
+
+        A grade takes effect when its score (time held minus time not held) reaches `LASTING_S`, and ends at 0.
+        """
         before, self.verdicts = self.verdicts, {}
         scores_s, self._scores_s = self._scores_s, {}
         self.ranks = rank(reports, self._node.configuration)
@@ -193,27 +201,33 @@ class Fitness:
             self._events.fitness_changed(own.cause, own.why)
 
     def counted(self, score_s: float, holds: bool) -> float:
-        """Add the last tick to the time for which a condition has held, or take it off."""
+        """Return `score_s` plus the last tick's duration if the condition `holds`, or else minus that duration."""
         return min(score_s + self._step_s, LASTING_S) if holds else max(score_s - self._step_s, 0.0)
 
     def has_not_recovered(self, raft_id: int) -> bool:
-        """Whether it was unfit and is still worse off than this member. It ranks as fit while the quorum needs it."""
+        """Return whether a member that was once unfit is still worse than this member for the same cause.
+
+        Its rank may not show that, because a member ranks as fit while the quorum needs it.
+        """
         own = self.reports[self._node.id]._replace(commit_ms=0)
         theirs = self.reports.get(raft_id, own)
         return any(CAUSES[cause][0](theirs, own) for each, cause in self._past_causes if each == raft_id)
 
     def worst_rank(self, raft_id: int) -> Rank:
-        """The present rank or the one that has lasted. A member that does not report comes last."""
+        """Return the worse of a member's current and debounced ranks. A member without a report ranks last."""
         return max(self.ranks[raft_id], self.verdicts[raft_id]) if raft_id in self.ranks else _ABSENT
 
     def campaign_order(self, voters: frozenset[int]) -> list[int]:
-        """By the latest reports, which all have alike. An older member stands by its raft id, so then all do."""
+        """Sort voters into the order in which they should campaign, best rank first.
+
+        All members use the latest reports, so they agree. If a voter runs 0.5 or older, all sort by raft id as it does.
+        """
         ranks = rank(self.reports, self._node.configuration) if voters.isdisjoint(self._older_members()) else {}
         return sorted(voters, key=lambda each: (ranks.get(each, _ABSENT).order, each))
 
     @property
     def longest_distance_s(self) -> float:
-        """Of the fit voters to their quorums."""
+        """The longest round-trip time from any fit voter to its nearest quorum."""
         fit = (
             each
             for each in self._node.configuration.voters & self.reports.keys()
@@ -222,7 +236,7 @@ class Fitness:
         return max({0, *(self.reports[each].distance_ms for each in fit)} - {UNREACHABLE}) / 1000
 
     def described(self, status: MemberStatus) -> MemberStatus:
-        """With what the member reports, if it does."""
+        """Return `status` with the member's zone, priority and reason for being unfit, if it sends reports."""
         report, verdict = self.reports.get(status.raft_id), self.verdicts.get(status.raft_id)
         if report is None or verdict is None or status.raft_id in self._older_members():
             return status
@@ -233,7 +247,7 @@ _ABSENT = Rank(FAILING, Fault.ABSENT, priority=0)
 
 
 def _assumed(own: Report) -> Report:
-    """An older member is taken to be as fast and as near as this one, and to have none of its faults."""
+    """Return a stand-in report for a member of an older release: this member's latencies, without its faults."""
     fsync_ms = 0 if own.hangs else own.fsync_ms
     return Report(
         write_rate=own.write_rate,

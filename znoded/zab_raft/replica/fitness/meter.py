@@ -1,4 +1,4 @@
-"""Measures this member for its report: its disk, its reactor, and whether it applies what the cluster commits."""
+"""Measures this member's health: disk latency, reactor lag, and whether it keeps up with the cluster's commits."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from znoded.zab_raft.storage.checkpointer import Checkpointer
 
 _log = Logger()
 
-#: A log write that takes so many election timeouts hangs, and a member that applies nothing for so long has stalled.
-#: The cluster's `Pace` is added: a member that is as slow as the others has no fault of its own.
+#: Election timeouts without progress after which a log write counts as hung, or applying as stalled.
+#: The cluster's `Pace` is added, because a member that is as slow as the others is not at fault.
 STALL_ELECTIONS = 3
-#: A checkpoint that does not advance for so many hangs.
+#: Election timeouts without progress after which a checkpoint counts as hung.
 HUNG_ELECTIONS = 20
-#: Varies the time between samples. At a fixed one they would keep step with the period of a CPU quota, and miss it.
+#: Jitters the sampling interval. A fixed interval could align with a CPU quota's period and miss the throttling.
 GOLDEN_RATIO = 0.618034
 
 
 class Meter:
-    """`cpu_s()` is the CPU time of this process and its workers."""
+    """Samples this member's health for its `Report`. `cpu_s()` is the CPU time of this process and its workers."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class Meter:
         cpu_s: Callable[[], float],
     ) -> None:
         self.hangs = False
-        #: It stays so until the member has caught up.
+        #: Whether this member has stopped applying committed entries. Stays true until it has caught up.
         self.is_stalled = False
         self.lacks_memory = False
         self._node = node
@@ -50,13 +50,13 @@ class Meter:
         self._checkpointer = checkpointer
         self._cpu_s = cpu_s
         self._timer: IDelayedCall | None = None
-        #: The time, the CPU time, how late the sample was, and the duration of the log write at that time, if any.
+        #: Recent samples: (time, CPU time, timer lag, duration of the current log write or None).
         self._samples: deque[tuple[float, float, float, float | None]] = deque([(reactor.seconds(), cpu_s(), 0, None)])
         self._progress: dict[str, tuple[object, int]] = {}
         self._goal_index = self._fsync_ms = 0
 
     def start(self, phase: float = 0.0) -> None:
-        """Take samples, on average one each heartbeat."""
+        """Start sampling, on average once per heartbeat."""
         delay_s = (0.5 + phase) * self._options.heartbeat_ms / 1000
         self._timer = self._reactor.callLater(delay_s, self._sample, self._reactor.seconds() + delay_s, phase)
 
@@ -72,10 +72,10 @@ class Meter:
             samples.popleft()
 
     def tick(self, leaders_commit: int, reaches_leader: bool, has_slow_disk: bool) -> Report:
-        """The measured part of the report.
+        """Check for hangs and stalls, and return a report of this member's local measurements.
 
-        Without a leader no member makes progress, so none stalls; and only some write, so disks cannot be compared.
-        An idle disk keeps its last measurement. If that was slow, or there is none, it gets a write to measure.
+        Without a leader nothing counts as a stall, and disks are not compared, since only some members write.
+        An idle disk keeps its last measurement. If that was slow or is missing, a write is issued to measure it.
         """
         node, log, raft = self._node, self._log, self._node.raft
         stall_ticks = STALL_ELECTIONS * raft.options.election_ticks + raft.pace.slack_ticks
@@ -112,7 +112,7 @@ class Meter:
         )
 
     def _stuck_ticks(self, work: str, position: object) -> int:
-        """For how many ticks this work has been at the same position. None: there is no such work."""
+        """Record the position of `work`, and return for how many ticks it has not moved. None means idle."""
         before, ticks = self._progress.get(work, (None, 0))
         ticks = ticks + 1 if position is not None and position == before else 0
         self._progress[work] = position, ticks

@@ -1,6 +1,6 @@
-"""Ranks the members by their reports, as a pure function. Safety and availability never depend on the result.
+"""Ranks the members by their health reports, as a pure function. Safety and availability never depend on the result.
 
-A member is unfit only beside a quorum of fit voters that are clearly better off, so at most a minority is.
+A member is unfit only if a quorum of fit voters is clearly healthier, so at most a minority can be unfit.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ from znoded.zab_raft.replica.fitness.report import SEVERE_LOSS, UNLIMITED, UNREA
 
 
 class Grade(IntEnum):
-    """Proxies prefer the lowest, and clients are moved from a member that is `FAILING`. Proxies are sent the number."""
+    """A member's health, from best to worst.
+
+    Proxies receive the number and prefer the lowest. Clients are moved away from a `FAILING` member.
+    """
 
     FIT = 0
     FAR = 1
@@ -27,23 +30,26 @@ class Fault(IntEnum):
 
     NONE = 0
     NO_CHECKPOINTS = 1
-    #: Its disk is full, or it has no way to a quorum.
+    #: The member's disk is full, or it cannot reach a quorum.
     NO_COMMITS = 2
     ABSENT = 3
 
 
 FIT, FAR, UNFIT, FAILING = Grade
-#: A latency is clearly worse above so many times the other plus the margin; a distance above twice the other plus its.
+#: A latency is clearly worse than another above `FACTOR * other + MARGIN_MS`, and a distance above
+#: `2 * other + DISTANCE_MARGIN_MS`.
 FACTOR, MARGIN_MS, DISTANCE_MARGIN_MS = 4, 20, 5
-#: A process that uses less of a core is not slowed down by its load.
+#: The CPU use, in percent of a core, below which load cannot explain why a process is slow.
 IDLE_PERCENT = 15
 
 
 class Rank(NamedTuple):
+    """A member's suitability to lead and to serve clients."""
+
     grade: Grade
     fault: Fault
     priority: int
-    #: Of an unfit member: a key of `CAUSES`, and the same in words.
+    #: Why the member is unfit: a key of `CAUSES`, and a description. Both are empty if it is fit.
     cause: str = ""
     why: str = ""
 
@@ -53,17 +59,20 @@ class Rank(NamedTuple):
 
     @property
     def order(self) -> tuple[int, bool, int, int]:
-        """The lowest should lead."""
+        """The sort key for choosing a leader; lower is better."""
         return self.fault, self.grade >= UNFIT, -self.priority, min(self.grade, FAR)
 
 
 def _has_slower_disk(own: Report, other: Report) -> bool:
-    """A busy reactor learns late of a finished write, and a disk that is as slow as a commit holds nobody up."""
+    """Return whether `own` reports clearly slower fsyncs than `other`.
+
+    Reactor lag is allowed for, since it inflates the measurement. An fsync no slower than a commit delays nothing.
+    """
     return own.fsync_ms > FACTOR * (max(other.fsync_ms, other.commit_ms) + own.lag_ms) + MARGIN_MS
 
 
 def _is_busier(own: Report, other: Report) -> bool:
-    """Then its load explains what it lacks, and would move with the clients."""
+    """Return whether `own` uses more CPU than `other`. Load then explains its lag, and would follow the clients."""
     return own.cpu_percent > max(IDLE_PERCENT, other.cpu_percent)
 
 
@@ -77,11 +86,11 @@ def _has_worse_checkpoint(own: Report, other: Report) -> bool:
 
 
 def _is_farther(own: Report, other: Report) -> bool:
-    """A round trip also waits for the reactor."""
+    """Return whether `own` is clearly farther from a quorum than `other`, allowing for reactor lag."""
     return own.distance_ms > 2 * other.distance_ms + FACTOR * own.lag_ms + DISTANCE_MARGIN_MS
 
 
-#: The worst first: whether one member is clearly worse off than another, and how to say so.
+#: The causes of unfitness, worst first: a test of whether one member is clearly worse than another, and a message.
 CAUSES: dict[str, tuple[Callable[[Report, Report], bool], str]] = {
     "disk_full": (lambda own, other: own.is_full > other.is_full, "its disk is full"),
     "disk_hung": (lambda own, other: own.hangs and _has_slower_disk(own, other), "its fsyncs hang"),
@@ -94,7 +103,7 @@ CAUSES: dict[str, tuple[Callable[[Report, Report], bool], str]] = {
 
 
 def is_urgent(report: Report, last: Report) -> bool:
-    """Whether a member's report shows a fault, or a change of a latency that is long enough to matter."""
+    """Return whether a report shows a fault, or a change since `last` in a latency above `MARGIN_MS`."""
     latencies_ms = (
         (report.fsync_ms, last.fsync_ms),
         (report.commit_ms, last.commit_ms),
@@ -110,7 +119,7 @@ def is_urgent(report: Report, last: Report) -> bool:
 
 
 def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[int, Rank]:
-    """By raft id, as `reports`."""
+    """Compare the members' reports, and return each member's rank by raft id."""
     unfit: dict[int, tuple[str, str]] = {}
     fit_voters = {each: reports[each] for each in configuration.deciders if each in reports}
     for cause, (is_worse, text) in CAUSES.items():
@@ -123,7 +132,8 @@ def rank(reports: Mapping[int, Report], configuration: Configuration) -> dict[in
     ranks = {}
     for raft_id, own in reports.items():
         cause, why = unfit.get(raft_id, ("", ""))
-        if cause:  # a bad disk does clients no harm while their member keeps up; a full one could not take them back
+        # A bad disk does not hurt clients while the member keeps up. With a full disk they could not reconnect.
+        if cause:
             grade = FAILING if cause == "network" or (own.is_behind and not own.is_full and cause != "cpu") else UNFIT
         else:
             grade = FAR if any(_is_farther(own, other) for other in fit_voters.values()) else FIT

@@ -1,4 +1,4 @@
-"""Changes of the leader, around the core's own elections: noticing one, and replacing a dead leader."""
+"""Detects leader changes, and starts an election early when the leader is known to be gone."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from znoded.zab_raft.replica.machine import Application
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.timings import Timings
 
-#: The others have to have noticed the leader's end, too: before, they refuse their votes.
+#: The delay before the first campaign. Other voters refuse to vote until they too have noticed the leader's loss.
 FIRST_DELAY_S = 0.005
-#: How much later than the one before it each member stands, beside the two round trips of an election.
+#: The delay between successive voters' campaigns, on top of the two round trips of an election.
 RANK_DELAY_S = 0.05
 ROUNDS = 3
 
 
 class Elections:
-    """Tells the other parts and the application when the leader changes, and begins this member's terms."""
+    """Notifies the replica and the application of leader changes, and schedules early campaigns."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class Elections:
         self._seen: object = None
 
     def term_started(self, node: Node, term: int) -> None:
-        """The first entry of a term is applied. If this member leads that term, it takes proposals from now on."""
+        """Handle a term's first entry being applied. If this member leads that term, start accepting proposals."""
         if node.role is Role.LEADER:
             self.upgrade.before_term(node)
             if term == node.term:
@@ -65,7 +65,7 @@ class Elections:
         self._driver.wake()
 
     def look(self, node: Node) -> None:
-        """Tell all who have to know, if the leader or the term has changed."""
+        """Notify the replica's components and the application if the leader or the term has changed."""
         if (state := node.election_state) == self._seen:
             return
         self._seen = state
@@ -85,7 +85,7 @@ class Elections:
         self._listener.leader_changed(self._members.number(node.leader), node.term)
 
     def replace_leader(self, node: Node) -> None:
-        """The leader is known to lead no more: the voters stand in turn, without waiting for an election timeout."""
+        """Forget a lost leader and schedule campaigns, staggered by rank, ahead of the election timeout."""
         others = self._fitness.campaign_order(node.configuration.voters - {node.leader})
         node.forget_leader()
         if node.id in others:
@@ -101,21 +101,21 @@ class Elections:
             self._driver.turn()
 
     def leader_reached(self) -> None:
-        """There is a new connection to the leader: what it was given before may be lost."""
+        """Handle a new connection to the leader: resend pending proposals, which may have been lost."""
         self._proposals.own.give_again()
         self._listener.leader_reached()
         self._driver.wake()
 
     def leader_closed(self) -> None:
-        """The leader closed its connection. Most often its process has ended: somebody else has to lead."""
+        """Start an early election because the leader closed its connection, which usually means that it exited."""
         node = self._node
         self._events.leader_disconnected()
         self.replace_leader(node)
-        self._driver.guarded(self.look, node)  # the same leader may be back within this turn, over a new connection
+        self._driver.guarded(self.look, node)  # the same leader may reconnect within this iteration
         self._driver.wake()
 
     def withdraw(self) -> None:
-        """Do not stand: there is a leader, or this member stops or has failed."""
+        """Cancel scheduled campaigns, because there is a leader or this member is stopping or has failed."""
         for timer in self._campaigns:
             if timer.active():
                 timer.cancel()

@@ -18,7 +18,7 @@ from znoded.zab_raft.replica.members.tracker import MembershipTracker
 
 
 class Successor(NamedTuple):
-    """Another connected voter. The lowest is the best."""
+    """A connected voter that could take over the leadership. The best candidate sorts first."""
 
     lags: bool
     order: tuple[int, ...]
@@ -29,7 +29,7 @@ class Successor(NamedTuple):
 
 
 class Move(NamedTuple):
-    """A handover that is due when the leader has been outranked for `after_s`."""
+    """A planned leadership transfer, due once the leader has been outranked for `after_s`."""
 
     target: int
     after_s: float
@@ -39,21 +39,24 @@ class Move(NamedTuple):
 def decide(
     own: Rank, report: Report, successors: Iterable[Successor], *, is_unfit: bool, is_chosen: bool, has_tried: bool
 ) -> Move | None:
-    """Choose a leader's handover. `is_unfit`: that has lasted. `is_chosen`: by an operator. `has_tried`: this term."""
+    """Return the leadership transfer that this leader should make, or None if it should keep leading.
+
+    `is_unfit`: by its debounced grade. `is_chosen`: an operator chose it. `has_tried`: it tried a transfer this term.
+    """
     if not own.is_sick:
         successors = [] if is_chosen else [each for each in successors if not each.has_not_recovered]
     best = min(successors, default=None)
     if best is None or best.lags or best.order >= own.order:
         return None
     if own.is_sick and (report.is_full or report.hangs or (report.cannot_checkpoint and report.write_rate < UNLIMITED)):
-        return Move(best.raft_id, PROMPT_S, backs_off=False)  # it blocks all writes
-    if own.cause == "network":  # it blocks too, but the loss may follow the leadership
+        return Move(best.raft_id, PROMPT_S, backs_off=False)  # this leader blocks all writes
+    if own.cause == "network":  # this blocks writes too, but the packet loss may move with the leadership
         return Move(best.raft_id, 0, backs_off=not has_tried)
     return Move(best.raft_id, PROMPT_S if is_unfit else LASTING_S, backs_off=True)
 
 
 class Handover:
-    """Carries out handovers."""
+    """Transfers the leadership to another voter: on request, at shutdown, or when `decide` calls for it."""
 
     def __init__(
         self,
@@ -70,7 +73,7 @@ class Handover:
         self._fitness = fitness
         self._events = events
         self._probe = probe
-        #: By whether this member is sick, so that handovers to a preferred member delay none that is needed.
+        #: Separate backoffs for a sick and a healthy leader, so that optional transfers never delay a necessary one.
         self._pauses = {is_sick: Backoff(LASTING_S, MAX_PAUSE_S) for is_sick in (False, True)}
         self._tries: Counter[int] = Counter()
         self._tried_term = self._quiet_ticks = 0
@@ -84,7 +87,7 @@ class Handover:
         successors = self._successors() if is_outranked else []
         move = decide(own, report, successors, is_unfit=is_unfit, is_chosen=is_chosen, has_tried=has_tried)
         self._outranked_s = fitness.counted(self._outranked_s, move is not None) if node.raft.leadership else 0.0
-        # Proposals wait during a transfer, so they get as much time between two that fail.
+        # A transfer blocks proposals, so let them run for an election timeout between failed transfers.
         self._quiet_ticks = node.raft.options.election_ticks if self.is_handing_over else self._quiet_ticks - 1
         if move is None or self._outranked_s < move.after_s or self._quiet_ticks > 0:
             return
@@ -95,12 +98,12 @@ class Handover:
             self._transfer(move.target)
 
     def resign(self) -> None:
-        """This member stops: if it leads, let the best other voter lead."""
+        """Transfer the leadership to the best other voter before shutdown, if this member leads."""
         if not self.is_handing_over and (target := self._best()):
             self._transfer(target)
 
     def requested(self, number: int | None) -> None:
-        """An operator wants the voter with this number to lead, or any other one. It does for as long as it is fit."""
+        """Handle an operator's request to make voter `number` (None: the best other) the leader while it is fit."""
         node = self._node
         target = self._best() if number is None else self._members.membership.raft_id(number)
         if target == node.id:

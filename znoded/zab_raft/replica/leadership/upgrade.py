@@ -1,4 +1,4 @@
-"""When a leader raises the cluster's feature level: as soon as every member, learners too, reports that it allows it.
+"""Raises the cluster's feature level as soon as every member, including learners, allows the new level.
 
 The leader first stores the level as required, which makes every peer do the same (see `peers.levels`). Only then does
 the command that raises it enter the log.
@@ -17,17 +17,17 @@ _log = Logger()
 
 
 class Upgrade:
-    """The feature level of one member's leaderships."""
+    """Raises the cluster's feature level while this member leads."""
 
     def __init__(self, peers: Peers, machine: StateMachine, leader: LeaderListener, proposals: Proposals) -> None:
-        """Raises OSError."""
+        """Require the state machine's feature level of all peers, and log any operator's hold. Raises OSError."""
         self._peers = peers
         self._machine = machine
         self._leader = leader
         self._proposals = proposals
         self._proposed_level = 0
         self._has_failed = False
-        peers.levels.require(machine.level)  # a restored or imported state may be ahead of its directory
+        peers.levels.require(machine.level)  # a restored or imported state may have a higher level than its directory
         hold, level = peers.levels.hold, peers.levels.required
         if 0 < hold < level:
             _log.warn("the hold at feature level {hold} is too late: the data has level {had:d}", hold=hold, had=level)
@@ -35,12 +35,12 @@ class Upgrade:
             _log.info("the feature level is held at {hold}; remove the hold to finalize the upgrade", hold=hold)
 
     def before_term(self, node: Node) -> None:
-        """This member is about to make the first command of its term, which carries the required level."""
+        """Update the required level just before this leader builds its term's first command, which carries it."""
         self._require_common_level(node)
         self._proposed_level = self._peers.levels.required
 
     def tick(self, node: Node) -> None:
-        """At the leader, once every heartbeat."""
+        """Propose a higher feature level if all members now allow it. Called every heartbeat at the leader."""
         self._require_common_level(node)
         if self._peers.levels.required > self._proposed_level:
             self._proposed_level = self._peers.levels.required

@@ -15,13 +15,13 @@ from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.recovery.digests import Digests
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 
-#: A command that costs no more is applied whatever the checkpoint does, so that sessions and reads go on.
+#: Commands up to this cost never wait for a checkpoint, so that sessions and reads keep working.
 NEVER_HELD_BYTES = 64 << 10
-_COMMAND = EntryKind.COMMAND  # looked up once: every write comes by
+_COMMAND = EntryKind.COMMAND  # cached, since every write needs it
 
 
 class Applier:
-    """Tells the core, and each part that waits for an entry, what was applied."""
+    """Applies committed entries, and notifies the Raft core and the components that wait for them."""
 
     def __init__(
         self,
@@ -44,10 +44,11 @@ class Applier:
         self._held_index = 0
 
     def admit(self, committed: Sequence[Entry]) -> int:
-        """How many of these to apply now. A removal waits for its notice, and a costly command for a large checkpoint.
+        """Return how many of the committed entries may be applied now.
 
-        That checkpoint holds the old copy of all that the command changes, until it is stored or has failed. The
-        throttle delays such commands earlier, but it does not see a start, a member that catches up, or a close.
+        A member's removal waits until that member is notified. A costly command waits for a large checkpoint, which
+        holds the old copy of everything that the command changes until it is stored or fails. The throttle delays such
+        commands earlier, but does not cover a start, a member that catches up, or a session's close.
         """
         if self._proposals.removal_notice.holds():
             return 0
@@ -71,17 +72,17 @@ class Applier:
             self._digests.applied(node)
 
     def state_replaced(self) -> None:
-        """A snapshot took the place of the state."""
+        """Refresh the membership and resend pending proposals after a snapshot has replaced the state."""
         self._members.changed()
-        self._proposals.own.give_again()  # some of it may have been applied unseen
+        self._proposals.own.give_again()  # the snapshot may already include some of them
 
     def work_ahead(self) -> None:
-        """A large batch waits for the disk, so that little else is to be done."""
+        """Let the state machine do preparatory work while a large batch waits for the disk."""
         if not self._driver.failed:
             self._driver.guarded(self._machine.work_ahead)
 
     def _apply(self, node: Node, entries: Sequence[Entry]) -> None:
-        """Apply commands in runs: an entry that is none ends one."""
+        """Apply entries in order, passing consecutive commands to the state machine as one batch."""
         first, run = entries[0].index, []
         for entry in entries:
             if entry.kind is _COMMAND:
@@ -104,7 +105,7 @@ class Applier:
     def _apply_commands(self, node: Node, first_index: int, commands: list[bytes]) -> None:
         if commands:
             self._members.note_command(first_index, commands[0])
-            self._proposals.own.applied(commands)  # first: clients that are answered go on writing, and need the room
+            self._proposals.own.applied(commands)  # first, to free capacity for the answered clients' next writes
             self._machine.apply_batch(first_index, commands)
             node.applied(first_index + len(commands) - 1)
 
@@ -121,4 +122,4 @@ class Applier:
         self._members.note_move(own_address)
         if leader_was_voter and node.leader not in (NOBODY, *node.configuration.deciders):
             self._elections.replace_leader(node)
-        self._driver.wake()  # another quorum may have committed what the next batch waited for
+        self._driver.wake()  # the new quorum may have committed the entries that the next batch waits for

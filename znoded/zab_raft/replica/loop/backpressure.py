@@ -1,8 +1,8 @@
-"""Bounds what each member's checkpoint is behind: the log after it, and what waits for it in memory.
+"""Slows writes down when checkpoints lag, to bound the log after the checkpoint and the unstored changes in memory.
 
-From half of either limit on, a member names a write rate that falls to 0 at the limit. The cluster's rate is the lower
-of the leader's and the best quorum's, and each member's `Throttle` keeps to it. A follower at a limit takes no entries
-unless the quorum needs it: it lags, and slows nobody down.
+From half of either limit on, a member reports a write rate that falls to 0 at the limit. The cluster's rate is the
+lower of the leader's and the best quorum's, and each member's `Throttle` enforces it. A follower at a limit drops new
+entries unless the quorum needs it, so it lags without slowing the cluster down.
 """
 
 from __future__ import annotations
@@ -23,16 +23,20 @@ from znoded.zab_raft.replica.loop.throttle import Throttle
 from znoded.zab_raft.replica.options import ReplicaOptions
 from znoded.zab_raft.storage.checkpointer import Checkpointer
 
-#: If no checkpoint ends, writes use half of the room that is left in this time, and two thirds in twice as long.
+#: If no checkpoint finishes, writes use half of the remaining headroom in this time, and two thirds in twice as long.
 HALVING_S = 2
-#: A checkpoint that failed is tried again after so many election timeouts, whatever the checkpoint interval is.
+#: Election timeouts between retries of a failed checkpoint, regardless of the checkpoint interval.
 RETRY_ELECTIONS = 5
-#: Under backpressure, a tick's writes pass in so many slices: none waits a whole tick, or long after the checkpoint.
+#: How often per tick writes are released under backpressure, so that none waits a whole tick or long after a
+#: checkpoint.
 SLICES = 5
 
 
 def write_rate(backlog_bytes: int, limit_bytes: int) -> int:
-    """In bytes a second. It falls with the square of the room, so small writes go on for long."""
+    """Return the write rate allowed for this backlog, in bytes per second.
+
+    It falls with the square of the remaining headroom, so small writes can continue for a long time.
+    """
     room_bytes = max(0, limit_bytes - backlog_bytes)
     return UNLIMITED if 2 * room_bytes > limit_bytes else 2 * room_bytes**2 // (limit_bytes * HALVING_S)
 
@@ -74,12 +78,15 @@ class Backpressure:
 
     @property
     def is_limited(self) -> bool:
-        """Writes are slowed down, in the whole cluster."""
+        """Whether writes are being slowed down throughout the cluster."""
         return min(self._leader_rate, self._quorum_rate) < UNLIMITED
 
     @property
     def refuses_entries(self) -> bool:
-        """Only if a checkpoint would help, and under a leader that would say so if its quorum needed this member."""
+        """Whether this follower drops new entries because its checkpoint backlog is at a limit.
+
+        It does so only if a checkpoint would help, and the leader would report that the quorum needs this member.
+        """
         node = self._node
         stored = node.raft.log.stored
         return (
@@ -94,7 +101,7 @@ class Backpressure:
         )
 
     def with_rates(self, report: Report) -> Report:
-        """This member's report, with the rates as of the last tick."""
+        """Return `report` with the current write rates and `needed_from_index` filled in."""
         return report._replace(
             write_rate=self._own_rate, quorum_rate=self._quorum_rate, needed_from_index=self._needed_from_index
         )
@@ -121,7 +128,10 @@ class Backpressure:
             self._driver.wake()
 
     def _allow(self, duration_s: float) -> None:
-        """On a full disk nothing leaves the throttle: it would stand in the log's queue before the reconnects."""
+        """Grant the throttle its write budget for the next `duration_s`.
+
+        The budget is 0 on a full disk, where writes would block session reconnects in the log's queue.
+        """
         rate = min(self._leader_rate, self._quorum_rate, self._max_rate) if self._is_writable() else 0
         self._throttle.tick(rate * duration_s, self.is_limited or self._checkpointer.is_behind)
 
@@ -134,14 +144,14 @@ class Backpressure:
         if node.leading_term:
             self._leader_rate, self._quorum_rate = self._own_rate, self._best_quorum_rate()
             self._needed_from_index = EVERYTHING if self._quorum_rate else self._best_quorum_index()
-        elif node.leader != NOBODY:  # without one the rates stay: the next leader is most likely no better off
+        elif node.leader != NOBODY:  # with no leader, keep the rates: the next leader is probably no faster
             report = self._reports.get(node.leader, Report())
             self._leader_rate, self._quorum_rate = report.write_rate, report.quorum_rate
             self._needed_from_index = report.needed_from_index
         self._log_changes(max(backlog_bytes, unstored_bytes))
 
     def _best_quorum_rate(self) -> int:
-        """A voter that stores nothing cannot take the place of one that is behind."""
+        """Return the highest write rate that a quorum allows. Voters that store nothing get the worst rate."""
         configuration, rates = self._node.configuration, self._voter_rates()
         worst = min(rates.values())
         if worst == UNLIMITED:
@@ -151,16 +161,19 @@ class Backpressure:
         return joint_committed(configuration.voters, configuration.outgoing, rates)
 
     def _best_quorum_index(self) -> int:
-        """Who has less is not needed, and would take its whole lag on top of its limit. 0 if all are needed."""
+        """Return the highest log index that a quorum of storing voters has reached; 0 if every voter is needed.
+
+        A voter below that index is not needed, and catching up would add its whole lag on top of its backlog limit.
+        """
         node = self._node
         storing = self._storing_voters()
         indexes = {each: EVERYTHING if each == node.id else node.progress[each].match_index for each in storing}
         return joint_committed(node.configuration.voters, node.configuration.outgoing, indexes)
 
     def _storing_voters(self) -> set[int]:
-        """The raft ids of the voters that are reachable and store new entries.
+        """Return the raft ids of the voters that are reachable and store new entries.
 
-        It also uses their reports: a new leader has those at once, but needs time to see a follower stall.
+        This also checks their reports, which a new leader has at once, whereas it needs time to detect a stall.
         """
         node = self._node
         blocked = {raft_id for raft_id, report in self._reports.items() if report.hangs or report.is_full}

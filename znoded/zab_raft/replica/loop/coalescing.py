@@ -1,7 +1,7 @@
-"""Coalescing: a short wait for many clients that were just answered, so that their next requests share a batch.
+"""Coalescing: briefly waits for many clients that were just answered, so that their next requests share a batch.
 
-Where one batch is under way while the next collects, clients that ask again when they are answered fall into groups
-that take turns, and each group pays for a whole batch. Databases delay their group commit for the same reason.
+If one batch is in flight while the next fills, clients that send a request after each response split into alternating
+groups, and each group pays for a whole batch. Databases delay their group commit for the same reason.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Any
 
 from znoded.net.reactor.interface import Reactor
 
-#: The share of the clients that is waited for; the last ones would hold up all others.
+#: The fraction of the clients to wait for. Waiting for the slowest would delay all the rest.
 EXPECTED_SHARE = 7 / 8
 
 
@@ -24,7 +24,7 @@ class DelayTimer:
         self._since_s: float | None = None
 
     def note(self, is_holding: bool) -> None:
-        """Whether requests are held back from now on. A delay counts when it has ended."""
+        """Record whether requests are being held back now. A delay is added to `total_s` when it ends."""
         if self._since_s is None:
             if is_holding:
                 self._since_s = self._monotonic_s()
@@ -34,7 +34,7 @@ class DelayTimer:
 
 
 class BatchWindow:
-    """Says whether enough requests have come for the next batch."""
+    """Holds the next batch open until the expected number of requests has arrived, or a timeout expires."""
 
     def __init__(
         self,
@@ -44,9 +44,9 @@ class BatchWindow:
         timeout_per_request_s: float,
         gave_up: Callable[[], None],
     ) -> None:
-        """The window waits for at least `min_count` requests or not at all, and for at most `max_count`.
+        """Create a window that waits only if `min_count` or more requests are expected, and for `max_count` at most.
 
-        `gave_up` is called when they did not come in time.
+        `on_timeout` is called if the requests do not arrive in time.
         """
         self._reactor = reactor
         self._min_count = min_count
@@ -57,13 +57,13 @@ class BatchWindow:
         self._timer: Any = None
 
     def expect(self, count: int) -> None:
-        """So many requests are answered just now, or wait already. A wait that has begun does not become longer."""
+        """Start waiting for most of `count` requests (just answered or queued). A running wait is not extended."""
         if count >= self._min_count and not self._expected:
             self._expected = min(int(count * EXPECTED_SHARE), self._max_count)
             self._timer = self._reactor.callLater(self._expected * self._timeout_per_request_s, self._give_up)
 
     def has_come(self, waiting: int) -> bool:
-        """Whether no more are expected than the `waiting` ones; that ends the wait."""
+        """Return whether the batch is ready: no wait is running, or enough requests are `waiting` to end it."""
         if 0 < self._expected <= waiting:
             self._expected = 0
             self._timer.cancel()

@@ -1,7 +1,7 @@
-"""When a leader tells a follower of a commit in a message of its own, and when the next entries carry it.
+"""Decides whether the leader announces a commit in a separate message (a notice) or with the next entries.
 
-A commit after a quiet moment is told to all at once. While commits follow each other closely, only the followers that
-forward writes are told at once. The others learn of it with the next entries, or at the end of the period.
+After an idle moment, all followers are notified at once. While commits come in quick succession, only followers that
+forward writes are. The rest learn of the commit with the next entries, or after at most `PERIOD_S`.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.core.progress import Mode, Progress
 from znoded.zab_raft.replica.driver import Driver
 
-#: The time that the notice of a removal has to leave, and the longest that a slow member is waited for.
+#: The time allowed for a removal's commit notice to be sent, and the longest wait for a slow removed member.
 SEND_S, MAX_HOLD_S = 0.005, 0.5
-#: No notice waits longer.
+#: The longest delay of a commit notice.
 PERIOD_S = 0.002
-#: A follower that forwarded a write so recently is taken to wait for its commit.
+#: A follower that forwarded a write within this time is assumed to be waiting for the commit.
 WAITING_S = 0.1
 
 
 class CommitNotices:
-    """Unless `delays` are on, every notice is sent at once."""
+    """Delays commit notices to followers that are not waiting for a write. Does nothing unless `delays` is set."""
 
     def __init__(self, node: Node, driver: Driver, delays: bool) -> None:
         self._reactor = driver.reactor
@@ -34,17 +34,17 @@ class CommitNotices:
         self._delayed: set[int] = set()
         self._is_in_period = False
         self._committed = 0
-        #: When all followers were last told.
+        #: When all followers were last notified.
         self._told_s = -inf
 
     def forwarded(self, member: int) -> None:
-        """The follower sent commands for this leader to propose."""
+        """Record that a follower forwarded commands, so that its commit notices are not delayed."""
         self._forwarded_s[member] = self._reactor.seconds()
         if member in self._delayed:
             self._delay(self._delayed - {member})
 
     def turn(self) -> None:
-        """Decide about the notices of a new commit, before the core sends them."""
+        """Choose the followers whose notice of a new commit is delayed. Call this before the core sends notices."""
         committed = self._node.raft.log.committed
         if committed == self._committed:
             return
@@ -74,7 +74,7 @@ class CommitNotices:
 
 
 class Removal(NamedTuple):
-    """The entry at `entry_index`, proposed in `term`, removes these members."""
+    """A log entry that removes `members` from the cluster, by its term and index."""
 
     term: int
     entry_index: int
@@ -82,9 +82,9 @@ class Removal(NamedTuple):
 
 
 class RemovalNotice:
-    """Delays the application of a removal at the leader, until the removed members were sent its commit.
+    """Delays applying a removal at the leader until the removed members have been sent its commit.
 
-    The leader closes their connections when it applies the entry, and the client that asked may wait at one of them.
+    Applying it closes the links to those members, where the client that requested the removal may be waiting.
     """
 
     def __init__(self, node: Node, driver: Driver, connected: Callable[[int], bool]) -> None:
@@ -96,12 +96,12 @@ class RemovalNotice:
         self._until_s = inf
 
     def proposed(self, removal: Removal) -> None:
-        """Everything before the entry is applied."""
+        """Start tracking a removal that was just proposed. All earlier entries must already be applied."""
         if self._listeners(removal):
             self._removal, self._until_s = removal, inf
 
     def holds(self) -> bool:
-        """Whether the next committed entry has to wait. Each turn of the loop asks, and each tick takes a turn."""
+        """Return whether the next committed entry must wait. Polled in every loop iteration, so at every tick."""
         if (removal := self._removal) is None:
             return False
         now_s = self._reactor.seconds()

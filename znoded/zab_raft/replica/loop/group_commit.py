@@ -1,10 +1,10 @@
-"""Group commit: when a leader proposes what waits. Each batch costs every member an fsync and several messages.
+"""Group commit: decides when the leader proposes a batch. Each batch costs every member an fsync and several messages.
 
 A busy leader collects proposals while many entries are uncommitted (Nagle's rule, RFC 896), and for a moment after the
 commit of a large batch, whose clients will write again. Otherwise it delays nothing.
 
-A leader without other members pays one fsync for a batch and no message. It waits for nobody: what arrives during one
-fsync is the next batch.
+A leader without other members pays one fsync per batch and no message. It never waits for clients: the proposals that
+arrive during one fsync form the next batch.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from znoded.net.reactor.interface import Reactor
 from znoded.zab_raft.core.node import Node
 from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
 
-#: A leader with so many entries that are not committed is busy.
+#: The number of uncommitted entries at which a leader counts as busy.
 BUSY_ENTRIES = 8
 #: A batch of this many commands is proposed at once.
 FULL_BATCH_COMMANDS = 128
-#: A batch is large from this many commands on. Only after a large one does the leader wait for more.
+#: The number of commands at which a batch counts as large. Only after a large batch does the leader wait for more.
 LARGE_BATCH_COMMANDS = 32
-#: About what it takes, on a machine that is full, to apply a write, to answer it and to get the next.
+#: Roughly how long a saturated machine takes to apply a write, answer it and receive the next.
 TIMEOUT_PER_WRITE_S = 100e-6
 
 
 class GroupCommit:
     """Decides when the next batch is proposed. `wake` is called when a wait times out.
 
-    Unless `delays` are on, a leader with other members lets nothing wait.
+    If `delays` is false, a leader with other members proposes every command at once.
     """
 
     def __init__(self, reactor: Reactor, node: Node, wake: Callable[[], None], delays: bool, timer: DelayTimer) -> None:
@@ -39,9 +39,9 @@ class GroupCommit:
         self._committed_index = 0
 
     def is_over(self, waiting: int, batch_clients: int) -> bool:
-        """Whether the proposals that wait, so many, are to be proposed now. To be asked in every turn.
+        """Return whether to propose the `waiting` proposals now. Call this in every loop iteration.
 
-        One write is expected of each client of the last batch, so one client's burst causes no wait.
+        One write is expected from each client of the last batch, so a single client's burst causes no wait.
         """
         node = self._node
         if not waiting and batch_clients < LARGE_BATCH_COMMANDS:

@@ -1,4 +1,4 @@
-"""What must hold between the core, the disk and the other members. Always checked, once for each Ready."""
+"""Safety checks on the Raft core's state and outgoing messages. They are always on, and run for every Ready."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from znoded.zab_raft.core.node import Node, Ready
 
 
 class Invariants:
-    """Raises InvariantBroken, which stops the member. What is durable is known from the log thread, not the core."""
+    """Checks Raft's safety invariants, and raises InvariantBroken, which stops the member, on a violation.
+
+    Durability is tracked from the log thread's reports, independently of the core.
+    """
 
     def __init__(self, node: Node) -> None:
         self._raft = node.raft
@@ -17,11 +20,11 @@ class Invariants:
         self._durable_index = node.last_index
 
     def stored(self, ready: Ready) -> None:
-        """The log thread has made this Ready durable."""
+        """Record the term, vote and last index of a Ready that the log thread has made durable."""
         self._durable, self._durable_index = ready.hard_state[:2], ready.log_end[0]
 
     def check_state(self) -> None:
-        """Before anything of a Ready is sent, stored or applied."""
+        """Check that indexes are in order and that term, vote and commit never go back. Call before each Ready."""
         raft, log, (term, vote) = self._raft, self._raft.log, self._seen
         if (
             not log.stored.snapshot.index
@@ -41,7 +44,10 @@ class Invariants:
         self._seen, self._committed_index = (raft.term, raft.vote), log.committed
 
     def check_promise(self, message: Message) -> None:
-        """Before a message is sent. One of an earlier term is void: a later leader may have replaced its entries."""
+        """Check that an outgoing message acknowledges no entry and grants no vote that is not yet durable.
+
+        A message of an earlier term is exempt, because a later leader may have replaced its entries.
+        """
         if type(message) is AppendResponse and not message.rejected:
             if (message.term, message.index) > (self._durable[0], self._durable_index):
                 raise self._broken(f"index {message.index} is acknowledged before it is durable")

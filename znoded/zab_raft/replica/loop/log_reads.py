@@ -14,15 +14,16 @@ from znoded.zab_raft.replica.driver import Driver
 from znoded.zab_raft.replica.event_log import EventLog
 from znoded.zab_raft.storage.log_reader import LogReader
 
-#: A read takes at least one reactor turn, in which a busy leader appends several messages' worth of new writes.
+#: Append messages filled per disk read. A read takes at least one reactor iteration, in which a busy leader appends
+#: several messages' worth of new writes.
 APPENDS_PER_READ = 6
 Appends = list[list[Entry]]
 
 
 class LogReads:
-    """One read at a time for each follower, and one for this member.
+    """Reads log entries from disk, with at most one read in flight per follower and one for local replay.
 
-    The pool is not the checkpoint's: that one may verify for minutes, or hang with its disk.
+    It has its own thread pool, because the checkpoint's pool may verify for minutes, or hang with its disk.
     """
 
     def __init__(self, node: Node, driver: Driver, log_path: str, pool: ThreadPool, events: EventLog) -> None:
@@ -38,7 +39,7 @@ class LogReads:
         self._is_replaying = False
 
     def read_unapplied(self) -> None:
-        """Begin the next read of entries that the start left on disk, if the core waits for one."""
+        """Start reading the next unapplied entries that startup left on disk, if the Raft core needs them."""
         log = self._node.raft.log
         if self._is_replaying or self._driver.failed or not (wanted := log.wanted_from_disk):
             return
@@ -52,7 +53,7 @@ class LogReads:
         log = self._node.raft.log
         self._is_replaying, self._replay_reader = False, None
         if not log.wanted_from_disk:
-            return  # a snapshot takes the place of the log
+            return  # a snapshot is replacing the log
         if not isinstance(result, Failure):
             log.stored.unread.entries += result
             if reader.next_index < log.stored.unread.end_index:
@@ -62,7 +63,7 @@ class LogReads:
         self._driver.wake()
 
     def tick(self) -> None:
-        """Drop the readers that are of no more use; each holds a record."""
+        """Drop the readers of followers that no longer need entries from disk. Each reader buffers a log record."""
         following = self._node.progress
         self._readers = {
             raft_id: reader
@@ -71,7 +72,7 @@ class LogReads:
         }
 
     def read_for_followers(self, leadership: Leadership) -> None:
-        """Begin the reads that the core has asked for."""
+        """Start a disk read for each follower whose next entries the Raft core has requested."""
         wanted, leadership.entries_wanted = leadership.entries_wanted, set()
         stored = self._node.raft.log.stored
         for raft_id in sorted(wanted - self._reading):
@@ -90,8 +91,9 @@ class LogReads:
             reading.addBoth(self._was_read, leadership, raft_id, reader)
 
     def _was_read(self, result: Appends | Failure, leadership: Leadership, raft_id: int, reader: LogReader) -> None:
-        """Entries that a start left on disk need not be committed: in another term they may have been replaced.
+        """Pass the entries read for a follower to the Raft core, or handle the read error.
 
+        After a leadership change they are dropped: they may have been uncommitted, and replaced since.
         A member that cannot read an entry which it has yet to apply stops, and its next start repairs the log.
         """
         self._reading.discard(raft_id)

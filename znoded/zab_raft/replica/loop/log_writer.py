@@ -1,4 +1,4 @@
-"""The log as a running replica writes it: the queue to the log thread, the sync note, and how much is retained."""
+"""Writes a running replica's log: queues records for the log thread, schedules the sync note, and decides retention."""
 
 from __future__ import annotations
 
@@ -15,34 +15,34 @@ from znoded.zab_raft.storage.log import Batch, Log, Readies
 from znoded.zab_raft.storage.log_thread import LogThread
 from znoded.zab_raft.storage.sync_note import SyncNote
 
-#: A log that is never quiet for a tick is noted after so many.
+#: Ticks after which the sync note is written even though the log has not been idle for a tick.
 BUSY_TICKS = 10
-#: So many times as much is kept for a member that is connected.
+#: Multiplies the log's retention limit while a connected follower is catching up.
 CATCHING_UP_FACTOR = 8
-#: So much, and twice the checkpoint, may be kept for a member that advances. What is written while a snapshot is on
-#: its way has to be there when it has arrived, or the member would need another one, again and again.
+#: The retention limit for a follower that is making progress, on top of twice the checkpoint's size. Entries written
+#: during a snapshot transfer must outlast it, or the follower would need one snapshot after another.
 ADVANCING_BYTES = 4 << 30
-#: Writes are counted in steps of this part of the log, so that a long log of small writes takes little memory.
+#: Small writes are tracked in groups of up to 1/STEPS of the log's size, so that a long log takes little memory.
 STEPS = 1024
-#: Records given to the log thread and not durable: the disk has the next one when one is done, the rest is joined.
+#: Records in flight to the log thread. With two, the disk always has its next record; further Readies are merged.
 WRITES_UNDER_WAY = 2
 
 
 class LogListener(Protocol):
-    """What the log reports, in the reactor's thread."""
+    """The callbacks of the log writer, all called in the reactor's thread."""
 
     def written(self, batch: Batch) -> None:
-        """A write is durable."""
+        """Handle a batch that has become durable."""
 
     def install(self, ready: Ready) -> None:
-        """It is the turn of this Ready's snapshot: no write is under way."""
+        """Install this Ready's snapshot. No log write is in flight."""
 
     def room_changed(self, has_room: bool) -> None:
-        """The disk is full, or has room again."""
+        """Handle the disk becoming full, or having free space again."""
 
 
 class LogWriter:
-    """The log thread and the parts that feed it."""
+    """Holds the log thread with its write queue, sync note schedule and retention policy."""
 
     def __init__(
         self, recovered: Recovered, driver: Driver, make_thread: Callable[..., LogThread], listener: LogListener
@@ -58,7 +58,7 @@ class LogWriter:
 
 
 class Retention:
-    """How much of the log is kept before the checkpoint, so that a member that lags needs no snapshot, or one."""
+    """Decides how much log to keep before the checkpoint, so that a lagging member needs at most one snapshot."""
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit_bytes = limit_bytes
@@ -68,14 +68,14 @@ class Retention:
         self._first_kept = 0
 
     def written(self, last_index: int, size_bytes: int) -> None:
-        """Entries up to `last_index` were written."""
+        """Record a log write of `size_bytes` that ends at `last_index`."""
         self._bytes += size_bytes
         if self._writes and self._writes[-1][1] + size_bytes < self._bytes // STEPS:
             size_bytes += self._writes.pop()[1]
         self._writes.append((last_index, size_bytes))
 
     def measure_room(self, log_path: str, checkpoint_file: str) -> None:
-        """The log for a member that advances may take half of the room that would be free without it. Blocks."""
+        """Cap the log kept for advancing followers at half the disk space that would be free without it. Blocks."""
         try:
             room_bytes = (self._bytes + shutil.disk_usage(log_path).free) // 2
             self._advancing_bytes = min(room_bytes, ADVANCING_BYTES + 2 * os.path.getsize(checkpoint_file))
@@ -83,9 +83,9 @@ class Retention:
             self._advancing_bytes = 0
 
     def keep_from(self, checkpoint_index: int, needed_index: int, advancing_index: int | None = None) -> int:
-        """The first entry to keep behind this checkpoint; all behind the checkpoint are kept.
+        """Return the first log index to keep. Entries after the checkpoint are always kept.
 
-        `needed_index` is the first one that a member which catches up needs, `advancing_index` one which advances.
+        `needed_index` is the lowest that any follower needs; `advancing_index` counts only those making progress.
         """
         while self._writes and self._writes[0][0] <= checkpoint_index:
             last_index, size_bytes = self._writes[0]
@@ -101,17 +101,17 @@ class Retention:
 
 
 class WriteQueue:
-    """Readies on their way to the log thread: in order, and joined where the disk is slower.
+    """Queues Readies for the log thread in order, and merges them when the disk falls behind.
 
-    `append(batch)` gives a record to the log thread; `install(ready)` begins to put a snapshot in place.
-    A snapshot is put in place alone: it waits for what is under way, and what comes later waits until `installed`.
+    `append(batch)` submits a record to the log thread; `install(ready)` starts installing a snapshot.
+    A snapshot is a barrier: it waits for the writes in flight, and later Readies wait until `installed` is called.
     """
 
     def __init__(
         self, append: Callable[[Batch], None], install: Callable[[Ready], None], seconds: Callable[[], float]
     ) -> None:
         self.is_installing = False
-        #: Since when the log thread is at its present write; None if it has none.
+        #: When the log thread began its current write; None while it is idle.
         self.began_s: float | None = None
         self._ended_s = self._took_s = 0.0
         self._seconds = seconds
@@ -123,29 +123,29 @@ class WriteQueue:
 
     @property
     def holds_snapshot(self) -> bool:
-        """A snapshot waits for its turn, or is being put in place."""
+        """Whether a snapshot is queued or being installed."""
         return self.is_installing or any(ready.snapshot for ready in self._waiting)
 
     def write_s(self, since_s: float) -> float | None:
-        """The longer duration of the present write and the one before it; None if there was none since that time."""
+        """Return the longer of the current and the last write's durations; None if idle since `since_s`."""
         if self.began_s is not None:
             return max(self._took_s, self._seconds() - self.began_s)
         return self._took_s if self._ended_s > since_s else None
 
     def add(self, ready: Ready) -> None:
-        """Have this stored."""
+        """Queue a Ready to be written to the log."""
         self._waiting.append(ready)
         self._write()
 
     def written(self, batch: Readies) -> None:
-        """The oldest write is durable."""
+        """Record that the oldest write in flight is durable, and start the next write."""
         self._under_way.popleft()
         self._ended_s = now_s = self._seconds()
         self._took_s, self.began_s = now_s - (self.began_s or 0.0), now_s if self._under_way else None
         self._write()
 
     def installed(self) -> None:
-        """The snapshot is in place, and the log begins behind it."""
+        """Resume writing after a snapshot was installed and the log restarted."""
         self.is_installing = False
         self._write()
 
@@ -175,12 +175,15 @@ class WriteQueue:
         self._append(batch)
 
     def _changes_nothing(self, ready: Ready) -> bool:
-        """It only waits for what was written before: a new commit index alone need not be stored."""
+        """Return whether a Ready has no entries and no new term or vote. A commit index need not be stored."""
         return not ready.entries and ready.hard_state[:2] == self._stored_vote
 
 
 class NoteSchedule:
-    """Has the sync note written as soon as the log is quiet, now and then while it is busy, and never when idle."""
+    """Schedules writes of the sync note, the file that records how far the log is durable and committed.
+
+    The note is written as soon as log writes pause, periodically while they continue, and never while idle.
+    """
 
     def __init__(self, log: Log, write: Callable[[SyncNote], None]) -> None:
         self._log = log
@@ -190,7 +193,7 @@ class NoteSchedule:
         self._ticks_behind = 0
 
     def tick(self, committed_index: int) -> None:
-        """The entries up to `committed_index` are durable here."""
+        """Write the sync note if it is due. Entries up to `committed_index` must be durable at this member."""
         note = self._log.durable.committed(committed_index)
         if note != self._written:
             self._ticks_behind += 1

@@ -1,4 +1,4 @@
-"""This member's pending proposals: each is kept until it is applied, whoever leads meanwhile."""
+"""This member's pending proposals. Each is kept until it is applied, so that it can be resent to a new leader."""
 
 from __future__ import annotations
 
@@ -8,49 +8,49 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 
-#: Bounds the unapplied proposals that the leader was given. It is below the link's buffer, or the proposals that waited
-#: for a leader would break each new connection to it.
+#: The limit on proposals sent to the leader and not yet applied. It is below the link's buffer size, or the backlog
+#: from a leaderless period would break each new connection to the leader.
 GIVEN_BYTES_LIMIT = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
-    """A change of the members that a client asked for. What comes to be applied is what a leader made of it."""
+    """A client's request for a membership change. The leader rewrites it into the command that is applied."""
 
     command: bytes
 
     def __len__(self) -> int:
-        """Its size in bytes, as of a command."""
+        """Return the size of the request in bytes."""
         return len(self.command)
 
 
-#: A command of the state machine, or a change of the members.
+#: A state machine command, or a request for a membership change.
 Proposal = bytes | ChangeRequest
 
 
 def first_within(proposals: list[Proposal], limit_bytes: int) -> list[Proposal]:
-    """The first proposals, up to and including the one with which they reach the limit."""
+    """Return the shortest prefix of `proposals` that reaches `limit_bytes`, or all of them if none does."""
     if sum(map(len, proposals)) < limit_bytes:
         return proposals
     return proposals[: bisect_left(list(accumulate(map(len, proposals))), limit_bytes) + 1]
 
 
 class OwnProposals:
-    """In the order in which they were proposed, of which the first are with the leader already.
+    """The queue of this member's unapplied proposals: first those sent to the leader, then the unsent ones.
 
-    Handing one over twice does no harm: the state machine refuses a repetition.
+    Sending a proposal twice is safe, because the state machine rejects duplicates.
     """
 
     def __init__(self, original: Callable[[bytes], bytes], stamp_bytes: int = 0) -> None:
-        """`original` tells which request for a change a leader made a command of.
+        """Create an empty queue. `original` maps an applied membership command back to the client's request.
 
-        A leader may replace the first `stamp_bytes` of a command with its own time.
+        The first `stamp_bytes` of a command are ignored in comparisons, since a leader may put its own time there.
         """
         self._original = original
         self._stamp_bytes = stamp_bytes
-        self._ahead: deque[bytes] = deque()  # went into the log ahead of `_proposals`
+        self._ahead: deque[bytes] = deque()  # entered the log ahead of `_proposals`
         self._proposals: list[Proposal] = []
-        #: How many the leader was not given yet.
+        #: The number of proposals not yet sent to the leader.
         self.to_give = 0
         self._given_bytes = 0
         self.size_bytes = self.applied_count = 0
@@ -59,18 +59,18 @@ class OwnProposals:
         return len(self._proposals) + len(self._ahead)
 
     def add(self, proposals: Sequence[Proposal]) -> None:
-        """More was proposed."""
+        """Append new, unsent proposals."""
         self._proposals += proposals
         self.to_give += len(proposals)
         self.size_bytes += sum(map(len, proposals))
 
     def add_ahead(self, commands: Sequence[bytes]) -> None:
-        """This member leads, and has put these into its log ahead of all that waits."""
+        """Track commands that this member, as leader, has put into its log ahead of all queued proposals."""
         self._ahead += commands
         self.size_bytes += sum(map(len, commands))
 
     def take(self) -> list[Proposal]:
-        """What the leader was not given yet, as far as it has room; it counts as given from now on."""
+        """Return as many unsent proposals as the in-flight limit allows, and mark them as sent."""
         room_bytes = GIVEN_BYTES_LIMIT - self._given_bytes
         if room_bytes <= 0 or not self.to_give:
             return []
@@ -84,20 +84,20 @@ class OwnProposals:
         return taken
 
     def give_again(self) -> None:
-        """The leader is another one, or what was given to it may be lost."""
+        """Mark all pending proposals as unsent, because the leader changed or may have lost them."""
         self._proposals += self._ahead
         self._ahead.clear()
         self.to_give = len(self._proposals)
         self._given_bytes = 0
 
     def applied(self, commands: Sequence[bytes]) -> None:
-        """These were applied, wherever they were proposed; own ones among them are done."""
+        """Remove this member's proposals that are among the applied `commands`, which may come from any member."""
         if self._ahead:
             self._applied_ahead(commands)
         proposals = self._proposals
         if not proposals:
             return
-        if proposals[: len(commands)] == commands:  # all are own ones, which is found without a loop in Python
+        if proposals[: len(commands)] == commands:  # fast path without a Python loop: all were proposed here
             self._forget(len(commands))
             return
         done = 0
@@ -111,7 +111,7 @@ class OwnProposals:
         self._forget(done)
 
     def _forget(self, count: int) -> None:
-        """Drop the first `count` proposals, which are applied. An earlier leader may have committed some of them."""
+        """Drop the first `count` proposals, now applied. Some may be marked unsent after a leader change."""
         proposals = self._proposals
         given = len(proposals) - self.to_give
         size_bytes = sum(map(len, proposals[:count]))

@@ -1,4 +1,4 @@
-"""The way of proposals to the core: from here to the leader, and at the leader in the order in which they came."""
+"""Forwards proposals to the leader, which passes them to the Raft core in arrival order."""
 
 from __future__ import annotations
 
@@ -23,14 +23,17 @@ from znoded.zab_raft.replica.machine import Application, Plan, Refusal
 from znoded.zab_raft.replica.members.tracker import MembershipTracker
 from znoded.zab_raft.replica.options import ReplicaOptions
 
-#: A batch is closed when its commands have this many bytes: it is applied in one go, and everybody waits for that.
+#: The size at which a batch is closed. A batch is applied in one step, which blocks all other work.
 BATCH_BYTES_LIMIT = 1 << 20
-#: From so many on, a sole voter with an idle disk halves a batch: one half is applied while the other becomes durable.
+#: The batch size from which an idle sole voter splits a batch, to apply one half while the other is fsynced.
 HALVED_COMMANDS = 16
 
 
 class Proposals:
-    """A proposal passes the `throttle`, stays in `own` until it is applied, and is `waiting` at the leader."""
+    """Routes proposals to the leader's Raft core.
+
+    A proposal passes the `throttle`, stays in `own` until it is applied, and queues in `waiting` at the leader.
+    """
 
     def __init__(
         self,
@@ -48,7 +51,7 @@ class Proposals:
         self.throttle = Throttle(self.own, application.flow_of, application.costs, *limits, driver.reactor.seconds)
         self.notices = CommitNotices(node, driver, options.batch_delays)
         self.removal_notice = RemovalNotice(node, driver, peers.connected)
-        #: For the core, in order.
+        #: At the leader: the proposals not yet passed to the Raft core, in arrival order.
         self.waiting: list[Proposal] = []
         self._node = node
         self._driver = driver
@@ -78,7 +81,7 @@ class Proposals:
         self._driver.wake()
 
     def turn(self, node: Node) -> None:
-        """Give the leader what was proposed here; at the leader, propose the next batch if it is due."""
+        """Send unsent proposals to the leader. At the leader, also propose the next batch if it is due."""
         if self.own.to_give:
             self._hand_over(node)
         waiting = len(self.waiting)
@@ -86,27 +89,30 @@ class Proposals:
             self._propose(node)
 
     def release(self) -> None:
-        """Let writes leave the throttle, if what was applied has made room for them."""
+        """Release throttled writes, if applying entries has freed capacity for them."""
         if self.throttle.count and self.throttle.release():
             self._driver.wake()
 
     def add_first(self, commands: list[bytes]) -> None:
-        """Propose these before all that waits. They belong to this leadership, and no later leader gets them."""
+        """Put the leader's own commands at the front of the queue. They are not resent to a later leader."""
         self.waiting[:0] = commands
 
     def leader_changed(self, node: Node) -> None:
-        """What was given to the leader of before is given to the next one again."""
+        """Handle a leader change: resend unapplied proposals, and drop the leader's queue if no longer leading."""
         if node.role is not Role.LEADER:
             self.waiting.clear()
             self._change_waits = False
         self.own.give_again()
 
     def may_go_on(self, node: Node) -> bool:
-        """A change waited for what was before it, and need not wait any more."""
+        """Return whether a blocked membership change can proceed, now that all earlier entries are applied."""
         return self._change_waits and self._members.leads and node.applied_index == node.last_index
 
     def forwarded(self, node: Node, raft_id: int, record: Forward | Change) -> None:
-        """Take only what is meant for this leadership: the member gives it all to the next leader again, in order."""
+        """Queue proposals that a follower forwarded, or drop them if this member does not lead their term.
+
+        Dropping is safe: the follower resends all of them to the next leader, in order.
+        """
         proposals: Iterable[Proposal]
         if isinstance(record, Forward):
             self.notices.forwarded(raft_id)
@@ -117,9 +123,9 @@ class Proposals:
             self.waiting.extend(proposals)
 
     def _hand_over(self, node: Node) -> None:
-        """Give the leader what was proposed here; this member itself, once it takes proposals.
+        """Forward unsent proposals to the leader, or queue them locally once this member is ready to lead.
 
-        What does not go through is given again when there is a connection.
+        Proposals that cannot be sent are resent after a reconnect.
         """
         if self._members.leads:
             self.waiting.extend(self.own.take())
@@ -129,14 +135,14 @@ class Proposals:
                     return
 
     def _propose(self, node: Node) -> None:
-        """Propose in order; what the core does not take now, it may take the next time."""
+        """Pass queued proposals to the Raft core in order. Any that it refuses stay queued for a retry."""
         try:
             while self.waiting and self._members.leads:
                 first = self.waiting[0]
                 if isinstance(first, ChangeRequest):
                     self._change_waits = node.applied_index < node.last_index
                     if self._change_waits:
-                        return  # it is planned in the state that all before it makes
+                        return  # a change is planned only after all earlier entries are applied
                     self._propose_change(node, first.command)
                 elif len(self.waiting) >= HALVED_COMMANDS and _is_idle_sole_voter(node):
                     self._propose_commands(node, self.waiting[: len(self.waiting) // 2])
@@ -147,10 +153,10 @@ class Proposals:
             return
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
-        """Propose own ones now, ahead of all that waits, and before any read is confirmed that is asked from here on.
+        """Propose commands at once, ahead of the queue, so that every later linearizable read sees them.
 
-        However many client writes are outstanding, they do not hold these back. False, and none of them proposed, if
-        this member does not lead or is handing over.
+        Outstanding client writes never delay them. Return False, with nothing proposed, if this member does not lead or
+        is transferring the leadership.
         """
         if not self._members.leads:
             return False
@@ -180,7 +186,7 @@ class Proposals:
         del self.waiting[0]
 
     def _try_change(self, node: Node, plan: Plan) -> Refusal | None:
-        """Propose the next step of the change, or say why not. Raises Refused if it can be proposed later."""
+        """Propose a membership change's next step, or return why not. Raises Refused if a retry may succeed."""
         try:
             after = changed(node.configuration, plan.change)
             before = plan.membership if plan.has_moved else self._planner.membership
@@ -188,7 +194,7 @@ class Proposals:
                 return Refusal.NO_QUORUM
             if first := demotion(node.configuration, after):
                 node.propose_change(first)
-                return None  # the request goes on waiting, and is planned again
+                return None  # the request stays queued, and is planned again
             index = node.propose_change(plan.change)
         except Refused as refused:
             if refused.reason is Reason.CHANGE_PENDING:
@@ -207,7 +213,7 @@ def _is_idle_sole_voter(node: Node) -> bool:
 
 
 def _first_commands(proposals: list[Proposal]) -> list[bytes]:
-    """The commands, at least one, in front of the first change, about as many as make a batch."""
+    """Return the next batch: the commands before the first membership change, up to about `BATCH_BYTES_LIMIT`."""
     first = first_within(proposals, BATCH_BYTES_LIMIT)
     if ChangeRequest in map(type, first):
         first = first[: list(map(type, first)).index(ChangeRequest)]
@@ -215,7 +221,7 @@ def _first_commands(proposals: list[Proposal]) -> list[bytes]:
 
 
 def _frames(term: int, proposals: Iterable[Proposal]) -> Iterator[tuple[FrameKind, FrameRecord]]:
-    """The frames that give these to the leader, in order."""
+    """Yield the frames that forward `proposals` to the leader, in order."""
     rest = list(proposals)
     while rest:
         first = rest[0]

@@ -1,4 +1,4 @@
-"""Reads that wait until the leader's commit index, confirmed by a quorum, is applied here."""
+"""Holds linearizable reads until this member has applied the leader's commit index, as confirmed by a quorum."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ Then = Callable[[bool], None]
 
 
 class ReadBarrier:
-    """All reads that come in during one turn are one read of the core, which confirms those in rounds."""
+    """Batches the reads of one loop iteration into a single read index request to the Raft core."""
 
     def __init__(self) -> None:
         self._collected: list[Then] = []
@@ -21,12 +21,12 @@ class ReadBarrier:
         self._can_wait = False
 
     def add(self, then: Then, can_wait: bool = False) -> None:
-        """Call `then` when the read may be served, or with False if there is no leader."""
+        """Queue a read. `then` is called with True when it may be served, or with False if there is no leader."""
         self._can_wait = can_wait and not self._collected
         self._collected.append(then)
 
     def ask(self, node: Node) -> None:
-        """Have what has collected confirmed."""
+        """Request one read index for all reads collected since the last call."""
         if not self._collected:
             return
         reads, self._collected = self._collected, []
@@ -39,23 +39,23 @@ class ReadBarrier:
             self._asked[self._count] = reads
 
     def confirmed(self, contexts: Iterable[int]) -> None:
-        """The core has confirmed these, and all that they have to see is applied."""
+        """Release the reads of these requests, whose read index is confirmed and applied."""
         for context in contexts:
             _tell(self._asked.pop(context), True)
 
     def failed(self, contexts: Iterable[int]) -> None:
-        """The core cannot confirm these: they are asked again, of the leader that there is at the next tick, if any."""
+        """Schedule the reads of these failed read index requests for a retry at the next tick."""
         for context in contexts:
             self._to_repeat += self._asked.pop(context)
 
     def tick(self) -> None:
-        """Time has passed: what failed is asked again."""
+        """Requeue failed reads for the next read index request."""
         self._can_wait &= not self._to_repeat
         self._collected += self._to_repeat
         self._to_repeat = []
 
     def fail_all(self) -> None:
-        """There will be no answers any more."""
+        """Fail every pending read, at shutdown."""
         waiting = [*self._asked.values(), self._to_repeat, self._collected]
         self._asked, self._to_repeat, self._collected = {}, [], []
         for reads in waiting:

@@ -1,8 +1,8 @@
-"""The loop that takes each Ready of the Raft core to the disk, the other members and the state machine.
+"""The loop that passes each Ready of the Raft core to the disk, the other members and the state machine.
 
     propose -> own proposals -> leader -> core -> Ready -> log thread, other members -> committed -> state machine
 
-All that comes in during one turn of the reactor is stepped first, then the core is asked once what is to be done.
+All input of one reactor iteration is stepped into the core first, so that its output is handled as one batch.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from znoded.zab_raft.replica.timings import Timings
 from znoded.zab_raft.storage.log import Batch, Readies, Restart
 
 READIES_IN_TURN = 4
-#: What is more, or comes later, is done in the next turn, so that others have theirs: a member that applies a long log
-#: still answers heartbeats and probes.
+#: The time budget of one iteration. Readies beyond either limit wait for the next iteration, so that a member that
+#: applies a long log still answers heartbeats and probes.
 TURN_S = 0.02
 
 
 class ReadyLoop:
-    """The `Driver` calls `turn`, and the log thread `written`."""
+    """Sends, stores and applies the Raft core's output. The `Driver` calls `run_once`; the log calls `written`."""
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ class ReadyLoop:
                 return
             self._take(node, ready)
             if not ready.committed and not ready.snapshot:
-                return  # it was all there is, and the core was told nothing since
+                return  # nothing was fed back to the core, so it has no more output
             if self._seconds() >= end_s:
                 break
         self._driver.wake()
@@ -98,7 +98,7 @@ class ReadyLoop:
             self._log.queue.add(ready)
         self._timings.took(ready)
         if len(ready.entries) >= LARGE_BATCH_COMMANDS:
-            self._driver.call_soon(self._applier.work_ahead)  # not at once: the log thread has to get going first
+            self._driver.call_soon(self._applier.work_ahead)  # deferred, so that the log thread starts writing first
         if ready.committed:
             self._applier.apply(node, ready.committed)
         if ready.reads:
@@ -116,7 +116,7 @@ class ReadyLoop:
     # ---- the log
 
     def written(self, batch: Batch) -> None:
-        """A write is durable."""
+        """Handle a durable log write: notify the Raft core, and send the messages that waited for the fsync."""
         if self._driver.failed:
             return
         if isinstance(batch, Restart):
@@ -139,7 +139,7 @@ class ReadyLoop:
         self._node.stored(ready)
 
     def _restarted(self, restart: Restart) -> None:
-        """The log begins behind the snapshot: the member goes on from there."""
+        """Resume normal operation once the log has been restarted after an installed snapshot."""
         self._stored(restart.ready)
         self._applier.state_replaced()
         self._snapshots.installed()

@@ -1,7 +1,7 @@
-"""Where writes wait before they are proposed, at the member that took them. Sessions share the way out equally.
+"""Throttles writes before they are proposed, at the member that received them. Sessions get equal shares.
 
-Under backpressure all writes wait for their share of a rate. Heavy ones also wait while a window of them is under way,
-because every read and every session report waits until all that is committed is applied. The shares,
+Under backpressure, all writes are rate-limited. Heavy (costly) writes also wait while a window of them is in flight,
+because every read and every session report waits until all committed entries are applied. The shares,
 the rate and the window all count a command's cost, as the application estimates it.
 """
 
@@ -17,20 +17,20 @@ from znoded.zab_raft.core.messages import ENTRY_OVERHEAD_BYTES
 from znoded.zab_raft.replica.loop.own_proposals import ChangeRequest, OwnProposals, Proposal
 from znoded.zab_raft.replica.machine import Costs, Flow
 
-#: Parts of the backlog's limit: what session commands may add once writes have stopped, and what may be under way.
+#: Divisors of the backlog limit: for the session commands' reserve once writes have stopped, and for bytes in flight.
 RESERVE_PARTS = 4
 WINDOW_PARTS = 8
-#: The cost of the commands that may be under way from one member follows the throughput, between these bounds.
+#: The bounds of the window, which limits the cost of one member's commands in flight and adapts to the throughput.
 MIN_WINDOW_COST_BYTES = 128 << 10
 WINDOW_COST_BYTES = 4 << 20
-#: With less of that window in use, and nothing waiting, heavy commands need no fair order: they pass as they come.
+#: Heavy commands bypass the fair queue while it is empty and less than this share of the window is in use.
 UNQUEUED_SHARE = 1 / 4
 
 
 class Throttle:
-    """Passes proposals on to `own`, those of one flow in order.
+    """Delays proposals as needed and then adds them to `own`, keeping each flow (session) in order.
 
-    While `waiting_limit_bytes` wait, session commands wait too: each new connection could add another write.
+    Once `waiting_limit_bytes` are queued, session commands wait too: each new connection could add another write.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class Throttle:
         waiting_limit_bytes: int,
         clock_s: Callable[[], float],
     ) -> None:
-        #: What waits.
+        #: The number and total size of the queued proposals.
         self.count = self.size_bytes = 0
         self._own = own
         self._flow_of = flow_of
@@ -51,7 +51,7 @@ class Throttle:
         self._window_bytes = limit_bytes // WINDOW_PARTS
         self._full_reserve_bytes = self._reserve_bytes = limit_bytes // RESERVE_PARTS
         self._passed = self._paced_until = self._heavy_bytes = 0
-        self._heavy: deque[tuple[int, int]] = deque()  # under way: `_passed` behind them, and their cost
+        self._heavy: deque[tuple[int, int]] = deque()  # heavy commands in flight: (sequence by `_passed`, cost)
         self._heavy_window = WriteWindow(MIN_WINDOW_COST_BYTES, clock_s)
         self._applied_heavy_bytes = self._max_heavy_bytes = 0
         self._is_paced = False
@@ -73,11 +73,11 @@ class Throttle:
         self.release()
 
     def pace(self) -> None:
-        """Keep to what the last tick allowed: the checkpoint has fallen behind, and the next tick may be too late."""
+        """Start rate limiting with the last tick's budget: the checkpoint lags, and the next tick may be late."""
         self._is_paced, self._max_charge_bytes = True, inf
 
     def tick(self, allowed_bytes: float, is_limited: bool) -> None:
-        """So much may be written until the next tick. After backpressure, as many as waited leave at that pace."""
+        """Set the write budget until the next tick. After backpressure, pacing lasts until its backlog drains."""
         self._is_paced |= is_limited
         self._max_charge_bytes = allowed_bytes if allowed_bytes and not is_limited else inf
         if allowed_bytes:
@@ -91,7 +91,7 @@ class Throttle:
         self._is_paced = is_limited or self._passed < self._paced_until
 
     def release(self) -> bool:
-        """Pass on what there is room for, as after something was applied. True if there was any."""
+        """Release as many queued proposals as the window and the rate allow. Return whether any were released."""
         if count := self.count:
             self._update_window()
         while self.count and self._has_window():

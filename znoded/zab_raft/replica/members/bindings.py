@@ -1,10 +1,10 @@
-"""Who may vote: the cluster binds each raft id to one incarnation of a data directory, and never to another.
+"""Binds each raft id permanently to one data directory, identified by its random id (its incarnation).
 
-The founder binds the members that answered it. Every other binding is committed in the log, and a blank member is given
-its id only after that. So no two directories ever hold one id, whichever members they meet. A blank member
-whose id is taken gets a new one: see `replacement`.
+The member that bootstraps the cluster binds the members that responded to it. Every other binding is committed in the
+log before an empty member gets its id. So no two directories ever vote under one id, whichever members they meet.
+An empty member whose id is taken gets a new id: see `replacement`.
 
-Below feature level 4 there are no bindings, and each member goes by the first incarnation that it saw.
+Below feature level 4 there are no bindings, and each member trusts the first incarnation that it saw.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _APPLICANT = Struct(">Q16s")
 
 
 class Binder:
-    """Judges blank members by the bindings, and at the leader says which bindings to commit."""
+    """Decides whether an empty member may take a raft id and, at the leader, which new bindings to commit."""
 
     def __init__(self, peers: Peers, replacer: Replacer, has_writes: Callable[[], bool]) -> None:
         self._has_writes = has_writes
@@ -40,9 +40,9 @@ class Binder:
     def why_not(
         self, node: Node, cluster: ClusterState, other: Identity, raft_id: int, seed: SeedMark | None, advice: str
     ) -> str:
-        """Why a blank member does not get this id now; empty if it does. The leader is asked to make way for it.
+        """Return why an empty member may not take `raft_id` yet, or "" if it may.
 
-        `advice` is appended if the id belongs to another directory.
+        The leader is asked to bind or replace the id. `advice` is appended if the id belongs to another directory.
         """
         owner = self._owner(cluster, raft_id)
         has_bindings = raft_id in cluster.bindings or self._peers.levels.required >= Level.SAFETY
@@ -55,7 +55,7 @@ class Binder:
                 f"the data of member {other.number} (zxid {seed.zxid:#x}) is not in the cluster, which was "
                 "bootstrapped while that member was away; if it is not needed, empty its data directory"
             )
-        if seed and not self._has_writes():  # if this member only lags, another one asks the leader
+        if seed and not self._has_writes():  # if this member merely lags, another member forwards the request
             return (
                 f"no client has written to the cluster, so member {other.number} keeps its data (zxid {seed.zxid:#x}) "
                 "and does not join; if that is not needed, empty its data directory"
@@ -70,7 +70,7 @@ class Binder:
         return f"{Cause.NOT_RECORDED_YET} {other.number} yet"
 
     def take_applicant(self, node: Node, cluster: ClusterState, applicant: bytes) -> None:
-        """A blank member asks for an id."""
+        """Handle an empty member's request for a raft id at the leader: queue a binding or a replacement."""
         if len(applicant) != _APPLICANT.size or node.role is not Role.LEADER:
             return
         raft_id, incarnation = _APPLICANT.unpack(applicant)
@@ -83,12 +83,12 @@ class Binder:
         return cluster.bindings.get(raft_id) or self._peers.incarnations.known.get(raft_id)
 
     def _is_taken(self, node: Node, cluster: ClusterState, raft_id: int, incarnation: bytes) -> bool:
-        """By another directory. A voter's id is never free: some directory has had it, recorded or not."""
+        """Return whether another data directory owns `raft_id`. A voter's id has an owner, even if unrecorded."""
         owner = self._owner(cluster, raft_id)
         return raft_id in node.configuration.deciders if owner is None else owner != incarnation
 
     def due(self, node: Node, cluster: ClusterState) -> ConfChange | None:
-        """At the leader: the change that binds what can be bound now. Applicants are forgotten, they ask again."""
+        """Return the change that commits pending bindings, or None. Join requests are cleared; members retry."""
         applicants, self._applicants = self._applicants, {}
         unbound = node.configuration.members - cluster.bindings.keys()
         if not unbound or self._peers.levels.required < Level.SAFETY:

@@ -1,6 +1,6 @@
-"""What the checkpoint of a cluster's member knows of the cluster beside the machine's state.
+"""The cluster metadata that a member stores in its checkpoint, such as the Raft configuration.
 
-It is a table of the checkpoint like any of the state machine's, and becomes durable with the state it belongs to.
+It is a checkpoint table like those of the state machine, so it becomes durable together with the state.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ _FOUNDATION_FIELDS = Struct(f">{HISTORY_BYTES}sqQQ")
 _LONG_BYTES = 8
 _LEAST_ADDRESS_BYTES = 16
 
-#: Raft id -> (member number, "host:port" of its peers).
+#: Raft id -> (member number, peer address as "host:port").
 Addresses = Mapping[int, tuple[int, str]]
 
 
 class Foundation(NamedTuple):
-    """A cluster began with this seed, at log index `at`, and with the raft ids up to `highest_id`."""
+    """Records a cluster's bootstrap from existing data: the seed, the first log index and the highest raft id."""
 
     seed: SeedMark
     at: int
@@ -60,11 +60,11 @@ class Foundation(NamedTuple):
 
 
 class ClusterState(NamedTuple):
-    """The configuration at the checkpoint's index, and the members with which the cluster was founded.
+    """The cluster metadata in a checkpoint: the Raft configuration at its index, and the initial membership.
 
-    A member that joins later knows neither before its first snapshot, but the `addresses` of those who welcomed it.
-    `bindings` is raft id -> incarnation, until the id is removed. It and `foundation` need feature level 4.
-    `term_starts` may have gaps, since versions before 0.6 leave them as they are. For `left_behind` see `Placement`.
+    A member that joins later has neither before its first snapshot, only the `addresses` that it got on joining.
+    `bindings` maps each raft id in use to its data directory's id. It and `foundation` need feature level 4.
+    `term_starts` may have gaps, since versions before 0.6 do not update it. For `left_behind` see `Placement`.
     """
 
     configuration: Configuration
@@ -77,31 +77,31 @@ class ClusterState(NamedTuple):
 
     @classmethod
     def founding(cls, membership: Membership) -> ClusterState:
-        """How a cluster with these members begins."""
+        """Return the initial state of a cluster that is bootstrapped with `membership`."""
         return cls(membership.configuration, membership, {})
 
     @classmethod
     def joining(cls, addresses: Addresses) -> ClusterState:
-        """How a member begins that joins later."""
+        """Return the initial state of a member that joins an existing cluster: only its peers' addresses."""
         return cls(Configuration(), Membership(), addresses)
 
     def bound(self, bindings: Iterable[tuple[int, bytes]]) -> ClusterState:
-        """The state with these bindings too. An id that has one keeps it."""
+        """Return a copy with these (raft id, incarnation) bindings added. Existing bindings take precedence."""
         return self._replace(bindings={**dict(bindings), **self.bindings})
 
     def reconfigured(self, configuration: Configuration) -> ClusterState:
-        """The state with this configuration, and without the bindings of ids that it has removed."""
+        """Return a copy with this configuration, and without the bindings of removed raft ids."""
         bindings = {raft_id: each for raft_id, each in self.bindings.items() if not configuration.has_left(raft_id)}
         return self._replace(configuration=configuration, bindings=bindings)
 
     def would_lose(self, raft_id: int, seed: SeedMark) -> bool:
-        """Whether a member that was listed at the founding has a seed with more than the cluster began with."""
+        """Return whether an initial member's `seed` has data that the cluster was bootstrapped without."""
         if self.foundation is None:
             return raft_id in self.founding_membership.members
         return raft_id <= self.foundation.highest_id and not seed.is_within(self.foundation.seed)
 
     def changes(self) -> Changes:
-        """What puts it into a checkpoint."""
+        """Encode this state as table changes for a checkpoint."""
         return {
             CLUSTER_TABLE: {
                 _CONFIGURATION: encode_configuration(self.configuration),
@@ -116,7 +116,7 @@ class ClusterState(NamedTuple):
 
     @classmethod
     def read(cls, read_table: ReadTable) -> ClusterState | None:
-        """What is in a checkpoint, None if it is none of a cluster."""
+        """Read the cluster metadata from a checkpoint. Return None if it has none."""
         stored = dict(read_table(CLUSTER_TABLE))
         if not stored:
             return None
@@ -132,7 +132,7 @@ class ClusterState(NamedTuple):
 
 
 def read_cluster_state(read_table: ReadTable) -> ClusterState:
-    """What is in a checkpoint of a cluster's member. Raises LogDamaged if it is none."""
+    """Read the cluster metadata from a member's checkpoint. Raises LogDamaged if it is missing."""
     cluster = ClusterState.read(read_table)
     if cluster is None:
         raise LogDamaged("the checkpoint is damaged or missing: it has no cluster metadata")
@@ -140,7 +140,7 @@ def read_cluster_state(read_table: ReadTable) -> ClusterState:
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """As jute: the four groups of ids as vectors of longs in order, a boolean, a long."""
+    """Encode a Raft configuration in jute: four sorted vectors of ids, `auto_leave` and `highest_id`."""
     return b"".join(
         (
             _encode_ids(configuration.voters),
@@ -154,7 +154,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(data: bytes) -> Configuration:
-    """Raises ValueError for bytes that are no configuration."""
+    """Decode the output of `encode_configuration`. Raises ValueError if it is malformed."""
     reader = Reader(data)
     voters, outgoing, learners, learners_next = [_decode_ids(reader) for _ in range(4)]
     return Configuration(voters, outgoing, learners, learners_next, reader.boolean(), reader.long())
@@ -181,7 +181,7 @@ def _read_address(reader: Reader) -> tuple[int, tuple[int, str]]:
 
 
 def founding_bindings(membership: Membership, found: Found) -> Iterator[tuple[int, bytes]]:
-    """The raft id and the incarnation of each member that took part in the founding."""
+    """Yield the raft id and incarnation (data directory id) of each member that took part in the bootstrap."""
     for raft_id, member in membership.members.items():
         if member.number in found.incarnations:
             yield raft_id, found.incarnations[member.number]

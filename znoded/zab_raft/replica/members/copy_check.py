@@ -1,6 +1,6 @@
-"""Finds out whether this process runs on a copy of a data directory whose member still runs.
+"""Detects that this process runs on a copy of a data directory while the original member is still running.
 
-It looks until it has had a leader. From then on it is the holder of its raft id, and no other process displaces it.
+The check ends once this process has seen a leader. It then holds its raft id, and no other process displaces it.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from znoded.zab_raft.replica.options import ReplicaOptions
 _log = Logger()
 
 PROBE_MS = 1000
-#: Refusals in so many periods are not explained by the last bytes of this member's earlier process.
+#: The number of probe periods with refusals that proves a copy. Late packets of a previous process explain fewer.
 MAX_REFUSED_PERIODS = 10
 
 
 class CopyCheck:
-    """`on_copy(evidence)` is called if this process is a copy."""
+    """Detects that the data directory is a copy of a running member's, and then calls `on_copy(evidence)`."""
 
     def __init__(self, peers: Peers, options: ReplicaOptions, on_copy: Callable[[str], None]) -> None:
         self._peers = peers
@@ -35,7 +35,7 @@ class CopyCheck:
         self._refused_periods: set[int] = set()
 
     def tick(self) -> None:
-        """Once every heartbeat, until this member has had a leader."""
+        """Probe for a running original, and act on the evidence. Called every heartbeat until a leader is seen."""
         placement = self._peers.placement
         if not placement.is_confirmed and self._ticks % self._period_ticks == 0:
             self._peers.probe_own_address()
@@ -57,13 +57,19 @@ class CopyCheck:
         self._on_copy(f"its original answers at {address}")
 
     def refused(self, cause: Cause | None) -> None:
-        """A member does not accept this one. The process at the membership's address waits for its rival to end."""
+        """Count a peer's refusal as evidence of a copy if it says that another process holds this raft id.
+
+        A process that is confirmed at the membership's address ignores `HELD`, and waits for the other to exit.
+        """
         if cause is Cause.HELD_ELSEWHERE or (cause is Cause.HELD and not self._peers.placement.is_confirmed):
             self._refused_periods.add(self._ticks // self._period_ticks)
 
 
 def advice_for_copy(options: ReplicaOptions) -> str:
-    """Names the command that makes a copy independent. It only reads the copy, and opens no connection."""
+    """Return advice on turning a copied data directory into a separate cluster.
+
+    The suggested command only reads the copy, and opens no connection.
+    """
     source, member = shlex.quote(options.storage.data_dir), options.storage.member
     if options.storage.log_dir:
         source += f" --log-dir {shlex.quote(options.storage.log_dir)}"

@@ -1,7 +1,7 @@
-"""Compares what two members have committed, without their logs. Pure.
+"""Detects that two members have committed different entries, without exchanging their logs. No I/O.
 
-Raft never commits two entries at one index, but a quorum of data directories that were rolled back does. The two
-histories then part at the start of a term. So each member keeps where its recent terms began, beyond the log's reach.
+Raft never commits two entries at one index, but a quorum of rolled-back data directories can. The histories then
+diverge at the start of a term. So each member remembers where its recent terms began, even after log compaction.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import NamedTuple
 from znoded.jute.primitives import Reader, encode_vector
 from znoded.zab_raft.core.messages import LogEnd
 
-#: So many fit into one packet.
+#: The number of term starts to keep, chosen to fit into one packet.
 MAX_TERMS = 32
 
 _START = Struct(">QQQI")
@@ -22,10 +22,10 @@ _END = Struct(">QQ")
 
 
 class TermStart(NamedTuple):
-    """The committed first entry of a term is at index `at`, behind an entry of `previous_term`.
+    """The position of a term's first committed entry: at index `at`, after an entry of `previous_term`.
 
-    A rolled-back quorum uses term numbers again. The `checksum` of the term's first command, which has its leader's
-    time, tells them apart; it is 0 until that command is applied.
+    A rolled-back quorum reuses term numbers. The `checksum` of the term's first command, which contains its leader's
+    time, distinguishes such terms; it is 0 until that command is applied.
     """
 
     term: int
@@ -35,13 +35,13 @@ class TermStart(NamedTuple):
 
 
 class Lineage(NamedTuple):
-    """A member's last committed entry, and the starts of the last terms that it has applied, oldest first."""
+    """A summary of a member's log: its last committed entry, and the starts of its recent terms, oldest first."""
 
     committed: LogEnd
     starts: tuple[TermStart, ...]
 
     def conflict_with(self, other: Lineage) -> int:
-        """An index up to which the two have not committed the same entries; 0 if none is known."""
+        """Return a log index at or before which the two members' committed entries differ; 0 if none is known."""
         neighbours = pairwise(sorted(self._entries() + other._entries()))
         found = [later.index for each, later in neighbours if each.term < later.term and each.index >= later.index]
         checksums = {start.at: start.checksum for start in other.starts if start.checksum}
@@ -49,11 +49,11 @@ class Lineage(NamedTuple):
         return min(found, default=0)
 
     def has_forgotten(self, index: int) -> bool:
-        """Whether the term of this entry is too old to be compared."""
+        """Return whether `index` precedes the retained term starts, and so can no longer be compared."""
         return len(self.starts) == MAX_TERMS and self.starts[0].at > index
 
     def _entries(self) -> list[LogEnd]:
-        """The committed entries whose terms are known. Within one log, a later term has only higher indexes."""
+        """Return the committed entries whose terms are known. Within one log, later terms have higher indexes."""
         entries = [self.committed]
         for start in self.starts:
             entries += LogEnd(start.previous_term, start.at - 1), LogEnd(start.term, start.at)
@@ -64,7 +64,7 @@ class Lineage(NamedTuple):
 
     @classmethod
     def decode(cls, payload: bytes) -> Lineage:
-        """Raises JuteError. A later release may add more."""
+        """Decode a lineage, ignoring trailing bytes that a later release may add. Raises JuteError."""
         reader = Reader(payload)
         return cls(LogEnd(*reader.unpack(_END)), read_starts(reader))
 
@@ -74,5 +74,5 @@ def encode_starts(starts: Iterable[TermStart]) -> bytes:
 
 
 def read_starts(reader: Reader) -> tuple[TermStart, ...]:
-    """Raises JuteError."""
+    """Decode a vector of term starts, and keep the last `MAX_TERMS`. Raises JuteError."""
     return tuple(reader.vector(lambda each: TermStart(*each.unpack(_START)), _START.size) or ())[-MAX_TERMS:]

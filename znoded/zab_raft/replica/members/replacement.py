@@ -31,19 +31,19 @@ from znoded.zab_raft.replica.options import ReplicaOptions
 
 _log = Logger()
 
-#: All in election timeouts. So long the old process has to be gone. That doubles, up to the maximum, each time that a
+#: Election timeouts for which the old process must be absent. This doubles, up to the maximum, each time that a
 #: replacement is itself replaced before it has caught up, as in a crash loop.
 ABSENT_ELECTIONS = 2
 MAX_ABSENT_ELECTIONS = 32
-#: The next replacement waits while another member joins, but no longer than this: it may never get there.
+#: Election timeouts that a replacement waits at most for another joining member, which may never catch up.
 CATCH_UP_ELECTIONS = 30
-#: So long nothing may have answered for a member before a process at another address replaces it.
+#: How long a member must be unresponsive before a process at another address may replace it.
 SILENT_S = 10
 MAX_WARNINGS = 64
 
 
 class _Applicant(NamedTuple):
-    """A blank process that has answered the leader. One at a new address also has the server lines of its file."""
+    """An empty process that the leader has verified as a replacement, with its `server_lines` if it has moved."""
 
     incarnation: bytes
     new_address: str = ""
@@ -51,7 +51,7 @@ class _Applicant(NamedTuple):
 
 
 class Replacer:
-    """Without a `command`, nobody is replaced."""
+    """Gives a new raft id to members that come back without their data. Disabled if `command` is None."""
 
     def __init__(self, node: Node, peers: Peers, options: ReplicaOptions, command: MembershipCommand | None) -> None:
         self._node = node
@@ -61,22 +61,22 @@ class Replacer:
         self._command = command
         self._term = 0
         self._absent_ticks: dict[int, int] = {}
-        #: Of replacements that have not caught up yet: how long each has to be gone.
+        #: Raft id of a replacement that has not caught up -> election timeouts of absence before it is replaced too.
         self._backoff_elections: dict[int, int] = {}
         self._ticks_since_last = 0
         self._identifying: set[int] = set()
-        #: Raft id -> who has answered for it since the last tick.
+        #: Raft id -> the replacement that was verified since the last tick.
         self._identified: dict[int, _Applicant] = {}
-        #: Raft id -> the latest other address from which a blank process has asked for it.
+        #: Raft id -> the latest new address from which an empty process has requested that id.
         self._new_addresses: dict[int, str] = {}
-        #: Raft id -> the ticks since anything answered for it, or since this process learned of it.
+        #: Raft id -> ticks since the last contact with that member, or since this process learned of it.
         self._silent_ticks: dict[int, int] = {}
-        #: Those that have answered within `SILENT_S`.
+        #: The raft ids of the members that have responded within `SILENT_S`.
         self._heard: set[int] = set()
         self._warned: set[tuple[int, str]] = set()
 
     def count_silence(self, membership: Membership) -> None:
-        """Call this every heartbeat at every member, so that an election does not begin the count again."""
+        """Count one tick of silence per unresponsive member. Every member counts, so elections reset nothing."""
         peers = self._peers
         self._silent_ticks = {each: self._silent_ticks.get(each, 0) + 1 for each in membership.members}
         for raft_id, member in membership.members.items():
@@ -85,7 +85,7 @@ class Replacer:
         self._heard = {each for each in self._heard & membership.members.keys() if not self._is_silent(each)}
 
     def called_from(self, address: str, raft_id: int, membership: Membership, founding: Membership) -> str:
-        """Note the peer address of a blank member. If the membership has another, return what to tell it of that."""
+        """Record a joining member's peer address. Return advice if the membership has another address, else ""."""
         member = membership.members[raft_id]
         if address.lower() in ("", member.peer.lower()):
             return ""
@@ -107,13 +107,16 @@ class Replacer:
         )
 
     def asked(self, raft_id: int, incarnation: bytes) -> None:
-        """A blank member asks for an id that belongs to another data directory. It asks again until it is let in."""
+        """Handle an empty member's request for a raft id that belongs to another data directory.
+
+        If the old process is gone, dial the member's address to verify the requester, which retries until admitted.
+        """
         if self._command and self._is_gone(raft_id) and raft_id not in self._identifying:
             self._identifying.add(raft_id)
             self._peers.identify(raft_id).addBoth(self._answered, raft_id, incarnation)
 
     def tick(self, membership: Membership, synced: Collection[int]) -> None:
-        """Once every heartbeat, while this member leads. `synced` are the members that are up to date."""
+        """Track absent members at the leader, and propose a replacement if due. `synced` members are up to date."""
         node = self._node
         if self._term != node.term:
             self._term, self._absent_ticks, self._ticks_since_last = node.term, {}, 0
@@ -143,7 +146,7 @@ class Replacer:
         self._heard.add(raft_id)
 
     def _answered(self, found: Identity | Failure, raft_id: int, incarnation: bytes) -> None:
-        """Take the result of dialling the membership's address. Only if nobody is there, try the new one."""
+        """Handle the result of dialling a member's registered address. Try its new one only if nothing is there."""
         self._identifying.discard(raft_id)
         if isinstance(found, Identity):
             self._note_answer(raft_id)
@@ -181,7 +184,10 @@ class Replacer:
             )
 
     def _may_replace(self, membership: Membership, synced: Collection[int]) -> bool:
-        """Without a quorum the entry would wait in the log, and evict the old directory when that comes back."""
+        """Return whether a replacement may be proposed: a quorum is up to date, and no other join blocks it.
+
+        Without a quorum the entry would wait in the log, and evict the old directory when that comes back.
+        """
         configuration = self._node.configuration
         joining = configuration.learners & membership.voters
         is_busy = any(not self._is_gone(each) for each in joining)
@@ -205,7 +211,7 @@ class Replacer:
         try:
             self._node.propose_change(replace(change(after, configuration, command), bindings=bindings))
         except Refused:
-            return  # it asks again
+            return  # the empty member retries
         elections = self._backoff_elections.get(raft_id, ABSENT_ELECTIONS)
         self._backoff_elections[new_id] = min(2 * elections, MAX_ABSENT_ELECTIONS)
         self._ticks_since_last = 0

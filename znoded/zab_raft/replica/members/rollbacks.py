@@ -1,9 +1,9 @@
 """Keeps old copies of data directories from outvoting or overwriting newer data.
 
-A member cannot know that its directory was rolled back. So each link begins with the sender's `Lineage`, and a member
-that has started waits briefly for them. It votes for no log that lacks what another member has committed; Raft would
-not elect such a log unless disks went back. Members that have committed different entries ignore each other, so both
-keep their data until an operator chooses.
+A member cannot know that its directory was rolled back. So each link begins with a summary of the sender's log (its
+`Lineage`), and a starting member waits briefly for these before it votes. It never votes for a log that lacks entries
+which another member has committed; Raft would elect such a log only after a rollback. Members that have committed
+different entries ignore each other, so both keep their data until an operator chooses.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from znoded.zab_raft.replica.options import ReplicaOptions
 
 _log = Logger()
 
-#: After so many election timeouts without a leader, a member logs that it waits for newer data.
+#: Election timeouts without a leader after which a member logs that it is waiting for newer data.
 WARNING_ELECTIONS = 5
-#: A restart behind half-open connections is refused for a shorter time than so many waits take.
+#: For this many startup waits, refusals extend the wait. Half-open connections block a restart for less time.
 MAX_REFUSED_WAITS = 2
 _CHOICE = (
     "Data directories were rolled back, and each side keeps its files. To go on with one member's data, stop all and "
@@ -37,7 +37,10 @@ _CHOICE = (
 
 
 class RollbackGuard:
-    """`stand()` begins an election at the end of the wait. `on_diverged(number, index)` raises the alarm."""
+    """Exchanges log summaries with the peers, to detect rollbacks and conflicting commits.
+
+    `campaign()` starts an election when the startup wait ends. `on_diverged(number, index)` raises the alarm.
+    """
 
     def __init__(
         self,
@@ -60,13 +63,13 @@ class RollbackGuard:
         self._link_ticks: dict[int, int] = {}
         self._lineages: dict[int, Lineage] = {}
         self._sent_starts = members.cluster.term_starts
-        #: Of each conflict: whether this member led when it last reported it.
+        #: For each conflicting member: whether this member was the leader when it last reported the conflict.
         self._reported: dict[int, bool] = {}
         self._raft.abstains = not self._has_heard_all()
 
     @property
     def fault(self) -> str:
-        """Why this member must not serve: it conflicts with another one, and no quorum is on its side."""
+        """Why this member must not serve: its log conflicts with a peer's, and it has no quorum. Else empty."""
         conflicts = self._raft.conflicts
         if not conflicts or self._node.leader != NOBODY or self._reaches_quorum():
             return ""
@@ -74,7 +77,7 @@ class RollbackGuard:
 
     @property
     def missing_entries(self) -> str:
-        """Says that no leader is elected since newer data exists; empty otherwise."""
+        """A message if elections are blocked because this member lacks committed entries; otherwise empty."""
         if not self._lacking_ticks:
             return ""
         return (
@@ -84,18 +87,19 @@ class RollbackGuard:
         )
 
     def committed_at(self, raft_id: int) -> int:
-        """A member's commit index when its link or the term began; 0 if it has not said."""
+        """Return the commit index that a member reported when its link or the term began; 0 if unknown."""
         return self._lineages[raft_id].committed.index if raft_id in self._lineages else 0
 
     def opened(self, raft_id: int) -> None:
-        """There is a new link, perhaps to a process with an older directory.
+        """Send this member's log summary over a new link, and allow for the peer having been rolled back.
 
-        Such a follower gives up its raft id when it is told a commit that it has lost. Only a quorum of the others can
-        give it a new one; without that, it has to catch up under the old id. Those with a new link may be next.
+        A rolled-back follower gives up its raft id when it is sent a commit that it has lost. Only a quorum of the
+        other members can assign a new id; without one, it must catch up under the old id. Members with a new link do
+        not count towards that quorum, since they may have been rolled back too.
         """
         self._peers.send(raft_id, FrameKind.LINEAGE, self._own().encode())
         if raft_id not in self._link_ticks:
-            self._prolong_wait()  # the network may just have opened
+            self._prolong_wait()  # the network may only just have come up
         self._link_ticks[raft_id] = self._ticks
         new = {each for each, at in self._link_ticks.items() if self._ticks - at < self._raft.options.election_ticks}
         if self._raft.leadership and not self._node.configuration.is_quorum(self._members.synced() - new):
@@ -104,11 +108,11 @@ class RollbackGuard:
             self._take(raft_id, Lineage(NO_FLOOR, ()))
 
     def received(self, raft_id: int, payload: bytes) -> None:
-        """Raises JuteError."""
+        """Compare a peer's encoded `Lineage` with this member's, and record any conflict. Raises JuteError."""
         self._take(raft_id, Lineage.decode(payload))
 
     def refused(self, cause: Cause | None) -> None:
-        """A member is in reach, and tells nothing. If it has removed this one, it has newer data for sure."""
+        """Extend the startup wait when a peer refuses the link. A peer that removed this member has newer data."""
         if cause is Cause.REMOVED or self._ticks < MAX_REFUSED_WAITS * self._wait_ticks:
             self._prolong_wait()
 
@@ -165,7 +169,10 @@ class RollbackGuard:
             raft.abstains = False
 
     def _has_heard_all(self) -> bool:
-        """The file counts too: the directory may be from before the cluster grew."""
+        """Return whether every other member has sent its log summary.
+
+        Members in the configuration file count too, since the data directory may predate the cluster's growth.
+        """
         others = self._node.configuration.members - {self._node.id}
         return others <= self._lineages.keys() and self._listed <= set(map(self._members.number, others))
 

@@ -1,4 +1,4 @@
-"""The membership as a running replica sees it: who is in it, where, and who may join or vote."""
+"""Tracks a running replica's members and their addresses, and decides who may join or vote."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from znoded.zab_raft.storage.increment import Changes
 
 
 class MembershipTracker:
-    """`cluster` is the cluster's metadata as of the last applied entry."""
+    """Follows membership changes and admits new members. `cluster` is the metadata as of the last applied entry."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class MembershipTracker:
         self._machine = application.machine
         self._planner = application.planner
         self._leads_in_term = -1
-        #: Since this process started.
+        #: Whether this process has seen a leader since it started.
         self.had_leader = False
         self.cluster = cluster
         peers.placement.load(cluster.left_behind)
@@ -53,28 +53,28 @@ class MembershipTracker:
         self._binder = Binder(peers, self._replacer, lambda: self._machine.has_writes)
         self._standing = StandingRecorder(directory)
         self._file_reports: dict[int, bytes] = {}
-        self._moved_in_term = 0  # in which a change gave this member another peer address
+        self._moved_in_term = 0  # the term in which a change gave this member a new peer address
 
     @property
     def membership(self) -> Membership:
-        """As of the last applied entry; empty if standalone, even where the state came from a cluster."""
+        """The membership as of the last applied entry. Empty if standalone, even with a state from a cluster."""
         return self._options.membership if self._options.standalone else self._planner.membership
 
     @property
     def leads(self) -> bool:
-        """This member leads, and everything of earlier terms is applied here: it takes proposals."""
+        """Whether this member is the leader and accepts proposals, having applied all entries of earlier terms."""
         return self._node.leading_term == self._leads_in_term
 
     def began_leading(self) -> None:
-        """The first entry of this leader's term is applied."""
+        """Mark this leader as ready for proposals, now that the first entry of its term is applied."""
         self._leads_in_term = self._node.term
 
     @property
     def addresses(self) -> Addresses:
-        """Where the members are, those too that are about to leave."""
+        """The number and peer address of each member by raft id, including members that are being removed."""
         members = self.cluster.configuration.members
         if not members:
-            return self.cluster.addresses  # this one joins, and has no snapshot yet
+            return self.cluster.addresses  # this member is joining, and has no snapshot yet
         return {raft_id: address for raft_id, address in self.membership.addresses.items() if raft_id in members}
 
     def number(self, raft_id: int) -> int:
@@ -85,13 +85,13 @@ class MembershipTracker:
         return raft_id == self._node.id or self._peers.connected(raft_id)
 
     def synced(self) -> frozenset[int]:
-        """The members that are there and up to date, as this leader knows; not itself, once others look elsewhere."""
+        """Return the connected, up-to-date members. This leader is left out if its address has just changed."""
         node = self._node
         found = synced(node.progress, node.committed_index, self.is_connected)
         return found - {node.id} if self._moved_in_term == node.term else found
 
     def statuses(self) -> list[MemberStatus]:
-        """What this member knows of all, for the operator: at the leader, also how far each one is."""
+        """Return every member's status for the operator. At the leader, this includes replication progress."""
         node = self._node
         return statuses(
             self.membership,
@@ -113,44 +113,44 @@ class MembershipTracker:
     # ---- changes
 
     def bind(self, change: ConfChange) -> None:
-        """This change is about to be applied."""
+        """Record a change's bindings of raft ids to data directories, just before the change is applied."""
         self.cluster = self.cluster.bound(change.bindings)
 
     def note_term(self, entry: Entry) -> None:
-        """The first entry of a term is about to be applied."""
+        """Record where a term starts, just before its first entry is applied."""
         start = TermStart(entry.term, entry.index, self._node.raft.log.term(entry.index - 1) or 0)
         self.cluster = self.cluster._replace(term_starts=(*self.cluster.term_starts, start)[-MAX_TERMS:])
 
     def note_command(self, index: int, command: bytes) -> None:
-        """A run of commands begins with this one, which may be the first of its term."""
+        """Record the command's checksum if it is the first of its term. Called for each batch's first command."""
         starts = self.cluster.term_starts
         if starts and starts[-1].at == index - 1:
             last = starts[-1]._replace(checksum=crc32(command))
             self.cluster = self.cluster._replace(term_starts=(*starts[:-1], last))
 
     def changes(self) -> Changes:
-        """What puts the cluster's metadata into a checkpoint."""
+        """Return the cluster metadata as table changes for a checkpoint."""
         return self.cluster._replace(left_behind=self._peers.placement.left_behind).changes()
 
     def load(self, cluster: ClusterState) -> None:
-        """A snapshot takes the place of the state."""
+        """Replace the cluster metadata with that of an installed snapshot."""
         self.cluster = cluster
         self._peers.placement.load(cluster.left_behind)
         self._planner.bootstrap(cluster.founding_membership)
 
     def changed(self) -> None:
-        """The core has another configuration: the peers follow it."""
+        """Update the cluster metadata and the peer connections after the Raft configuration has changed."""
         node = self._node
         self.cluster = self.cluster.reconfigured(node.configuration)
         self.note_standing()
         self._peers.incarnations.bind(self.cluster.bindings, node.configuration.has_left)
         addresses = self.addresses
-        # A member that is being repaired knows no others, and must not take any for removed.
+        # A member under repair knows no other members, and must not treat any as removed.
         highest_id = max(node.configuration.highest_id, node.id, *addresses) if addresses else 0
         self._peers.set_members(addresses, highest_id)
 
     def note_move(self, own_address: tuple[int, str] | None) -> None:
-        """A change was applied, before which this member had this entry in `addresses`."""
+        """Record whether an applied change requires this member to move. `own_address` is its previous address."""
         node = self._node
         address = self.addresses.get(node.id)
         has_to_move = address != own_address and not (address and self._options.listens_at(address[1]))
@@ -158,7 +158,7 @@ class MembershipTracker:
             self._moved_in_term = node.term
 
     def note_standing(self) -> None:
-        """Store what the next start must know of this member's place in the cluster."""
+        """Store the other voters in the `standing` file, for a start that cannot read the checkpoint or the log."""
         self._standing.note(self._node, self.leads)
 
     # ---- joining
@@ -182,7 +182,7 @@ class MembershipTracker:
                 return  # the next tick tries again
 
     def welcome(self, other: Identity, seed: SeedMark | None, address: str) -> Welcome | Denied | None:
-        """What a blank member is told; None if its number is none of the cluster, as far as is known here."""
+        """Return the response to an empty member's join request; None if its number is not in the membership."""
         if not self.membership.members:
             number = self._directory.meta.member
             return Denied(NO_RAFT_ID, f"member {number} is new or being repaired, and does not know the members yet")
@@ -209,7 +209,7 @@ class MembershipTracker:
         )
 
     def take_applicant(self, _raft_id: int, applicant: bytes) -> None:
-        """Another member was asked for a raft id by a data directory that it is not bound to."""
+        """Handle an empty member's request for a raft id, which another member has forwarded to the leader."""
         self._binder.take_applicant(self._node, self.cluster, applicant)
 
     # ---- the members' configuration files
@@ -219,11 +219,11 @@ class MembershipTracker:
             self._file_reports[raft_id] = report
 
     def forget_file_report(self, raft_id: int) -> None:
-        """The member has reconnected: it may have restarted with another file."""
+        """Discard a reconnected member's report of its configuration file, which a restart may have changed."""
         self._file_reports.pop(raft_id, None)
 
     def file_reports(self) -> dict[int, bytes]:
-        """What the connected members sent last in a CONFIGURED frame, by member number."""
+        """Return each connected member's latest report of its configuration file, by member number."""
         members = self.membership.members
         return {
             members[raft_id].number: report

@@ -38,17 +38,19 @@ from znoded.zab_raft.replica.recovery.repair import REPAIRED_AT_NEXT_START
 
 _log = Logger()
 
-#: From one round to the next, in election timeouts.
+#: The interval between comparison rounds, in election timeouts.
 INTERVAL_ELECTIONS = 5
-#: So long after a mismatch a majority may still form. The verdict is sent one election timeout later, when the alarm
-#: is committed: the repair may take away the quorum.
+#: Election timeouts to wait for a majority after a mismatch. The verdict is sent one election timeout later, when the
+#: alarm is committed, because the repair may cost the cluster its quorum.
 MAJORITY_TIMEOUT_ELECTIONS = 2
-#: Digests are kept for so many indexes, for a member that lags.
+#: The number of rounds whose digests are kept, so that a lagging member can still compare.
 ROUNDS_KEPT = 4
 
 
 @dataclass
 class _Round:
+    """The comparison of the members' digests at one log index."""
+
     #: Raft id -> digest.
     values: dict[int, int] = field(default_factory=dict)
     verdict: Verdict | None = None
@@ -69,13 +71,13 @@ class _Round:
         return next((value for value, count in votes.items() if 2 * count > len(voters)), None)
 
     def right_value(self, node: Node) -> int | None:
-        """None while it is not known."""
+        """Return the authoritative digest: this term's verdict, or else the majority's. None if undecided."""
         return self.verdict.value if self.verdict and self.verdict.term == node.term else self.majority(node)
 
 
 @dataclass
 class DigestStatus:
-    """The result of the comparison so far."""
+    """The results of comparing this member's state digests with those of the other members."""
 
     #: This member's latest digest and its log index; both 0 before the first round.
     value: int = 0
@@ -89,7 +91,7 @@ class DigestStatus:
 
 
 class Digests:
-    """Runs the rounds, and keeps `status` up to date."""
+    """Periodically compares state digests with the other members, and keeps `status` up to date."""
 
     def __init__(
         self,
@@ -114,14 +116,14 @@ class Digests:
         self._rounds: dict[int, _Round] = {}
         self._logged: set[int] = set()
         self._settled: Digest | None = None
-        self._evidence: str | None = None  # empty while it is copied
+        self._evidence: str | None = None  # where the diverged state was saved; empty while it is being copied
         # At the leader: the term and index of its last request, and the voter that it has sent to repair.
         self._asked = (0, 0)
         self._in_repair = NOBODY
         self._differences_verified = 0
 
     def tick(self, node: Node, leads: bool) -> None:
-        """Once every heartbeat. Raises StateDiverged."""
+        """Work on any unresolved mismatch and, at the leader, start a round when due. Raises StateDiverged."""
         latest = self._rounds.get(self._status.index)
         if latest is not None and (self._status.doubt or latest.has_mismatch):
             latest.mismatch_ticks += latest.has_mismatch
@@ -148,7 +150,7 @@ class Digests:
         differences = self._status.mismatches + self._listener.diverged_proxies
         if len(node.configuration.voters) == 1 and self._differences_verified != differences:
             self._differences_verified = differences
-            # Ahead of this round's digest, in the same thread.
+            # This runs in the same thread as this round's digest, and so finishes first.
             self._checkpoints.checkpointer.verify().addErrback(self._failed)
         self._asked = (node.term, node.last_index)
         request = DigestRequest(node.last_index)
@@ -157,7 +159,7 @@ class Digests:
         self.received(node, node.id, request)
 
     def received(self, node: Node, raft_id: int, record: Digest | DigestRequest | Verdict) -> None:
-        """A frame of the comparison came from a member. Raises StateDiverged."""
+        """Handle a member's digest, digest request or verdict. Raises StateDiverged."""
         if isinstance(record, Digest):
             self._add(node, raft_id, record)
         elif isinstance(record, DigestRequest):
@@ -168,7 +170,7 @@ class Digests:
             self._judge(node, record.at)
 
     def split(self, entries: Sequence[Entry]) -> Iterable[Sequence[Entry]]:
-        """Committed entries in one or two parts. Call `applied` after each."""
+        """Split committed entries at the index where a digest is due, if any. Call `applied` after each part."""
         count = self._due_index - entries[0].index + 1
         return (entries[:count], entries[count:]) if 0 < count < len(entries) else (entries,)
 
@@ -230,7 +232,7 @@ class Digests:
             )
 
     def _judge(self, node: Node, index: int) -> None:
-        """Act on what is known of a round."""
+        """Evaluate the digests at `index`: report diverged members, and stop serving if this member is one."""
         known = self._rounds.get(index)
         if known is None or node.id not in known.values:
             return
@@ -262,7 +264,10 @@ class Digests:
                 self._on_diverged(self._members.number(raft_id), index)
 
     def _give_up(self, finding: str) -> None:
-        """Keep the evidence; a later tick fails if the finding still stands, since the leader may change meanwhile."""
+        """Start saving a copy of the diverged state, or raise StateDiverged once it is saved.
+
+        The error comes at a later tick, and only if the finding still holds, since the leader may change meanwhile.
+        """
         if self._evidence:
             raise StateDiverged(
                 f"the state of this member has diverged: {finding}; {self._evidence}; {REPAIRED_AT_NEXT_START}"
@@ -277,7 +282,7 @@ class Digests:
     # ---- the leader's verdict
 
     def _decide(self, node: Node, latest: _Round) -> None:
-        """The next round waits until this one is decided. The verdict is repeated, since a frame can be lost."""
+        """Issue the leader's verdict on a mismatch, and repeat it in case of loss. The next round waits for it."""
         if not latest.has_mismatch:
             return
         election_ticks = node.raft.options.election_ticks
@@ -293,7 +298,7 @@ class Digests:
             self._announce(node, latest, latest.verdict)
 
     def _verified(self, is_sound: bool, node: Node, latest: _Round) -> None:
-        """If it was not, the digest is computed again in a new round."""
+        """Handle the result of verifying the leader's checkpoint. If it was damaged, start a new round."""
         latest.is_verifying = latest.is_verified = is_sound
         if not is_sound and node.leader == node.id:
             latest.mismatch_ticks = 0
@@ -305,7 +310,7 @@ class Digests:
             if raft_id not in voters or latest.values.get(raft_id) == verdict.value:
                 self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)
             elif raft_id in latest.values and (self._in_repair == raft_id or self._in_repair not in voters):
-                is_sent = self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)  # not to an older release
+                is_sent = self._peers.send(raft_id, FrameKind.DIGEST_VERDICT, verdict)  # false for an old release
                 self._in_repair = raft_id if is_sent else self._in_repair
 
 

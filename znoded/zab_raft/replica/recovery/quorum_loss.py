@@ -1,20 +1,19 @@
-"""Quorum-loss recovery: reads what a stopped member has, and makes a new cluster of that member alone.
+"""Quorum-loss recovery: turns a stopped member's data directory into a new single-member cluster.
 
-Whatever its log holds is taken as committed, known or not. The new cluster has an id of its own, so that members of the
-old one and of the new one refuse each other. It is made by `StoredState.bootstrap`, so no zxid that the lost members
-may have given out is given out again.
+Every entry in its log is treated as committed. The new cluster has its own id, so that members of the old and the new
+cluster refuse each other. `StoredState.bootstrap` ensures that no zxid issued by the lost members is reused.
 
-The steps, each of which is durable before the next begins:
+Each step is durable before the next begins:
 
-    the record of it in DATA/renewals
-    the new cluster's id in DATA/meta: from here on the directory is none of the old cluster, and refused until all is
-    done the checkpoint: the state, the configuration and the membership of the new cluster, in one
-    DATA/peers removed: whom the old cluster knew
-    DATA/standing: there is no other voter
-    the record again, as finished
+1. Record the recovery in DATA/renewals.
+2. Write the new cluster id to DATA/meta. The directory has now left the old cluster, and cannot start until step 6.
+3. Write the state and the new configuration and membership to the checkpoint, atomically.
+4. Remove DATA/peers, which lists the old cluster's members.
+5. Record in DATA/standing that there is no other voter.
+6. Mark the record as finished.
 
-Run again, it goes on where it was cut short. The log stays as it is: the next start finds that it does not lead to the
-checkpoint, and drops it.
+An interrupted recovery resumes when it is run again. The log is left alone: the next start finds that it does not lead
+to the checkpoint, and drops it.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ from znoded.zab_raft.storage.recovery import read_log
 
 
 class By(NamedTuple):
-    """Who begins a new cluster, when (ISO 8601, UTC), and with which version of the program."""
+    """Who runs a recovery, on which host, when (ISO 8601, UTC), and with which version of znoded."""
 
     time: str
     host: str
@@ -53,16 +52,16 @@ class By(NamedTuple):
 
 
 class NoSurvivor(DirectoryError):
-    """The directory's own files are not those of a cluster member with data."""
+    """The directory cannot be recovered, because it does not belong to a cluster member with data."""
 
 
 class QuorumLossRecovery(StoredState):
-    """The data directory of a stopped member of a cluster, open."""
+    """Opens a stopped member's data directory, to inspect it and to turn it into a new cluster."""
 
     def __init__(
         self, path: str, machine: OfflineMachine, files: Files | None = None, log_dir: str | None = None
     ) -> None:
-        """Raises StorageError, or OSError. Nothing is changed that a start would not change too."""
+        """Open and load the directory, changing no more than a start would. Raises StorageError or OSError."""
         self._files = files or Files()
         with ExitStack() as on_error:
             self.directory = DataDirectory.existing(path, self._files, log_dir)
@@ -72,7 +71,7 @@ class QuorumLossRecovery(StoredState):
             if self.meta.standalone:
                 raise NoSurvivor(f"{path} belongs to a standalone server")
             self._renewals = Renewals(self.directory.path, self._files)
-            #: Why the member has stopped, if it is to be repaired or is excluded.
+            #: The member's pending repair or exclusion, if any.
             self.repair = read_repair(self.directory.path, self.meta.cell)
             probe(self.directory.state_path)
             store = Checkpoint(self.directory.state_path, self._files, machine.loose_tables)
@@ -85,18 +84,18 @@ class QuorumLossRecovery(StoredState):
 
     @property
     def meta(self) -> Meta:
-        """Whose directory it is."""
+        """The content of the directory's `meta` file, which identifies the member and its cluster."""
         return self.directory.meta
 
     @property
     def unfinished(self) -> Renewal | None:
-        """What an earlier run has begun and not finished."""
+        """The record of an earlier recovery that was interrupted, if any."""
         record = self._renewals.of(self.meta.cell)
         return record if record and not record.finished else None
 
     @property
     def membership(self) -> Membership:
-        """The members, as of the last entry."""
+        """The membership as of the last log entry."""
         return self.machine.membership
 
     @property
@@ -113,7 +112,7 @@ class QuorumLossRecovery(StoredState):
 
     @property
     def needs_others(self) -> bool:
-        """It cannot lead alone."""
+        """Whether this member needs other voters to form a quorum."""
         return self.membership.voters != {self.meta.raft_id} or bool(self._other_voters)
 
     @property
@@ -122,9 +121,9 @@ class QuorumLossRecovery(StoredState):
         return standing.other_voters if standing else ()
 
     def begin_new_cell(self, by: By) -> Renewal:
-        """Make this member the only one of a new cluster, or finish that.
+        """Make this member the only member of a new cluster, or finish an interrupted recovery.
 
-        Raises StorageError or OSError: then run it again.
+        Raises StorageError or OSError, after which the recovery must be run again.
         """
         record = self.unfinished
         if record is None:
@@ -140,7 +139,7 @@ class QuorumLossRecovery(StoredState):
         return finished
 
     def close(self) -> None:
-        """Let a member start on the directory."""
+        """Close the checkpoint and unlock the directory, so that a member can start on it."""
         self._store.close()
         self.directory.close()
 

@@ -1,6 +1,6 @@
-"""`DATA/renewals`: one record for each quorum-loss recovery that made a new cluster of this directory.
+"""`DATA/renewals`: one record for each quorum-loss recovery that turned this directory into a new cluster.
 
-One JSON object a line, oldest first, and a checksum behind them. A record is durable before anything else is changed.
+One JSON object per line, oldest first, followed by a checksum. A record is durable before anything else is changed.
 """
 
 from __future__ import annotations
@@ -23,12 +23,11 @@ _log = Logger()
 
 @dataclass(frozen=True, slots=True)
 class Renewal:
-    """Who made a cluster of one out of what this member had of its old cluster, when, and out of what.
+    """The record of one quorum-loss recovery: who ran it, when, and on which data.
 
-    `begun` and `finished` are times (ISO 8601, UTC); `finished` is empty until all is done. `old_members` are lines of
-    ZooKeeper's configuration. `last_index`, `last_term` and `commit_index` tell what was in the log: everything behind
-    `commit_index` was not known to be committed. The new cluster begins with the index and term `first_index` and
-    `term`.
+    `begun` and `finished` are times (ISO 8601, UTC); `finished` is empty until the recovery is complete. `old_members`
+    are ZooKeeper server lines. `last_index`, `last_term` and `commit_index` describe the old log: entries after
+    `commit_index` were not known to be committed. The new cluster begins at `first_index` in `term`.
     """
 
     begun: str
@@ -49,10 +48,10 @@ class Renewal:
 
 
 class Renewals:
-    """The records of a data directory."""
+    """Reads and writes a data directory's records of quorum-loss recoveries."""
 
     def __init__(self, directory: str, files: Files | None = None) -> None:
-        """Read the file, if there is one. Raises DirectoryError if it is damaged."""
+        """Load the records from `DATA/renewals`, if it exists. Raises DirectoryError if it is damaged."""
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._records: list[Renewal] = []
@@ -63,11 +62,11 @@ class Renewals:
             pass
 
     def of(self, cell: str) -> Renewal | None:
-        """The record of how this cluster began; None if it was founded by its members together."""
+        """Return the record of the recovery that created cluster `cell`; None if no recovery did."""
         return next((record for record in self._records if record.new_cell == cell), None)
 
     def put(self, record: Renewal) -> None:
-        """Add the record durably, or put it in the place of the one of the same new cluster. Raises OSError."""
+        """Store the record durably, replacing any record for the same new cluster. Raises OSError."""
         records = [each for each in self._records if each.new_cell != record.new_cell]
         records.append(record)
         self._files.replace(self._path, _encode(records))

@@ -1,8 +1,8 @@
-"""The files of a member that rejoins its cluster under a new raft id: it was excluded, or is damaged beyond repair.
+"""Moves a member's files aside when it rejoins under a new raft id, after exclusion or damage beyond repair.
 
-Such a member asks to join as an empty one does. Its files stay as they are until it is welcomed, which a quorum has
-committed; so they are never the last copy, and a volume that was only missing can still return. Then they are moved to
-`replaced/`, which keeps two sets: the first one and the latest.
+Such a member requests to join like an empty member. Its files are untouched until a quorum has committed its
+admission, so they are never the last copy, and a volume that was only missing can still return. Then they are moved to
+`replaced/`, which keeps two sets: the first and the latest.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from znoded.zab_raft.storage.files import Files
 from znoded.zab_raft.storage.log_location import LOCATION_FILE, own_log_root
 
 FOLDER = "replaced"
-#: A command renames `latest` to this and a number. A member overwrites it, since it may rejoin again and again.
+#: The prefix under which CLI commands keep each older `latest`. A member overwrites it, since it may rejoin repeatedly.
 EARLIER = "earlier-"
 _SMALL_FILES = (LOCATION_FILE, incarnations.FILE_NAME, recovery_records.FILE_NAME, repair.FILE_NAME, standing.FILE_NAME)
 
@@ -32,9 +32,9 @@ _log = Logger()
 
 
 def set_aside(directory: DataDirectory) -> None:
-    """Move the old files away, and make the directory that of the empty member. Raises DirectoryError or OSError.
+    """Move the old files to `replaced/`, and reinitialise the directory as empty. Raises DirectoryError or OSError.
 
-    `meta` goes first: after a crash the rest is not taken for a member's, and the next attempt moves it.
+    `meta` moves first, so after a crash the rest is not mistaken for a member's data, and the next attempt moves it.
     """
     root = own_log_root(directory.path, directory.log_dir)
     places = move_data(directory, "meta") + move_log(directory.files, root)
@@ -47,13 +47,16 @@ def set_aside(directory: DataDirectory) -> None:
 
 
 def move_data(directory: DataDirectory, *first: str, keeps_all: bool = False) -> list[str]:
-    """Move the named files away, then all others but `meta`. Returns where they are. Raises OSError."""
+    """Move a data directory's files to `replaced/`, and return the folders that now hold them. Raises OSError.
+
+    The files named in `first` move first. `meta` moves only if it is among them.
+    """
     names = [*first, *paths_in(directory.path, ("log", "state")), *_SMALL_FILES]
     return _keep(directory.files, directory.path, names, keeps_all)
 
 
 def move_log(files: Files, root: str | None, keeps_all: bool = False) -> list[str]:
-    """Move away the log in `LOG_DIR/znoded`, if any. Returns where it is. Raises DirectoryLocked or OSError."""
+    """Move aside the log in `LOG_DIR/znoded`, if any. Return the new folders. Raises DirectoryLocked or OSError."""
     if not root or not os.path.isdir(root):
         return []
     lock = take_lock(root)
@@ -64,14 +67,14 @@ def move_log(files: Files, root: str | None, keeps_all: bool = False) -> list[st
 
 
 def _keep(files: Files, path: str, names: list[str], keeps_all: bool, folder: str = FOLDER) -> list[str]:
-    """Move those of the names that exist to a folder in `path`; returns where they are.
+    """Move the existing files among `names` into `folder` below `path`, and return the folders that now hold them.
 
-    Nothing is copied, which would need room and time: files on another volume go to a hidden folder there.
+    Copying would need space and time, so files on another volume go to a hidden folder on that volume.
     """
     elsewhere: dict[str, list[str]] = {}
     first, latest, partial = (os.path.join(path, folder, name) for name in ("first", "latest", "partial"))
     if not os.path.exists(partial) and not any(os.path.lexists(os.path.join(path, name)) for name in names):
-        return []  # or a repetition would put nothing in the place of the latest
+        return []  # otherwise a retry would replace `latest` with an empty folder
     files.make_directory(partial)
     for name in names:
         source, target = os.path.join(path, name), os.path.join(partial, name)

@@ -1,15 +1,15 @@
-"""Repairing a damaged member of a cluster from the leader. `DATA/repair` says how far that is.
+"""Repairs a damaged cluster member from the leader. `DATA/repair` records the progress.
 
-1. A start finds damage, notes that a repair is due, and fails.
-2. The next start looks again. It salvages term, vote and the log's end, moves the files of `log/` and `state/` to
-   `damaged/` in each, and begins empty, under its old id. The log's old end is the core's floor: the member
-   never votes for less.
-3. The leader sends a snapshot, as to a member that joins. At the floor, this file and the old ones are removed.
-   Until then they may be the last copy, which `znoded recover` and `znoded restore` read.
+1. A start finds damage, records that a repair is due, and fails.
+2. The next start checks again. It salvages the term, the vote and the log's end (the member's promises), moves the
+   files of `log/` and `state/` to `damaged/` in each, and begins empty under its old id. The log's old end becomes
+   the floor: the member never votes for a log that ends before it.
+3. The leader sends a snapshot, as to a joining member. When the log reaches the floor, `DATA/repair` and the old files
+   are removed. Until then they may be the last copy, which `znoded recover` and `znoded restore` read.
 
-Without term and vote there is no safe repair: the member could vote twice in a term. It is then `Excluded`,
-and rejoins under a new raft id (see `rejoin`). Without another voter there is neither. Who votes is in `DATA/standing`;
-the configuration file may lag.
+If the term and vote are lost, repair is unsafe: the member could vote twice in a term. It is then `Excluded`,
+and rejoins under a new raft id (see `rejoin`). Repair and rejoin both need another voter. The voters are read from
+`DATA/standing`, since the configuration file may be stale.
 """
 
 from __future__ import annotations
@@ -48,7 +48,8 @@ from znoded.zab_raft.storage.sync_note import NOTE_FILE
 
 FILE_NAME = "repair"
 SET_ASIDE = "damaged"
-#: The folders in `log/` and `state/`. The second is for damage that comes again before the repair has ended.
+#: The folders for damaged files in `log/` and `state/`. The second keeps the first set if damage recurs during a
+#: repair.
 KEPT_FOLDERS = (SET_ASIDE, "damaged-first")
 REPAIRED_AT_NEXT_START = "start this member again: it then repairs itself from the leader"
 #: After these failures a member rejoins under a new raft id.
@@ -60,20 +61,20 @@ _log = Logger()
 
 
 class Stage(StrEnum):
-    #: The files were found damaged. If they are whole at the next start, as when a volume was missing, they stay.
+    #: The files were found damaged. They stay if they are intact at the next start, as when a volume was missing.
     DAMAGED = "damaged"
-    #: The files are whole, but the state in them is wrong.
+    #: The files are intact, but their state differs from the cluster's.
     DIVERGED = "diverged"
-    #: The promises are salvaged; the files are being moved aside.
+    #: The term, vote and log end are salvaged; the files are being moved aside.
     DISCARDING = "discarding"
-    #: The member takes part again, below its floor.
+    #: The member is running again, but its log has not yet reached its old end.
     REFILLING = "refilling"
-    #: The member lost an unknown part of its log, was replaced, or its cluster was given up. Its raft id is over.
+    #: The member needs a new raft id: it lost an unknown part of its log, was replaced, or its cluster was abandoned.
     EXCLUDED = "excluded"
 
 
 class Repair(NamedTuple):
-    """The content of the file."""
+    """The content of `DATA/repair`: a repair's stage and reason, and the salvaged term, vote and log end."""
 
     stage: Stage
     reason: str
@@ -81,7 +82,7 @@ class Repair(NamedTuple):
 
 
 def read_repair(data_path: str, cell: str) -> Repair | None:
-    """None if no repair is due or under way. Raises `DirectoryError`."""
+    """Read `DATA/repair`. Return None if no repair is due or in progress. Raises `DirectoryError`."""
     path = os.path.join(data_path, FILE_NAME)
     try:
         with open(path, "rb") as file:
@@ -97,7 +98,7 @@ def read_repair(data_path: str, cell: str) -> Repair | None:
 
 
 def note_failure(directory: DataDirectory, error: BaseException) -> bool:
-    """The running member fails: leave for its next start what that must know. False if that cannot be stored."""
+    """Record a repair or exclusion for the next start, if `error` needs one. Return False if the write fails."""
     try:
         if isinstance(error, REJOINS | ClusterAbandoned):
             note_repair(directory, Stage.EXCLUDED, str(error))
@@ -110,7 +111,7 @@ def note_failure(directory: DataDirectory, error: BaseException) -> bool:
 
 
 def finish_repair(directory: DataDirectory) -> None:
-    """The member has a state again and its log has reached the floor. Blocks."""
+    """Remove the damaged files and `DATA/repair`, once the member has caught up to its old log end. Blocks."""
     try:
         _remove_kept(directory)
         forget_repair(directory)
@@ -121,11 +122,11 @@ def finish_repair(directory: DataDirectory) -> None:
 
 
 def begin_repair(directory: DataDirectory, due: Repair) -> Repair:
-    """Record what the log has promised, so that the files can be discarded. Raises LogDamaged if that is lost."""
+    """Save the term, vote and log end, so that the files can be discarded. Raises LogDamaged if they are lost."""
     if (promises := salvage(directory.log_path)) is None:
         raise LogDamaged(due.reason)
     if due.promises == NO_PROMISES:
-        _remove_kept(directory)  # of a repair that has ended
+        _remove_kept(directory)  # left over from a finished repair
     for path in (directory.log_path, directory.state_path):
         latest, first = (os.path.join(path, folder) for folder in KEPT_FOLDERS)
         if os.path.exists(latest) and not os.path.exists(first):
@@ -142,7 +143,7 @@ def _remove_kept(directory: DataDirectory) -> None:
 
 
 def is_whole(directory: DataDirectory) -> bool:
-    """Whether the checkpoint and the log can be read."""
+    """Return whether the checkpoint and the log can be read."""
     try:
         with (
             watching_for_a_crash(directory.state_path),
@@ -158,7 +159,7 @@ def is_whole(directory: DataDirectory) -> bool:
 
 
 def discard_damaged(directory: DataDirectory, repair: Repair, segment_bytes: int) -> None:
-    """Leave the directory as that of a member that joins. It can be repeated after a crash."""
+    """Move the damaged log and checkpoint aside, and create empty ones. Safe to repeat after a crash."""
     names = [name for name in os.listdir(directory.log_path) if sequence_of(name) is not None or name == NOTE_FILE]
     _set_aside(directory.files, directory.log_path, names)
     _set_aside(
@@ -173,7 +174,7 @@ def discard_damaged(directory: DataDirectory, repair: Repair, segment_bytes: int
 
 
 def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
-    """Within the directory, which may be a file system of its own. A repetition keeps what was moved at first."""
+    """Move files to `damaged/` within `path`, which may be its own file system. A retry keeps the first copies."""
     kept = os.path.join(path, SET_ASIDE)
     files.make_directory(kept)
     for name in names:
@@ -186,7 +187,7 @@ def _set_aside(files: Files, path: str, names: Iterable[str]) -> None:
 
 
 def note_repair(directory: DataDirectory, stage: Stage, reason: str) -> None:
-    """Leave a repair for the next start, and keep the promises of an unfinished one."""
+    """Schedule a repair for the next start, keeping the term, vote and log end saved by an unfinished repair."""
     earlier = read_repair(directory.path, directory.meta.cell)
     _write(directory, Repair(stage, reason, earlier.promises if earlier else NO_PROMISES))
 
@@ -198,6 +199,6 @@ def _write(directory: DataDirectory, repair: Repair) -> Repair:
 
 
 def forget_repair(directory: DataDirectory) -> None:
-    """Remove the file, durably."""
+    """Remove `DATA/repair` durably."""
     directory.files.remove(os.path.join(directory.path, FILE_NAME))
     directory.files.sync_directory(directory.path)

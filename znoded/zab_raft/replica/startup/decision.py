@@ -1,6 +1,6 @@
-"""What a start does next, from the data directory, the configuration and the peers' answers. No I/O and no memory.
+"""Chooses the next startup action from the data directory, the configuration and the peers' responses. Pure.
 
-`docs/internals/start.md` has the diagram, and what each refusal protects.
+`docs/internals/start.md` has the diagram, and explains what each refusal protects.
 """
 
 from __future__ import annotations
@@ -10,17 +10,17 @@ from typing import NamedTuple
 
 
 class Kind(Enum):
-    """What the data directory is."""
+    """The kind of data directory that startup has found."""
 
-    #: It has no `meta` that can be read.
+    #: The directory has no readable `meta` file.
     UNKNOWN = auto()
     UNFINISHED_SEED = auto()
-    #: Of a cluster member that has not joined yet.
+    #: The directory of a cluster member that has not joined yet.
     EMPTY = auto()
-    #: Of a standalone server that has not begun its log.
+    #: The directory of a standalone server that has not begun its log.
     EMPTY_STANDALONE = auto()
     SEED = auto()
-    #: Its log and checkpoint are being removed.
+    #: The directory's log and checkpoint are being removed.
     DISCARDED = auto()
     STANDALONE = auto()
     MEMBER = auto()
@@ -28,27 +28,27 @@ class Kind(Enum):
 
 
 class Phase(Enum):
-    """How much the start has read. Facts that a later phase finds have their defaults until then."""
+    """How far startup has read the directory. Facts that a later phase finds keep their defaults until then."""
 
-    #: `meta` and `standing`. Nothing is changed yet.
+    #: The `meta` and `standing` files are read. Nothing is changed yet.
     LOCKED = auto()
-    #: Also whether the directory is unused, where that matters.
+    #: Startup has checked whether the directory is unused, where that matters.
     INSPECTED = auto()
-    #: Also the log's location and `repair`.
+    #: The log's location and the `repair` file are read.
     OPEN = auto()
-    #: Also the checkpoint and `renewals`.
+    #: The checkpoint and the `renewals` file are read.
     LOADED = auto()
-    #: The seed is in memory, and this member's.
+    #: The seed is loaded into memory, and assigned to this member.
     SEEDED = auto()
-    #: The files do not count, and stay as they are until the cluster accepts the member.
+    #: The files are ignored, and stay untouched until the cluster accepts the member.
     REJOINING = auto()
 
 
 class Pending(Enum):
-    """What `DATA/repair` leaves for this start to do."""
+    """The repair work that `DATA/repair` requires of this start."""
 
     NOTHING = auto()
-    #: The files are whole again, as when a volume was missing.
+    #: The files are intact again, as when a volume was missing.
     NEEDLESS_REPAIR = auto()
     REPAIR = auto()
     REPAIR_WITHOUT_VOTE = auto()
@@ -59,7 +59,7 @@ class Pending(Enum):
 
 
 class Damage(Enum):
-    """What this start could not read."""
+    """Which part of the data directory startup found unreadable."""
 
     NONE = auto()
     SMALL_FILE = auto()
@@ -69,7 +69,7 @@ class Damage(Enum):
 
 
 class Answers(Enum):
-    """The summary of what the peers say; for an empty member, see `peers.bootstrap.decide`."""
+    """The outcome of contacting the peers during startup. For an empty member, see `peers.bootstrap.decide`."""
 
     NONE = auto()
     NO_CLUSTER = auto()
@@ -79,7 +79,7 @@ class Answers(Enum):
 
 
 class Facts(NamedTuple):
-    """All that decides a start."""
+    """The inputs from which `decide` chooses the next startup action."""
 
     #: The configuration lists no members.
     standalone: bool
@@ -92,9 +92,9 @@ class Facts(NamedTuple):
     #: The directory is or was in a cluster, or has met one.
     has_standing: bool = False
     has_other_voters: bool = False
-    #: It never voted in a cluster of several, and never took a client's write.
+    #: The directory never voted in a multi-member cluster, and never stored a client's write.
     is_unused: bool = False
-    #: There is a data directory directly above or below. After the inspection: it is used, and this one is not.
+    #: A parent or child directory is a data directory. After INSPECT: only if that one is used and this one is not.
     has_neighbour: bool = False
     phase: Phase = Phase.LOCKED
     pending: Pending = Pending.NOTHING
@@ -103,7 +103,7 @@ class Facts(NamedTuple):
 
 
 class Action(Enum):
-    """`Startup` performs these. The messages of those that end the start are in `refusals`."""
+    """A step for `Startup` to perform. `refusals` has the messages of the actions that abort the start."""
 
     INSPECT = auto()
     RELEASE_UNUSED = auto()
@@ -137,7 +137,7 @@ class Action(Enum):
 
 
 def decide(facts: Facts) -> Action:
-    """The next action. One that neither runs nor ends the member changes the facts."""
+    """Return the next startup action. Each action changes the facts, unless it runs or stops the member."""
     if facts.phase is Phase.REJOINING:
         return Action.SET_FILES_ASIDE if facts.peers is Answers.WELCOME else Action.ASK_PEERS
     if facts.damage is not Damage.NONE:
@@ -155,7 +155,7 @@ def decide(facts: Facts) -> Action:
 
 def _after_damage(facts: Facts) -> Action:
     if not facts.standalone and facts.kind in (Kind.SEED, Kind.DISCARDED, Kind.STANDALONE, Kind.EMPTY_STANDALONE):
-        return Action.REFUSE_DAMAGED_SEED  # no other member need have its data
+        return Action.REFUSE_DAMAGED_SEED  # this may be the only copy of the data
     if not facts.has_other_voters:
         return Action.REFUSE_ONLY_COPY
     if facts.damage is Damage.DATA and facts.kind is not Kind.EMPTY:
@@ -180,7 +180,7 @@ def _when_locked(facts: Facts) -> Action:
 
 
 def _changes_role(facts: Facts) -> bool:
-    """Whether the configuration asks for something else than the directory has been."""
+    """Return whether the configured role (standalone, sole member, member number) differs from the directory's."""
     if facts.kind is not Kind.MEMBER:
         return facts.kind in (Kind.STANDALONE, Kind.SEED) and not facts.standalone
     is_one_of_several = facts.has_standing and facts.has_other_voters

@@ -1,4 +1,4 @@
-"""Reads the files of a data directory into the terms of `decision`."""
+"""Derives the facts that `decision` needs from the files of a data directory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from znoded.zab_raft.storage.salvage import salvage
 
 
 def kind_of(path: str, meta: Meta | None, has_checkpoint: bool = False) -> Kind:
-    """What a directory is. A backup of format 1 is a standalone one with a checkpoint, whose log was never begun."""
+    """Classify a data directory. A format 1 backup looks like a standalone one with a checkpoint but no log."""
     if meta is None:
         return Kind.UNFINISHED_SEED if os.path.exists(os.path.join(path, UNFINISHED_SEED)) else Kind.UNKNOWN
     if meta.seed:
@@ -28,7 +28,7 @@ def kind_of(path: str, meta: Meta | None, has_checkpoint: bool = False) -> Kind:
 
 
 def pending_of(directory: DataDirectory, repair: Repair | None) -> Pending:
-    """What is left to do of a repair. Files that were found damaged are read again."""
+    """Return the repair work that remains. Files that were found damaged are checked again."""
     if repair is None or repair.stage is Stage.REFILLING:
         return Pending.NOTHING
     if repair.stage is Stage.EXCLUDED:
@@ -41,14 +41,14 @@ def pending_of(directory: DataDirectory, repair: Repair | None) -> Pending:
 
 
 def damage_of(directory: DataDirectory, error: StorageError) -> Damage:
-    """How much is lost, given the error of a reader."""
+    """Classify the damage behind a read error, checking whether the term and vote can be salvaged."""
     if isinstance(error, FileDamaged):
         return Damage.SMALL_FILE
     return Damage.DATA if salvage(directory.log_path) else Damage.DATA_AND_VOTE
 
 
 def has_other_voters(options: ReplicaOptions, cluster: str | None) -> bool:
-    """Whether others vote. The configuration decides only where no membership is recorded, as after an old version."""
+    """Return whether the cluster has other voters: by the `standing` file, or without one by the configuration."""
     if options.standalone:
         return False
     if (standing := read_standing(options.storage.data_dir, cluster)) and standing.cell:

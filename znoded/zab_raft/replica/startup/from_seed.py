@@ -1,9 +1,8 @@
-"""Bootstrap: the first directory of a new cluster, made from a given state.
+"""Bootstraps a new cluster from existing data, called a seed.
 
 A restore, an import, a standalone server that grows and a recovery all end in `StoredState.bootstrap`. The new cluster
-begins with one entry, which is in the checkpoint and in no log. It has no founding members in the sense of
-`ClusterState`: the others enter with an empty configuration, so they vote but cannot stand for election until a
-snapshot has given them the state.
+begins with one entry, which is in the checkpoint and in no log. Its `ClusterState` has no initial membership: the
+other members join with an empty configuration, so they vote but cannot campaign until they have received a snapshot.
 """
 
 from __future__ import annotations
@@ -36,13 +35,13 @@ log = Logger()
 
 
 class StoredState:
-    """All that a checkpoint and its log hold, applied to a machine. Entries count even if not known to be committed.
+    """A checkpoint and its whole log, replayed into an offline machine, including possibly uncommitted entries.
 
-    `hard_state.commit` is how far they are known to be; (`last_index`, `last_term`) is the last entry.
+    `hard_state.commit` is the last index known to be committed; (`last_index`, `last_term`) is the last entry.
     """
 
     def __init__(self, store: Checkpoint, recovery: Recovery, machine: OfflineMachine) -> None:
-        """Raises StorageError or OSError. Writes nothing."""
+        """Load the checkpoint and replay the log, without writing anything. Raises StorageError or OSError."""
         self._store = store
         self.machine = machine
         with store.reading() as read_table:
@@ -56,7 +55,7 @@ class StoredState:
             (entry.data for entry in reversed(recovery.entries) if entry.kind is EntryKind.COMMAND), b""
         )
         self._cluster = cluster
-        #: The greatest raft id that the old cluster gave out, as far as is known here.
+        #: The highest raft id that the old cluster is known to have assigned.
         self.highest_id = cluster.configuration.highest_id
         for entries in recovery.portions():
             for first_index, commands in self._runs(entries):
@@ -71,9 +70,9 @@ class StoredState:
         index: int,
         term: int,
     ) -> None:
-        """Store the state as the beginning of a cluster, atomically. Raises StorageError.
+        """Atomically store the state as the first checkpoint of a new cluster. Raises StorageError.
 
-        `index` and `term` are above all in the log. The next start drops the log, which does not lead to them.
+        `index` and `term` exceed those of every log entry, so the next start drops the log as stale.
         """
         # An older version would ignore the zxid base or the bindings. The first leader raises the level further.
         directory.require_level(max(Level.SAFETY, directory.meta.level))
@@ -82,12 +81,12 @@ class StoredState:
         self._store.write(changes, index, term)
 
     def store_all(self) -> None:
-        """Bring the checkpoint to the end of the log. Raises StorageError."""
+        """Write the replayed log entries' changes to the checkpoint. Raises StorageError."""
         if self.last_index > self._store.index:
             self._store.write(self.machine.take_changes(), self.last_index, self.last_term)
 
     def _runs(self, entries: Sequence[Entry]) -> Iterator[tuple[int, list[bytes]]]:
-        """The commands behind the checkpoint, those of membership changes too, in runs with their first indexes."""
+        """Yield (first index, commands) for each consecutive run of commands after the checkpoint."""
         commands = []
         for entry in entries:
             data = entry.data
@@ -106,7 +105,7 @@ class StoredState:
 
 
 class Seed(StoredState):
-    """The state of a member that is in no cluster yet. A crash in any call leaves the directory a seed."""
+    """Existing data from which a member can bootstrap a cluster. A crash in any method leaves it a valid seed."""
 
     def __init__(self, directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, origin: Origin) -> None:
         super().__init__(store, read_log(directory, store), machine)
@@ -116,7 +115,7 @@ class Seed(StoredState):
             UNUSED if origin is Origin.STANDALONE and machine.is_unused else machine.history, machine.zxid
         )
         foundation = self._cluster.foundation
-        # A seed that is bound already: a crash cut its bootstrap short. A restored backup has a new incarnation.
+        # A binding to this directory means an interrupted bootstrap; a restored backup would have a new incarnation.
         if foundation and bytes.fromhex(directory.meta.incarnation) in self._cluster.bindings.values():
             self.mark = foundation.seed
         log.info(
@@ -127,13 +126,13 @@ class Seed(StoredState):
         )
 
     def listed_in(self, table: Table) -> Table:
-        """The table of a member that has this seed."""
+        """Return `table`, which members compare before a bootstrap, with a description of this seed added."""
         return table._replace(
             seed=self.mark, was_standalone=self._origin is Origin.STANDALONE, is_seed_empty=not self.machine.has_writes
         )
 
     def bootstrap_cluster(self, membership: Membership, found: Found) -> None:
-        """Make this member the first of a new cluster with these members; without any, a standalone one."""
+        """Bootstrap a new cluster from this seed, or a standalone server if `membership` is empty."""
         directory, seed_zxid = self._directory, self.machine.zxid
         index, configuration = max(self.last_index, found.unused_zxid) + 1, membership.configuration
         stays_unused = self.mark.history == UNUSED and len(membership.members) == 1  # see `was_always_alone`
@@ -150,7 +149,7 @@ class Seed(StoredState):
         )
 
     def set_aside(self) -> None:
-        """Leave the directory empty, to join a cluster that another member founded. The state is kept as a backup."""
+        """Move the seed to a backup folder and empty the directory, in order to join an existing cluster."""
         directory, store, files = self._directory, self._store, self._directory.files
         self.store_all()
         paths = (os.path.join(directory.path, f"unused-seed-{number}") for number in count(1))
@@ -172,10 +171,10 @@ class Seed(StoredState):
 
 
 def take_seed(directory: DataDirectory, store: Checkpoint, machine: OfflineMachine, options: ReplicaOptions) -> Seed:
-    """Make the state in the directory this member's seed, and read it. Raises StorageError or OSError.
+    """Claim the directory's data as this member's seed for a bootstrap, and load it. Raises StorageError or OSError.
 
-    A copy of a seed gets a new incarnation. Otherwise it could pass for the member that the original became, and
-    vote again without that member's log.
+    The directory gets a new incarnation (its random id). Otherwise a copy of a seed could pass for the member that
+    the original became, and vote again without that member's log.
     """
     meta = directory.meta
     if not store.index and not meta.initialised:
@@ -193,7 +192,7 @@ def clear(directory: DataDirectory, store: Checkpoint) -> None:
             files.remove(os.path.join(directory.log_path, name))
     files.sync_directory(directory.log_path)
     empty_path = os.path.join(directory.state_path, "empty")
-    shutil.rmtree(empty_path, ignore_errors=True)  # an earlier attempt may have left one that cannot be entered
+    shutil.rmtree(empty_path, ignore_errors=True)  # an earlier attempt may have left an inaccessible directory
     with closing(Checkpoint(empty_path, files)) as empty:
         empty.write({}, 0, 0)
     store.install(empty_path)
@@ -202,7 +201,7 @@ def clear(directory: DataDirectory, store: Checkpoint) -> None:
 
 
 def _link_or_copy(source: str, target: str, directory: DataDirectory) -> None:
-    """A link needs no room, but not every file system has them."""
+    """Hard-link a file to save space, or copy it if the file system cannot link."""
     try:
         os.link(source, target)
     except OSError:

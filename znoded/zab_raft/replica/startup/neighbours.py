@@ -1,4 +1,4 @@
-"""Data directories directly above or below another: a path that is one level off must not give an empty tree."""
+"""Finds data in a path's parent or child directories, so that a path one level off does not start an empty tree."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from znoded.zab_raft.replica.startup.facts import kind_of
 from znoded.zab_raft.replica.startup.unused import is_unused_at
 from znoded.zab_raft.storage.directory import find_meta
 
-#: The copies that a member makes in or beside its directory. Its other ones lie two levels down.
+#: The names of backups that a member makes in or beside its directory. Its other copies are two levels down.
 _OWN_COPY = re.compile(r"unused-seed-[0-9]+|(.+\.)?backup-[0-9a-f]+")
 
 
 def neighbours(path: str) -> list[str]:
-    """The directories directly above and below a path whose `meta` says that they may hold data."""
+    """Return the parent and child directories of `path` whose `meta` file says that they may hold data."""
     path, real_path = os.path.abspath(path), os.path.realpath(path)
     places = {os.path.dirname(path), os.path.dirname(real_path)}
     with suppress(OSError):
@@ -29,7 +29,7 @@ def neighbours(path: str) -> list[str]:
 
 
 def why_not_here(path: str, new_machine: Callable[[], OfflineMachine]) -> str:
-    """Why no new tree may begin at a path; empty if no neighbour holds a vote or a write."""
+    """Return an error message if a parent or child of `path` is a used data directory, or else ""."""
     found = next((each for each in neighbours(path) if not is_unused_at(each, new_machine())), "")
     return found and (
         f"{found} is a data directory, so no second one is begun in {path}, one level away. To use its data, set "
@@ -38,7 +38,7 @@ def why_not_here(path: str, new_machine: Callable[[], OfflineMachine]) -> str:
 
 
 def check_place(path: str, new_machine: Callable[[], OfflineMachine]) -> None:
-    """Raise DirectoryError if the import at a start would put a second tree directly above or below another."""
+    """Raise DirectoryError if a parent or child of `path` is a used data directory. Called before an import."""
     if why := why_not_here(path, new_machine):
         raise DirectoryError(why)
 
@@ -49,4 +49,4 @@ def _may_hold_data(path: str) -> bool:
     except (FileDamaged, OSError):
         return False
     except DirectoryError:
-        return True  # of a later version
+        return True  # written by a later version

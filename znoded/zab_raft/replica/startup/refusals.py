@@ -1,4 +1,4 @@
-"""The messages of the actions that end a start: what is there, and the way out."""
+"""The error messages of the actions that abort startup. Each names the problem and its remedy."""
 
 from __future__ import annotations
 

@@ -54,13 +54,13 @@ from znoded.zab_raft.storage.log_reader import trim_log
 from znoded.zab_raft.storage.marks import marks_in, remove_marks
 from znoded.zab_raft.storage.recovery import Recovery, read_log
 
-#: Make the connections of a member, given who it is, its data directory, whom to tell and who takes proxies.
+#: Creates a member's `Peers` from its identity, data directory, event handler and proxy acceptor.
 MakePeers = Callable[[Identity, str, PeerHandler, Proxies | None], Peers]
 _log = Logger()
 
 
 class Recovered(NamedTuple):
-    """What a member runs on. Everything of the log that counts is durable in `log`."""
+    """The result of startup, from which a `RunningReplica` is built. All recovered entries are durable in `log`."""
 
     options: ReplicaOptions
     directory: DataDirectory
@@ -69,16 +69,16 @@ class Recovered(NamedTuple):
     cluster: ClusterState
     node: Node
     log: Log
-    #: The parts of the log: the last index of each, and its size in bytes.
+    #: The last index and the size in bytes of each recovered segment or record, for log retention.
     writes: list[tuple[int, int]]
     is_being_repaired: bool
 
 
 class Startup:
-    """Performs the actions that `decide` chooses, and keeps the `facts` up to date. Call `open`, then `enter`.
+    """Starts a replica by performing the actions that `decide` chooses. Call `open`, then `enter`.
 
-    `directory`, `store` and `peers` are there as soon as `open` has got to them.
-    A member that is excluded begins as an empty one, and has no `store` until it has entered.
+    `open` sets `directory`, `store` and `peers` as it proceeds.
+    An excluded member starts as an empty member, and has no `store` until it has rejoined.
     """
 
     directory: DataDirectory
@@ -101,9 +101,9 @@ class Startup:
         self._handler = handler
         self._random_below = environment.random_below
         self._driver = driver
-        #: A member with a wildcard or loopback address learns its own one in `enter`.
+        #: `enter` replaces a wildcard or loopback address in these options with the address that a peer reports.
         self.options = options
-        #: Where the log ended before a repair that is under way at the start.
+        #: Where the log ended before the repair in progress; None if there is no repair.
         self.floor: LogEnd | None = None
         self.facts = Facts(options.standalone, len(options.membership.members) > 1, options.table.migrates)
         self._given_up = NO_CLUSTER
@@ -117,7 +117,7 @@ class Startup:
 
     @inlineCallbacks
     def open(self, application: Application) -> Generator[Deferred[Any], Any, None]:
-        """Read the directory, and listen for peers. Fails with `StorageError` or `OSError`, with all closed again."""
+        """Read the directory and listen for peers. Closes everything if it fails with StorageError or OSError."""
         self._application = application
         try:
             self._lock_directory()
@@ -136,12 +136,12 @@ class Startup:
 
     @property
     def why_unusable(self) -> str:
-        """Why the member cannot run on the files that it found; empty if it can, or found none."""
+        """Why the member must rejoin instead of using its existing files; otherwise empty."""
         return f"{self._error}. {self.last_resort}" if self.facts.phase is Phase.REJOINING else ""
 
     @property
     def last_resort(self) -> str:
-        """The way out for a member with damaged files, if no leader comes."""
+        """Advice to the operator of a member with damaged files, in case no leader can be elected."""
         return f"If no leader can be elected, stop all members and run `{self.options.storage.recover_command}`"
 
     def close(self) -> None:
@@ -150,7 +150,7 @@ class Startup:
 
     @inlineCallbacks
     def enter(self) -> Generator[Deferred[Any], Any, Recovered]:
-        """Fires with what the member begins with. An empty one waits for the others first."""
+        """Finish startup and fire with the recovered state. A new member first joins or bootstraps its cluster."""
         recovered, self._recovered = self._recovered, None
         if recovered is not None:
             return recovered
@@ -174,18 +174,21 @@ class Startup:
         if answers is Answers.NO_CLUSTER and self.options.lacks_own_host:  # an unused cluster answered at first
             self.options = self.options.with_own_line((yield self.peers.ask_own_line()))
         self._raise_refusal(self._advance())
-        self.peers.levels.require(self.directory.meta.level)  # the bootstrap from a seed raises it
+        self.peers.levels.require(self.directory.meta.level)  # a bootstrap from a seed raises the level
         recovered = self._recover()
         self.peers.adopt(self.directory.identity)
         return recovered
 
     def original_found(self, evidence: str) -> None:
-        """Decide again: this answer comes when the member runs, so that an ordinary start does not wait for it."""
+        """Stop this member because its data directory is a copy, and the original is still running.
+
+        The evidence arrives when the member already runs, so that an ordinary start does not wait for it.
+        """
         self.facts, self._error = self.facts._replace(peers=Answers.ORIGINAL_ANSWERS), IsCopy(evidence)
         self._driver.guarded(self._raise_refusal, decide(self.facts))
 
     def _prepare(self) -> Action:
-        """Do all that needs no answer from a peer. Returns the last action."""
+        """Perform all startup actions that need no response from a peer, and return the action that follows."""
         action = self._advance()
         if action not in REFUSALS:
             self._open_peers()
@@ -195,7 +198,7 @@ class Startup:
         return action
 
     def _advance(self) -> Action:
-        """Perform actions until one is due that runs the member, asks the peers or ends the start."""
+        """Perform local actions, and return the first action that runs the member, needs the peers or aborts."""
         steps = {
             Action.INSPECT: self._inspect,
             Action.RELEASE_UNUSED: self._release_unused,
@@ -256,7 +259,7 @@ class Startup:
         cluster = None if damage is Damage.SMALL_FILE else self.directory.meta.cell
         self.facts = self.facts._replace(damage=damage, has_other_voters=has_other_voters(self.options, cluster))
 
-    # ---- actions, each of which returns the facts after it
+    # ---- actions, each of which returns the updated facts
 
     def _inspect(self) -> Facts:
         new_machine = self._application.machine.offline
@@ -361,7 +364,7 @@ class Startup:
         _enter(self.directory, self.store, self._decision, self.options.membership)
         return self.facts._replace(kind=Kind.MEMBER)
 
-    # ---- the parts that a member runs on
+    # ---- opening the directory, the peers and the log
 
     def _lock_directory(self) -> None:
         storage = self.options.storage
@@ -377,8 +380,8 @@ class Startup:
         self.peers.levels.hold = self.options.hold_level
 
     def _outdated(self, error: BaseException) -> None:
-        """The cluster requires a feature level that this version does not support."""
-        self._driver.call_soon(partial(self._driver.fail, error))  # not within the handshake that found it out
+        """Fail the replica because the cluster requires a feature level that this version does not support."""
+        self._driver.call_soon(partial(self._driver.fail, error))  # deferred until the handshake has returned
 
     def _met_cluster(self) -> None:
         self.facts = self.facts._replace(has_standing=True)
@@ -388,17 +391,17 @@ class Startup:
             _log.warn("cannot record that this member has met a cluster: {error}", error=error)
 
     def _recover(self) -> Recovered:
-        """Bring the machine to the checkpoint, and the core to the log. Raises StorageError or OSError."""
+        """Load the checkpoint into the machine and the log into a Raft node. Raises StorageError or OSError."""
         options, directory, store, floor = self.options, self.directory, self.store, self.floor or NO_FLOOR
         remove_marks(directory)
         if self._renewal:
             log_renewal(self._renewal)
         trim_log(directory.log_path, store.index, options.tail_bytes, directory.files)
-        # First: a member without its log rejoins, and needs an empty machine.
+        # Read the log first: if it is lost, the member rejoins and needs the machine to be empty.
         recovery = read_log(directory, store, options.core.applied_bytes)
         with store.reading() as read_table:
             if directory.meta.standalone:
-                # Not what the checkpoint says: one of format 1 names no voters, and a cluster's backup names its own.
+                # Ignore the checkpoint's voters: format 1 has none, and a cluster's backup has that cluster's.
                 cluster = ClusterState(Configuration.of([directory.identity.raft_id]), Membership(), {})
             else:
                 cluster = read_cluster_state(read_table)
@@ -426,7 +429,7 @@ class Startup:
 
 
 def _enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, membership: Membership) -> None:
-    """Put a blank member into a cluster, durably; a crash leaves it blank. `membership` is that of a new cluster."""
+    """Durably record that an empty member has joined a cluster, or bootstrapped one with `membership`. Atomic."""
     if isinstance(decision, Found):
         cluster_id, raft_id = new_cluster_id(), membership.raft_id(directory.meta.member) or NOBODY
         cluster = ClusterState.founding(membership)
@@ -445,7 +448,7 @@ def _enter(directory: DataDirectory, store: Checkpoint, decision: Found | Join, 
 
 
 def _open_log(log: Log, recovery: Recovery, log_tail_bytes: int) -> list[tuple[int, int]]:
-    """Write a short log again, or go on with a long one. Returns `Recovered.writes`."""
+    """Open the log for writing: rewrite a short log, or resume a long one. Return `Recovered.writes`."""
     if recovery.unread:
         log.resume(recovery.segments, recovery.hard_state, recovery.last_index, recovery.last_term)
         return [(segment.last_index, segment.size_bytes) for segment in recovery.segments]

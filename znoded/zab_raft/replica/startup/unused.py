@@ -1,6 +1,6 @@
-"""Unused data directories: they never voted in a cluster of several, and never took a client's write.
+"""Detects and resets unused data directories, which never voted in a multi-member cluster or stored a client's write.
 
-Such a one yields to data, and otherwise keeps its zxids and sessions. Whatever cannot be read counts as used.
+Real data may replace such a directory; otherwise it keeps its zxids and sessions. An unreadable one counts as used.
 """
 
 from __future__ import annotations
@@ -24,19 +24,22 @@ from znoded.zab_raft.storage.directory import SEED_STAMP, DataDirectory, Origin,
 from znoded.zab_raft.storage.log_location import LOCATION_FILE
 from znoded.zab_raft.storage.recovery import read_log
 
-#: Sessions alone make no checkpoint this large, so a large tree is not loaded just to see that it has znodes.
+#: A larger checkpoint is assumed to have znodes without loading it, since sessions alone never reach this size.
 MAX_CHECKPOINT_BYTES = 16 << 20
 
 _log = Logger()
 
 
 def was_always_alone(cluster: ClusterState, highest_id: int) -> bool:
-    """Whether a cluster began empty with one member, and has given no raft id to another."""
+    """Return whether a cluster began empty with one member, and has never assigned another raft id."""
     return cluster.founding_membership.members.keys() == {highest_id}
 
 
 def is_unused(directory: DataDirectory, machine: OfflineMachine) -> bool:
-    """Whether a directory that is only locked is unused. It is open if so, and may be otherwise. Raises OSError."""
+    """Return whether a locked, unopened directory holds no client's write and no vote in a multi-member cluster.
+
+    An unused directory is left open, and a used one may be. Raises OSError.
+    """
     with suppress(StorageError):
         if _may_be_unused(directory.path):
             directory.open(standalone=False)
@@ -49,7 +52,7 @@ def is_unused(directory: DataDirectory, machine: OfflineMachine) -> bool:
 
 
 def is_unused_at(path: str, machine: OfflineMachine) -> bool:
-    """Whether there is an unused data directory at a path, on which no member runs."""
+    """Return whether `path` is an unused data directory on which no member is running."""
     with suppress(StorageError, OSError):
         if _may_be_unused(path):
             with closing(DataDirectory(path, 0, lock_only=True)) as directory:
@@ -58,7 +61,10 @@ def is_unused_at(path: str, machine: OfflineMachine) -> bool:
 
 
 def release(directory: DataDirectory, keeps_state: bool) -> None:
-    """Make an unused directory a seed, or mark it for `clear`. A crash leaves it unused."""
+    """Detach an unused directory from its cluster, keeping its state as a seed or marking it for `clear`.
+
+    A crash leaves the directory unused.
+    """
     _log.info("{path} holds no vote and no client's write, and belongs to no cluster", path=directory.path)
     _remove(directory, directory.path, {standing.FILE_NAME, incarnations.FILE_NAME, file_record.FILE_NAME, SEED_STAMP})
     seed = Origin.STANDALONE if keeps_state else Origin.SET_ASIDE
@@ -66,7 +72,7 @@ def release(directory: DataDirectory, keeps_state: bool) -> None:
 
 
 def erase_if_unused(path: str, machine: OfflineMachine, log_dir: str | None = None) -> None:
-    """Remove the files of an unused data directory, so that a seed can be made there. Raises OSError."""
+    """Remove the files of an unused data directory, to make way for a restore or import. Raises OSError."""
     with suppress(StorageError, NotADirectoryError):
         if not _may_be_unused(path):
             return
@@ -79,17 +85,17 @@ def erase_if_unused(path: str, machine: OfflineMachine, log_dir: str | None = No
             for folder in (directory.log_path, directory.state_path):
                 _remove(directory, folder, contents_of(folder))
             _remove(directory, path, {LOCATION_FILE})
-            _remove(directory, path, {"meta"})  # last: any of the others without it is damage
+            _remove(directory, path, {"meta"})  # last, since other files without `meta` count as damage
 
 
 def has_large_checkpoint(path: str) -> bool:
-    """Whether the size of a data directory's checkpoint shows that it has znodes. Raises OSError."""
+    """Return whether a directory's checkpoint is so large that it must contain znodes. Raises OSError."""
     checkpoint = os.path.join(path, "state", DATA_FILE)
     return os.path.exists(checkpoint) and os.path.getsize(checkpoint) > MAX_CHECKPOINT_BYTES
 
 
 def _may_be_unused(path: str) -> bool:
-    """What can be told without the lock. Raises DirectoryError or OSError."""
+    """Return False if checks that need no lock show the directory to be used. Raises DirectoryError or OSError."""
     meta = read_meta(path)
     if meta.seed in (Origin.RESTORE, Origin.IMPORT) or has_large_checkpoint(path):
         return False
