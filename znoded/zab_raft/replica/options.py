@@ -114,8 +114,7 @@ class ReplicaOptions:
             election_ticks=max(2, self.election_ms // self.heartbeat_ms),
             snapshot_ticks=max(100, SNAPSHOT_MS // self.heartbeat_ms),
             applying_bytes=STANDALONE_APPLYING_BYTES if self.standalone else APPLYING_BYTES,
-            # These entries must fit into the log's reserved space: a full disk may need a checkpoint, which waits for
-            # them.
+            # Must fit the log's reserved space: a full disk may need a checkpoint, which waits for these entries.
             ahead_bytes=min(Options().window_bytes, self.storage.segment_bytes // 2),
             applied_bytes=self.tail_bytes + self.log_backlog_bytes,
         )

@@ -27,8 +27,7 @@ from znoded.zab_raft.storage.checkpointer import Checkpointer
 HALVING_S = 2
 #: Election timeouts between retries of a failed checkpoint, regardless of the checkpoint interval.
 RETRY_ELECTIONS = 5
-#: How often per tick writes are released under backpressure, so that none waits a whole tick or long after a
-#: checkpoint.
+#: Write releases per tick under backpressure, so that no write waits a whole tick, or long after a checkpoint.
 SLICES = 5
 
 

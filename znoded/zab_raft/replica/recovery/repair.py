@@ -48,8 +48,7 @@ from znoded.zab_raft.storage.sync_note import NOTE_FILE
 
 FILE_NAME = "repair"
 SET_ASIDE = "damaged"
-#: The folders for damaged files in `log/` and `state/`. The second keeps the first set if damage recurs during a
-#: repair.
+#: The folders for damaged files in `log/` and `state/`. The second keeps the first set if damage recurs mid-repair.
 KEPT_FOLDERS = (SET_ASIDE, "damaged-first")
 REPAIRED_AT_NEXT_START = "start this member again: it then repairs itself from the leader"
 #: After these failures a member rejoins under a new raft id.
