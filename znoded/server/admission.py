@@ -1,4 +1,4 @@
-"""Which connections may be here: the limits at accept, and the wait for the first request."""
+"""Admission control: enforces the connection limits, and tracks handshake timeouts and revocable logins."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class Occupancy:
-    """The connections that limits count, and the most that there may be; 0 is no limit."""
+    """The number of open connections, in total and by host. `limit` caps the total; 0 means no limit."""
 
     most: int
     count: int = 0
@@ -24,21 +24,21 @@ class Occupancy:
 
 
 class Admission:
-    """Counts the connections of a member.
+    """The set of a front end's open connections, which rejects new ones over the connection limits.
 
-    Those that have not asked for a session yet wait in the lobby, for a limited time; so do those that are closed as
-    soon as they have taken what was sent.
+    The "lobby" holds the connections that the handshake timeout applies to: those that have not requested a session
+    yet, and closing ones whose client has not read its last output.
     """
 
     def __init__(self, limits: Limits, occupancy: Occupancy | None = None) -> None:
-        """The cells of a proxy share one `occupancy`."""
+        """Create an empty set. The cells of a proxy pass the same `occupancy`, and so share the limits."""
         self._limits = limits
         self._occupancy = occupancy or Occupancy(limits.connections)
         self._connections: dict[ClientConnection, None] = {}
-        #: All of them without the copy that iterating makes, for a loop that closes none.
+        #: A live view of all connections. It avoids the copy that `__iter__` makes, so a loop over it must close none.
         self.connections = self._connections.keys()
         self._lobby: dict[ClientConnection, None] = {}  # oldest first
-        #: For each login that can be withdrawn while the server runs, by its name: whether it is still valid.
+        #: By connection and login name: a function that returns whether that revocable login is still valid.
         self._logins: dict[ClientConnection, dict[str, Callable[[], bool]]] = {}
         #: Refused connections, by the key of the limit.
         self.rejected_by: Counter[str] = Counter()
@@ -60,19 +60,19 @@ class Admission:
 
     @property
     def room(self) -> int:
-        """How many more connections may be let in."""
+        """The number of further connections that the limit allows."""
         return (self._occupancy.most or sys.maxsize) - self._occupancy.count
 
     def cap(self, connections: int) -> None:
-        """Let no more than so many connections in, whatever the limits say."""
+        """Lower the connection limit to `connections`, unless it is lower already."""
         self._occupancy.most = min(self._occupancy.most or connections, connections)
 
     def enter(
         self, connection: ClientConnection, displace: Callable[[], ClientConnection | None] = lambda: None
     ) -> str | None:
-        """Let a connection in. Returns why not, if it may not.
+        """Admit a new connection and return None, or return the reason for rejecting it.
 
-        When there is no room, `displace()` may close another connection and return it.
+        At the connection limit, `displace()` may free a slot by closing another connection and returning it.
         """
         if connection.is_own:
             self._connections[connection] = None
@@ -101,18 +101,18 @@ class Admission:
         return None
 
     def leave_lobby(self, connection: ClientConnection) -> None:
-        """It has asked for a session."""
+        """Stop the handshake timeout of a connection that has requested a session."""
         self._lobby.pop(connection, None)
 
     def linger(self, connection: ClientConnection, now_ms: int) -> None:
-        """It is over, but for what its client has not read yet."""
+        """Give a closing connection one handshake timeout for its client to read the remaining output."""
         if connection in self._connections:
             self._lobby.pop(connection, None)
             connection.accepted_ms = now_ms
             self._lobby[connection] = None
 
     def leave(self, connection: ClientConnection) -> None:
-        """It is closed. One that was never let in may leave, too."""
+        """Unregister a closed connection. Does nothing if the connection was never admitted."""
         if connection not in self._connections:
             return
         del self._connections[connection]
@@ -126,18 +126,18 @@ class Admission:
             self._occupancy.by_host[connection.host] = count
 
     def abort(self, are_meant: Callable[[ClientConnection], bool]) -> None:
-        """Close these connections at once, so that their clients connect anew, here or elsewhere."""
+        """Abort every connection that `matches`, so that its client reconnects to this or another server."""
         for connection in self:
             if not connection.has_ended and are_meant(connection):
                 connection.abort()
 
     def keep_while(self, connection: ClientConnection, login: str, is_valid: Callable[[], bool]) -> None:
-        """Have `withdrawn` name a connection when this login of it is no longer valid."""
+        """Register a validity check for a login. `revoked_logins` lists the connection once the check fails."""
         if connection in self._connections:
             self._logins.setdefault(connection, {})[login] = is_valid
 
     def withdrawn(self) -> list[tuple[ClientConnection, str]]:
-        """The connections with a login that is no longer valid, and its name."""
+        """Return the connection and the login name of each login that is no longer valid."""
         return [
             (connection, login)
             for connection, logins in self._logins.items()
@@ -146,7 +146,7 @@ class Admission:
         ]
 
     def overstayed(self, now_ms: int) -> list[ClientConnection]:
-        """The connections that have been in the lobby for longer than the limit."""
+        """Return and count the connections that have taken longer than the handshake timeout to start or to close."""
         waiting: list[ClientConnection] = []
         for connection in self._lobby:
             if now_ms - connection.accepted_ms < self._limits.handshake_timeout_ms:

@@ -1,4 +1,4 @@
-"""Whether this process may serve clients now, and which of them."""
+"""Tracks whether this process may serve clients now: fully, read-only or not at all."""
 
 from __future__ import annotations
 
@@ -11,50 +11,53 @@ DRAINING = "the process is draining its connections before it stops"
 
 
 class Availability:
-    """A few flags, and what follows from them, from the back end and from the phase of a migration."""
+    """Decides whether to serve clients, from status flags, the back end's state and the phase of a migration."""
 
     def __init__(self, tree: Tree, backend: Backend, is_to_migrate: bool = False) -> None:
-        """`is_to_migrate`: this is a member with `[migrate]`."""
+        """Start as not serving. `wants_migration` is true for a member with `[migrate]` in its configuration."""
         self._tree = tree
         self._is_to_migrate = is_to_migrate
         self._backend = backend
-        #: Between the end of the start and the beginning of the stop.
+        #: True from the end of startup until shutdown begins.
         self.serving = False
-        #: The process is about to stop: it serves the connections that it has, opens no others, and is not ready.
+        #: The process is about to stop: it serves its open connections, rejects new ones, and reports "not ready".
         self.is_draining = False
-        #: Many clients resume their sessions, here or elsewhere in the cluster. `Resumes` decides.
+        #: True during a reconnect storm, when many clients resume sessions anywhere in the cluster. Set by `Resumes`.
         self.has_storm = False
-        #: No leader was reached for too long. `LeaderMonitor` decides.
+        #: True if the leader has been unreachable for too long. Set by `LeaderMonitor`.
         self.is_cut_off = False
 
     @property
     def ends_sessions(self) -> bool:
-        """Whether it is this member that decides which sessions were silent too long, and what is swept."""
+        """Whether this member is the one that expires sessions and deletes container and TTL znodes."""
         return self._backend.leads and self._tree.orders_writes
 
     @property
     def follows(self) -> bool:
-        """Whether ZooKeeper orders the writes, in a live migration."""
+        """Whether the cluster follows ZooKeeper in a live migration, so that ZooKeeper orders the writes."""
         return self._tree.migration is not None and self._tree.migration.phase is Phase.FOLLOWING
 
     @property
     def lacks_link(self) -> bool:
-        """Whether ZooKeeper owns the sessions and cannot be told that they were heard."""
+        """Whether a live migration has no link to ZooKeeper, which owns the sessions and may be expiring them."""
         migration = self._tree.migration
         return self.was_founded_apart if migration is None else not migration.serves_clients
 
     @property
     def was_founded_apart(self) -> bool:
-        """Whether it is to follow ZooKeeper, but is in an empty cluster that never did, and would grant locks again."""
+        """Whether this member is configured to follow ZooKeeper, but is in an empty cluster that never followed it.
+
+        Serving clients from there would grant ZooKeeper's locks a second time.
+        """
         tree = self._tree
         return self._is_to_migrate and tree.migration is None and not tree.base and len(tree.children[b"/"]) == 1
 
     @property
     def turns_clients_away(self) -> bool:
-        """Whether new clients are to look for another member."""
+        """Whether new clients are rejected, so that they try another member."""
         return not self.serving or self.is_cut_off or bool(self._backend.stall) or self.lacks_link
 
     @property
     def is_read_only(self) -> bool:
-        """Whether only clients that asked for it are served, with what is known here, and no writes."""
+        """Whether the server is in read-only mode: it has no leader, and serves local reads to clients that opt in."""
         return self.serving and self.is_cut_off and not self._backend.stall and not self.lacks_link

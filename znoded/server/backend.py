@@ -1,4 +1,4 @@
-"""What a front end needs of whatever orders its commands: a member's replica, or a proxy's upstream.
+"""The interface from a front end to the back end that orders its commands: a member's replica or a proxy's upstream.
 
 The back end is built first, and gets its listener when it starts: `Replica.start(Application)`, or
 `Upstream.start(UpstreamListener)`. The listener passes committed commands to `FrontEnd.apply_batch`, and snapshots to
@@ -15,25 +15,25 @@ from twisted.internet.defer import Deferred
 
 from znoded.status.cluster_survey import Neighbour
 
-#: Proposes a new session with an attach and a timeout in ms. False, and nothing done, if the log takes none or
-#: `limits.sessions` is reached. The third argument gets the id before the command is applied. At a proxy that is later,
-#: and again after a change of its upstream: the last id counts, and 0 says that the session was refused after all.
+#: Proposes a new session, given an attach (ownership token), a timeout in ms and a callback. Returns False, with no
+#: effect, if the log accepts no writes or `limits.sessions` is reached. The callback gets the session id before the
+#: command is applied. A proxy calls it later, and again if its upstream changes: the last id counts; 0 means rejected.
 OpenSession = Callable[[int, int, Callable[[int], None]], bool]
 
 
 @dataclass(frozen=True)
 class Uplink:
-    """The calls to the cluster that a member and a proxy make in different ways, beside those of `Backend`."""
+    """Cluster operations, in addition to those of `Backend`, that members and proxies implement differently."""
 
     open_session: OpenSession
-    #: Calls its argument with True when the leader, with a quorum, has all reports sent so far; False without a leader.
+    #: Calls back with True once a quorum-backed leader has all session reports sent so far; False without a leader.
     confirm_reports: Callable[[Callable[[bool], None]], None]
-    #: For surveys: this process' name, and the other members or the upstream.
+    #: For cluster-wide queries: this process's name, and its neighbours (the other members, or the upstream).
     name: Callable[[], str]
     neighbours: Callable[[], list[Neighbour]]
     #: At a member: as `confirm_reports`, but up to a heartbeat later, which costs the cluster fewer messages.
     confirm_at_heartbeat: Callable[[Callable[[bool], None]], None] | None = None
-    #: The shortest lease that can afford that wait.
+    #: The shortest lease that is long enough to use `confirm_at_heartbeat`.
     long_lease_ms: int = 0
     #: At a member: whether its log has entries that are not applied yet.
     has_unapplied: Callable[[], bool] = lambda: False
@@ -44,36 +44,39 @@ class Uplink:
 
 
 class Backend(Protocol):
-    """All calls come in the reactor's thread. Each `propose` returns False, with nothing done, if it takes nothing."""
+    """Commits a front end's commands and confirms its reads. All calls are made in the reactor's thread.
 
-    #: No other member exists: what is applied here is the newest, and no leader can be lost.
+    Each `propose` method returns False, and has no effect, if the back end rejects the commands.
+    """
+
+    #: True if there is no other member, so the local state is always current and the leader cannot be lost.
     standalone: bool
-    #: Whether commands are taken now.
+    #: Whether proposals are accepted now.
     writable: bool
 
     @property
     def cluster_id(self) -> str:
-        """Whose log the commands are from."""
+        """The id of the cluster that commits the commands."""
 
     @property
     def leads(self) -> bool:
-        """Whether sessions are expired and nodes swept from here."""
+        """Whether this process is the leader, which expires sessions and deletes container and TTL znodes."""
 
     @property
     def term(self) -> int:
-        """The leader's term, which an expiry carries."""
+        """The leader's Raft term. Commands that expire a session include it."""
 
     @property
     def reaches_leader(self) -> bool:
-        """There is a leader, and a connection to it."""
+        """Whether there is a leader and this process has a connection to it."""
 
     @property
     def stall(self) -> str:
-        """Why committed commands do not arrive here although there may be a leader; empty if they do."""
+        """The reason why committed commands are not reaching this process, leader or not; empty if they are."""
 
     @property
     def grade(self) -> int:
-        """How fit the member is that this process is or follows: one of the grades of `fitness.ranking`."""
+        """The health grade (see `fitness.ranking`) of this member, or of the member that this proxy follows."""
 
     @property
     def outstanding(self) -> int:
@@ -81,41 +84,41 @@ class Backend(Protocol):
 
     @property
     def outstanding_bytes(self) -> int:
-        """Their size."""
+        """The total size of the commands that were proposed here and are not applied yet."""
 
     @property
     def applied_count(self) -> int:
         """How many of the commands proposed here were applied since the start."""
 
     def stop(self) -> Deferred[None]:
-        """Take no more commands, finish those taken if possible, and close."""
+        """Stop accepting commands, finish the accepted ones if possible, and close."""
 
     def drained(self) -> Deferred[None]:
-        """Fires when the commands proposed here are applied, or cannot be for now."""
+        """Return a Deferred that fires when all commands proposed here are applied, or can make no progress for now."""
 
     def propose(self, commands: list[bytes]) -> bool:
-        """Have commands committed and applied, in the order of the calls."""
+        """Submit commands to be committed and applied, in the order of the calls."""
 
     def propose_accepted(self, commands: list[bytes]) -> bool:
-        """The same for commands that a proxy accepted, perhaps before it knew that the disk is full."""
+        """Propose commands that a proxy has already accepted, possibly before it learned that the disk is full."""
 
     def propose_attach(self, command: bytes) -> bool:
-        """The same for a session's reconnect, which may be taken when writes are not."""
+        """Propose the command that moves a session to a new connection. It may be accepted while writes are not."""
 
     def propose_change(self, command: bytes) -> bool:
-        """The same for a reconfig, which the leader decides."""
+        """Propose a reconfig request (a membership change), whose outcome the leader decides."""
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
-        """The same at the leader, so that every later linearizable read sees their effect."""
+        """Propose commands at the leader, so that every later linearizable read sees their effect."""
 
     def confirm_reads(self, then: Callable[[bool], None]) -> None:
-        """Call `then(True)` once all that was committed before this call is applied here; False without a leader."""
+        """Call `then(True)` once every command committed so far is applied here, or `then(False)` without a leader."""
 
     def tell_leader(self, payload: bytes) -> None:
-        """Send the leader a report of the sessions heard here.
+        """Send the leader a report about this process's sessions.
 
-        It arrives before any read that is asked for later, or else `FrontEnd.leader_reached` is called first.
+        Either the report arrives before any read that is requested later, or `FrontEnd.leader_reached` is called first.
         """
 
     def tell_members(self, payload: bytes) -> None:
-        """Send all other members, or a proxy's upstream, a report of the tenants' usage here. It may be lost."""
+        """Send a report of local tenant usage to all other members, or to a proxy's upstream. It may be lost."""

@@ -10,21 +10,21 @@ from znoded.server.state import ServerState
 from znoded.tree import memory
 from znoded.tree.acl import Identities
 
-#: What an identity takes, beside twice its length.
+#: The fixed memory overhead of an identity. Twice the length of its name is added.
 IDENTITY_BYTES = 256
-#: At the limit, a connection may still have so much, or else half of its equal share.
+#: At the limit, a connection may still use this many bytes, or half of its equal share if that is more.
 MIN_SHARE_BYTES = 4096
-#: Those shares, or a tree that grows, may take all together this far above the limit.
+#: Those shares, or a growing tree, can push usage over the limit. Eviction starts at this multiple of the limit.
 MAX_EXCESS = 1.25
 
 
 def login_bytes(identities: Identities) -> int:
-    """About the memory that these take."""
+    """Estimate the memory that these identities use."""
     return sum(IDENTITY_BYTES + 2 * len(name) for _, name in identities)
 
 
 class ClientMemory:
-    """At the limit, the connections that hold much get no more, and make room for those that hold little."""
+    """Tracks the memory of clients' watches and logins. At the limit, large users must yield to small ones."""
 
     def __init__(self, state: ServerState) -> None:
         self._state = state
@@ -39,18 +39,21 @@ class ClientMemory:
 
     @property
     def limit_bytes(self) -> int:
-        """By default the clients' part of the process, and half of the room that the tree does not use."""
+        """The memory limit for all watches and logins.
+
+        The default is the memory reserved for clients, plus half of the tree's unused memory capacity.
+        """
         state = self._state
         return state.limits.client_memory_bytes or self._reserved_bytes + memory.spare_bytes(state.tree) // 2
 
     def has_room(self, added_bytes: int) -> bool:
-        """Whether so much more is within the limit."""
+        """Return whether `added_bytes` more would stay within the limit."""
         total_bytes = self._watches.memory_bytes + self._logins_bytes + added_bytes
         sure_bytes = self._state.limits.client_memory_bytes or self._reserved_bytes
         return total_bytes <= sure_bytes or total_bytes <= self.limit_bytes
 
     def is_within_share(self, connection: ClientConnection, added_bytes: int) -> bool:
-        """Whether a connection may have so much more although there is no room."""
+        """Return whether a connection, with `added_bytes` more, stays within the share that it gets at the limit."""
         share_bytes = self.limit_bytes // (2 * len(self._state.admission) or 1)
         return self._bytes_of(connection) + added_bytes <= max(share_bytes, MIN_SHARE_BYTES)
 
@@ -64,7 +67,7 @@ class ClientMemory:
         self._logins_bytes -= self._logins.pop(connection, 0)
 
     def evict(self) -> Iterator[ClientConnection]:
-        """Far above the limit, release the connections that hold most, down to the limit. The caller closes them."""
+        """If usage is far over the limit, release the largest connections until it fits. Yields each, to be closed."""
         if self.used_bytes <= self.limit_bytes * MAX_EXCESS:
             return
         for connection in sorted({**self._watches.watchers, **self._logins}, key=self._bytes_of, reverse=True):

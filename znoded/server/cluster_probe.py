@@ -1,7 +1,7 @@
-"""How a cluster recognizes itself at a client port: by a `srvr` whose argument names it.
+"""A probe that checks whether a client port belongs to this cluster: `srvr` with a hash of the cluster's id.
 
-Every other server, ZooKeeper included, answers that as any `srvr`. A TLS port of the cluster answers it without TLS,
-since the member that asks may have no client certificate. Only who knows the cluster's id learns anything from it.
+Any other server, ZooKeeper included, treats it as a normal `srvr`. The cluster's TLS ports answer it without TLS, since
+the probing member may have no client certificate. A sender that lacks the cluster's id learns nothing.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ THIS_CLUSTER = b"This is the znoded cluster that you named.\n"
 
 
 def question_for(cluster_id: str) -> bytes:
-    """What to send to a client port."""
+    """Return the bytes that ask a client port whether it belongs to the cluster with this id."""
     return _BEGINNING + hashlib.sha256(cluster_id.encode()).hexdigest().encode() + b"\n"
 
 
 def answer_to(first_bytes: bytes, cluster_id: Callable[[], str]) -> bytes:
-    """Empty unless a connection began with the question for this cluster."""
+    """Return the confirmation to send if `first_bytes` are the probe for this cluster, else empty bytes."""
     is_meant = first_bytes.startswith(_BEGINNING) and (own := cluster_id()) and first_bytes == question_for(own)
     return THIS_CLUSTER if is_meant else b""

@@ -1,10 +1,10 @@
-"""One client connection: its life from accept to close, the bytes in, the frames out.
+"""A ZooKeeper client's connection: its lifecycle, its input buffer and its output queue.
 
     NEW ── connect request ──> OPENING ── session ready ──> OPEN ── close, expiry, takeover ──> ENDED
      └── four-letter word ──────────────────────────────────────────────────────────────────────^
 
-What a request means is the pipeline's affair. Here lie the framing of partial input and the back-pressure: a client
-that does not read is not read from, and costs a bounded amount of memory.
+The pipeline interprets the requests. This module reassembles partial frames and applies backpressure: the server stops
+reading from a client that does not read its replies, so each client uses a bounded amount of memory.
 """
 
 from __future__ import annotations
@@ -42,22 +42,22 @@ if TYPE_CHECKING:
     from znoded.server.sessions.live import LiveSession
     from znoded.tree.acl import Identity
 
-    #: A request that waits for its turn: its xid, who answers it, its record. A write that is in the log has no one to
-    #: answer it yet, and the time it was received in place of a record.
+    #: An unanswered request: its xid, the function that sends its reply, and its record. A proposed write has None for
+    #: the function, and its arrival time in place of the record.
     Waiting = tuple[int, Callable[["ClientConnection", int, bytes], None] | None, Any]
 
-#: Input is parsed until this much output has been made; then it is sent before more is parsed.
+#: Once this much output is queued, it is sent before more input is parsed.
 OUTPUT_SLICE_BYTES = 256 * 1024
-#: The most that a connection may have for `flush_small`, which holds the joined copies of all connections at once.
+#: The largest output that `flush_small` sends, since it holds a joined copy for every connection at once.
 SMALL_OUTPUT_BYTES = 4096
-#: A client that reads may fall this many times `limits.queued_bytes_per_connection` behind.
+#: The output of a client that keeps reading may grow to this multiple of `limits.queued_bytes_per_connection`.
 BURST_FACTOR = 16
-#: A connection that waits for a later turn is read, for its pings, until it keeps this much. Thousands may wait.
+#: A connection in the request queue is read, for its pings, until it has buffered this much. Thousands may be queued.
 QUEUED_BYTES = 16 * 1024
-#: What is kept waits for the read gate, and no number of bytes ends that.
+#: The `need_bytes` of requests that are held, as at the read gate: no amount of further input releases them.
 UNTIL_CONFIRMED = sys.maxsize
 
-#: The ops whose commands are made of what the client sent.
+#: The write ops, whose request records are copied into log commands.
 WRITES = ops_with(Trait.WRITE)
 NO_WRITES: frozenset[int] = frozenset()
 _SYNC = frozenset((int(Op.SYNC),))
@@ -67,11 +67,11 @@ IPV6_GROUPS = struct.Struct(">8H")
 
 @lru_cache(maxsize=4096)
 def shown_address(host: str) -> str:
-    """The address of a client as ZooKeeper shows it: of IPv6 all eight groups, as Java writes them.
+    """Format a client's IP address as ZooKeeper does: an IPv6 address with all eight groups, as in Java.
 
-    A client that comes by IPv4 to a socket for both is shown as such: ACLs name it so.
+    An IPv4 client of a dual-stack socket gets its plain IPv4 address, which is the form that ACLs use.
     """
-    if "." in host:  # others that begin so stand for an IPv4 host in another way
+    if "." in host:  # without a dot, an address with this prefix is not IPv4-mapped
         host = host.removeprefix("::ffff:")
     if ":" not in host:
         return host
@@ -86,7 +86,7 @@ def _with_sync(writes: frozenset[int], has_sync: bool) -> frozenset[int]:
 
 
 class State(IntEnum):
-    """Where a connection is in its life."""
+    """The stages of a connection's lifecycle."""
 
     NEW = 0
     OPENING = 1
@@ -94,16 +94,16 @@ class State(IntEnum):
     ENDED = 3
 
 
-# The members under names of their own: to look one up in an enumeration takes longer than the rest of a check.
+# Module-level aliases, because an enum attribute lookup is slower than the comparison that uses it.
 NEW, OPENING, OPEN, ENDED = State
 
 
-#: What connections have received at one time.
+#: A batch of input: each connection with the bytes that it received.
 Received = Sequence[tuple["ClientConnection", bytes]]
 
 
 class RequestHandler(typing.Protocol):
-    """What a connection uses of the pipeline."""
+    """The part of `Pipeline` that a connection calls to get its requests served."""
 
     kept_bytes_limit: int
 
@@ -117,7 +117,7 @@ class RequestHandler(typing.Protocol):
 
 
 class UnreadAccount(typing.Protocol):
-    """What a connection uses of `UnreadOutput`."""
+    """The part of `UnreadOutput` to which a connection reports output that its client has not read."""
 
     def add(self, connection: ClientConnection, size_bytes: int) -> None: ...
 
@@ -125,7 +125,7 @@ class UnreadAccount(typing.Protocol):
 
 
 class Host(typing.Protocol):
-    """What a connection uses of the server that accepted it."""
+    """The interface through which a connection calls the server that accepted it."""
 
     stats: ServerStats
     admission: Admission
@@ -163,7 +163,7 @@ class Host(typing.Protocol):
 
 @implementer(IHandshakeListener)
 class ClientConnection(Protocol):
-    """A client's connection. The watch table and the session tracker hold it as the watcher and the session's owner."""
+    """The Twisted protocol for one ZooKeeper client. It also acts as a watcher, and as the owner of its session."""
 
     __slots__ = (
         "prepaid", "prepaid_at",
@@ -174,7 +174,7 @@ class ClientConnection(Protocol):
         "sequence", "session_id", "state", "stats", "touched", "waiting_bytes", "waits_for_writes", "writes",
         "writes_answered", "is_logged_in", "_is_draining", "tenant", "confirming_ms", "has_backlog", "was_notified",
     )  # fmt: skip
-    #: Whether it is the member's own, and no limit of those who connect counts for it.
+    #: True for the server's internal connection (`LocalConnection`), which is exempt from the connection limits.
     is_own = False
 
     def __init__(self, server: Host) -> None:
@@ -183,58 +183,58 @@ class ClientConnection(Protocol):
         self.session_id = 0
         self.live: LiveSession | None = None
         self.attach = 0
-        self.sequence = 0  # of its last write
-        self.answered_sequence = 0  # of the last one that was answered
+        self.sequence = 0  # the sequence number of the last proposed write
+        self.answered_sequence = 0  # the sequence number of the last answered write
         self.identities: tuple[Identity, ...] = ()
         self.identities_record = b""
-        #: Whether it has the identity that `auth.require` demands, if any.
+        #: Whether the client has the identity that `auth.require` demands, if any.
         self.is_logged_in = self.is_own or not server.config.auth.require
-        #: At a proxy with several cells, the tenant that it was routed by.
+        #: At a proxy with several cells, the tenant that determined this connection's cell.
         self.tenant = b""
         self.read_only_byte = False
-        #: Reads are answered with what is known here, without asking if that is the newest.
+        #: Whether reads are answered from local state, which may be stale, without the leader's confirmation.
         self.is_serializable = server.config.client.reads == "serializable"
-        #: Served by a member that is cut off.
+        #: Whether the connection was opened in read-only mode, by a member without a leader.
         self.is_read_only = False
-        #: The writes that may go to the log.
+        #: The ops that this connection may propose to the log.
         self.writes = WRITES
         self.sasl: Any = None
-        #: Requests received and not answered yet, oldest first. None until there was one, to keep idle sessions small.
+        #: Unanswered requests, oldest first. None until first needed, to keep idle sessions small.
         self.pending: deque[Waiting] | None = None
-        #: The size of their records, or of what will be the answer; with those answered since all was taken.
+        #: The size of pending requests and their expected replies. Reset only when all replies have been sent.
         self.waiting_bytes = 0
-        self.largest_write_bytes = 0  # of those: a read behind them may find it
-        self.waits_for_writes = False  # a request that takes long comes when its writes are answered
-        #: Tokens that it has waited for and not used yet, and the bucket of a tenant's rate that they are from.
+        self.largest_write_bytes = 0  # of the pending writes: a later read may return that much data
+        self.waits_for_writes = False  # an expensive request is deferred until earlier writes are answered
+        #: Rate-limit tokens that the connection has waited for and not used yet, and the tenant's bucket they are from.
         self.prepaid = 0
         self.prepaid_at: object = None
-        self.is_queued = False  # what it keeps waits for a later reactor turn
+        self.is_queued = False  # whether the buffered input waits in the `RequestQueue`
         #: Frames to send at the next flush.
         self.out: list[bytes] = []
         self.out_bytes = 0
-        self._burst_bytes = 0  # what was left in `out` when the socket filled up
-        self._reading_until_ms = 0  # until then it counts as a client that reads
-        #: Set once it has a persistent watch.
+        self._burst_bytes = 0  # bytes left in `out` when the socket filled up
+        self._reading_until_ms = 0  # until this time, the client counts as actively reading
+        #: Tracks which watch events the client has received. Set once it has a persistent watch.
         self.listener: Listener | None = None
-        self.was_notified = False  # of a watch event, since the last ping that its listener saw
-        self.touched = False  # in the delivery's list of connections to flush
-        #: Received and not served yet; None if there is nothing, and nothing to skip.
+        self.was_notified = False  # whether a watch event was queued since the last ping that `listener` saw
+        self.touched = False  # whether the connection is in `Flusher.to_flush`
+        #: Input that is not served yet. None if there is none, and no oversized frame is being skipped.
         self.kept: bytearray | None = None
-        self._need_bytes = 0  # how much that must be before it is worth another look
-        self._skip_bytes = 0  # what is left of an oversized frame
+        self._need_bytes = 0  # the size that `buffered` must reach before it is parsed again
+        self._skip_bytes = 0  # bytes of an oversized frame that remain to be discarded
         self._skip_xid = 0
-        self.has_backlog = False  # what is read from its socket may have arrived long ago
-        self.confirming_ms = 0  # the session's `late_ms` when it went to the read gate
+        self.has_backlog = False  # whether data in the socket may have arrived long ago
+        self.confirming_ms = 0  # the session's `late_ms` when this connection entered the read gate
         self.is_reading = True
         self._is_draining = False
         self.stats = RequestStats()
         self.last_op = 0
         self.last_xid = -1
-        self.last_zxid = 0  # applied when it was answered last
-        self.last_received = 0.0  # when the write answered last was received
+        self.last_zxid = 0  # the applied zxid at the last reply
+        self.last_received = 0.0  # the arrival time of the last answered write
         self.writes_answered = 0  # since the last flush
 
-    # ---- life
+    # ---- lifecycle
 
     def connectionMade(self) -> None:
         transport: Any = self.transport
@@ -247,11 +247,11 @@ class ClientConnection(Protocol):
         self.server.connection_made(self)
 
     def handshakeCompleted(self) -> None:
-        """TLS is up: a certificate the client showed and the context accepted names it."""
+        """After the TLS handshake, add the identities from the client's verified certificate, if it sent one."""
         self.add_identities(certificate_identities(self.transport, self.server.config.auth))
 
     def move_to(self, server: Host) -> None:
-        """Before its first request: go to another front end of the process, and have that one's settings."""
+        """Move this connection, before its first request, to another front end of the process and its settings."""
         self.server.admission.leave(self)
         self.server = server
         auth = server.config.auth
@@ -273,11 +273,11 @@ class ClientConnection(Protocol):
 
     @property
     def has_ended(self) -> bool:
-        """Whether the connection is closed, or about to be once what was written has left."""
+        """Whether the connection is closed, or will close once its remaining output is sent."""
         return self.state is ENDED
 
     def finish(self) -> None:
-        """Send what is waiting, then close. Nothing received from now on is looked at."""
+        """Send the queued output, then close. Any further input is ignored."""
         if self.state is ENDED:
             return
         self.state = ENDED
@@ -293,16 +293,15 @@ class ClientConnection(Protocol):
 
     @property
     def is_closed(self) -> bool:
-        """Whether its socket is closed."""
         return self not in self.server.admission
 
     @property
     def client_has_closed(self) -> bool:
-        """Whether the client's close is the next thing to read. It costs a system call, and misses a close_notify."""
+        """Whether the next read would return EOF. This costs a system call, and does not detect a TLS close_notify."""
         return getattr(self.transport, "peer_has_closed", False)
 
     def close_when_answered(self) -> None:
-        """For a drain: receive nothing more, and close if all whole requests that were received are answered."""
+        """Drain the connection: stop receiving, and close it if every complete request has been answered."""
         if self.state is ENDED:
             return
         if self.state is OPEN and (self.pending or self.waits_at_gate or not self.is_reading):
@@ -313,37 +312,36 @@ class ClientConnection(Protocol):
         self.finish()
 
     def abort(self) -> None:
-        """Close at once and without a word."""
+        """Close the connection immediately, discarding unsent output."""
         self.state = ENDED
         transport: Any = self.transport
         transport.abortConnection()
 
     @property
     def owns_session(self) -> bool:
-        """Whether its session is its own, and was not taken over by another connection."""
+        """Whether this connection has a session that no other connection has taken over."""
         return self.live is not None and self.live.connection is self
 
     def forbid_writes(self) -> None:
-        """From now on it may read only."""
         self.writes = NO_WRITES
 
     def route_sync(self, through_log: bool) -> None:
-        """While ZooKeeper orders the writes, a sync takes the way of a write, so that it waits for ZooKeeper's too."""
+        """Set whether a sync goes through the log. In a live migration it must, to wait for ZooKeeper's writes."""
         if self.writes:
             self.writes = _with_sync(self.writes, through_log)
 
     def add_identities(self, gained: tuple[Identity, ...]) -> None:
-        """The client showed who else it is. Identities belong to the connection and are never taken away."""
+        """Add newly authenticated identities. They belong to the connection, not the session, and are never removed."""
         self.identities, self.identities_record = with_identities(self.identities, gained)
         self.is_logged_in = self.is_logged_in or has_required(gained, self.server.config.auth)
 
-    # ---- in
+    # ---- input
 
     def dataReceived(self, data: bytes) -> None:
         self.server.serve_read([(self, data)])
 
     def joined(self, data: bytes) -> bytes:
-        """What can be served of `data` and of what is kept from before it; nothing, if more has to come first."""
+        """Join `data` to the buffered input, and return the bytes to serve; empty if they have to wait."""
         if self._skip_bytes:
             skipped_bytes = min(self._skip_bytes, len(data))
             self._skip_bytes -= skipped_bytes
@@ -358,37 +356,37 @@ class ClientConnection(Protocol):
         return self.take_kept() if len(self.kept) >= self._need_bytes else b""
 
     def keep(self, data: bytes, need_bytes: int = 0) -> None:
-        """Keep what cannot be served yet, and look at it again when there are `need_bytes`."""
+        """Store `data` as the unserved input, to be parsed again once the buffer has grown to `need_bytes`."""
         self.kept = bytearray(data)
         self._need_bytes = need_bytes
 
     @property
     def only_hears(self) -> bool:
-        """Whether what comes is kept until the connection goes on."""
+        """Whether serving is paused, so that new input is only buffered until `resume_reading`."""
         return not self.is_reading and not self._skip_bytes and self.state is OPEN
 
     @property
     def waits_at_gate(self) -> bool:
-        """Whether what is kept is whole requests, which the read gate, a tenant's rate or the queue holds."""
+        """Whether the buffered requests are held by the read gate, a tenant's rate limit or the request queue."""
         return self.kept is not None and self._need_bytes == UNTIL_CONFIRMED
 
     def skip(self, size_bytes: int, xid: int) -> None:
-        """Look at nothing of the next `size_bytes`, which end the request `xid`."""
+        """Discard the next `size_bytes` of input, which are the rest of the oversized request `xid`."""
         self.keep(b"")
         self._skip_bytes = size_bytes
         self._skip_xid = xid
 
     def take_kept(self) -> bytes:
-        """What is kept, which it is no more."""
+        """Return the buffered input, and clear the buffer."""
         kept = bytes(self.kept or b"")
         self.kept = None
         return kept
 
     def serve_behind(self, data: bytes) -> None:
-        """Serve this, which came behind what was served just now, and read on."""
-        if data and self.kept is not None and self.waits_at_gate:  # where an oversized frame was skipped to
+        """Serve or buffer `data`, the input that followed a just released batch of requests. Then resume reading."""
+        if data and self.kept is not None and self.waits_at_gate:  # held again, as after a skipped oversized frame
             self.kept += data
-        elif data and self.is_stalled() and not self._skip_bytes:  # of what is skipped, nothing is kept
+        elif data and self.is_stalled() and not self._skip_bytes:  # bytes to be skipped are never buffered
             self.keep(bytes(self.kept or b"") + data)
             self.stop_reading()
         elif data:
@@ -396,19 +394,19 @@ class ClientConnection(Protocol):
         self.go_on()
 
     def is_stalled(self) -> bool:
-        """Whether nothing more may be read from this client for now."""
+        """Return whether reading from this client has to pause (backpressure)."""
         if self.state is OPENING or self._sender.blocked or self.waits_for_writes:
             return True
         if self.kept is not None and self.waits_at_gate and not self.may_keep_more:
             return True
         if not self.pending:
-            return False  # without a write of its own under way nothing would tell it to go on
+            return False  # without a write in flight, nothing would resume this connection
         return self.server.is_over_outstanding_limit(self)
 
     def stop_reading(self) -> None:
-        """Serve nothing more of what the client sends until `go_on`.
+        """Stop serving this client's requests until `resume_reading`.
 
-        It stays in the network, but for that of a client that is slow to take what it asked for: a ping may be in it.
+        Input stays in the socket, unless the client is slow to read its replies: then it is buffered, to notice pings.
         """
         if self.state is ENDED:
             return
@@ -419,14 +417,14 @@ class ClientConnection(Protocol):
         self._receive(hears_on and self.may_keep_more)
 
     def hear(self, data: bytes) -> None:
-        """Keep what came while nothing is served, as long as it is not too much."""
+        """Buffer input that arrives while serving is paused, and stop receiving once the buffer is full."""
         assert self.kept is not None
         self.kept += data
         self._receive(self._sender.blocked and self.may_keep_more)
 
     @property
     def may_keep_more(self) -> bool:
-        """Whether it may be read while nothing of it is served."""
+        """Whether the buffer of unserved input is still within its size limit."""
         return len(self.kept or b"") <= (QUEUED_BYTES if self.is_queued else self.server.pipeline.kept_bytes_limit)
 
     def _receive(self, on: bool) -> None:
@@ -438,22 +436,22 @@ class ClientConnection(Protocol):
             transport.pauseProducing()
 
     def go_on(self) -> None:
-        """Read on, if the reason for the pause is gone: first what was received before it."""
+        """Resume a paused connection if the reason for the pause is gone. Buffered input is served first."""
         if self.is_reading or self.has_ended or not self.server.serving:
             return
         if self.is_stalled():
-            self.stop_reading()  # for another reason, perhaps, and it has to be heard now
+            self.stop_reading()  # the reason may have changed to one that requires receiving pings
             return
         if self.live is not None and self.live.closing:
             return  # its session is about to end
         self.is_reading = True
-        if self.kept and not self._skip_bytes and not self.waits_at_gate:  # which serves what waits there
+        if self.kept and not self._skip_bytes and not self.waits_at_gate:  # held input is served on release
             self.server.pipeline.serve([(self, self.take_kept())], was_kept=True)
         if self.is_reading and not self.has_ended:
             self._receive(True)
 
     def _resume(self) -> None:
-        """The peer has taken all that was queued."""
+        """Resume sending and serving, now that the socket has accepted all blocked output."""
         self.server.unread.remove(self)
         if self.state is ENDED:
             return
@@ -465,17 +463,17 @@ class ClientConnection(Protocol):
         self.server.flusher.flush()
         self.go_on()
 
-    # ---- out
+    # ---- output
 
     def flush(self) -> bool:
-        """Send the frames in `out`, a slice at a time: whether the peer has taken all.
+        """Send the frames in `out`, a slice at a time, and return whether the socket accepted them all.
 
-        While it does not read, they stay, up to a limit.
+        While the socket is full, the frames stay queued, up to a limit.
         """
         out = self.out
         sender = self._sender
         if sender.blocked:
-            self._check_output_limit()  # only of who has had a chance to read: not of what fills the socket just now
+            self._check_output_limit()  # only if already blocked, so the client has had a chance to read
             return False
         data = b""
         while self.out_bytes > OUTPUT_SLICE_BYTES and not sender.blocked:
@@ -494,9 +492,9 @@ class ClientConnection(Protocol):
 
     @staticmethod
     def flush_small(connections: Iterable[ClientConnection]) -> None:
-        """Send in one go what these have in `out`, where it is small and can go straight to the socket.
+        """Send the queued output of many connections in one batch.
 
-        The others are left for `flush`.
+        Output that is large, or cannot go straight to the socket, is left for `flush`.
         """
         senders, outputs = [], []
         for connection in connections:
@@ -526,18 +524,18 @@ class ClientConnection(Protocol):
         return data
 
     def forget_waiting_bytes(self) -> None:
-        """Nothing counts any more, if all was answered and taken."""
+        """Reset the count of pending bytes, if every request is answered and the socket is not blocked."""
         if not self.pending and not self._sender.blocked:
             self.waiting_bytes = self.largest_write_bytes = 0
 
     @property
     def is_blocked(self) -> bool:
-        """Whether the peer has not read what was sent before."""
+        """Whether sending is blocked because the client has not read earlier output."""
         return self._sender.blocked
 
     @property
     def send_position(self) -> object:
-        """While it is blocked, this changes when its client reads."""
+        """An opaque progress marker. While sending is blocked, it changes whenever the client reads."""
         return self._sender.position
 
     def put(self, frame: bytes) -> None:
@@ -548,9 +546,9 @@ class ClientConnection(Protocol):
         self.server.stats.packets_sent += 1
 
     def notify(self, frame: bytes) -> None:
-        """Queue a watch notification behind what was answered so far."""
+        """Queue a watch notification after the replies that are already queued."""
         if self.state is ENDED:
-            return  # it lingers until the last answer is taken
+            return  # the connection only stays open until its last reply is read
         self.put(frame)
         self.was_notified = True
         if self._sender.blocked:
@@ -558,7 +556,7 @@ class ClientConnection(Protocol):
 
     @staticmethod
     def notify_idle(watchers: Iterable[ClientConnection], frame: bytes) -> list[ClientConnection]:
-        """Send a watch notification at once where nothing stands before it; the others are returned, for `notify`."""
+        """Send a notification directly to the watchers with no queued output. Return the other watchers."""
         senders, others = [], []
         for watcher in watchers:
             sender = watcher._sender
@@ -572,9 +570,9 @@ class ClientConnection(Protocol):
         return others
 
     def _check_output_limit(self) -> None:
-        """Cut off a client that does not read while its output grows beyond the limit, and what it had asked for.
+        """Disconnect a client that is not reading if its queued output, apart from replies, exceeds the limit.
 
-        A burst of events that came faster than anyone could read has more room, and so has a client that reads.
+        A higher limit applies after a burst of events too fast for any client, and to a client that has read recently.
         """
         limit_bytes = self.server.limits.queued_bytes_per_connection
         queued_bytes = self.out_bytes - self.waiting_bytes
@@ -587,7 +585,7 @@ class ClientConnection(Protocol):
             self.server.cut_off(self, f"does not read: {size}", "queued_bytes_per_connection")
 
     def waiting(self) -> deque[Waiting]:
-        """The queue of requests not answered yet, made when first needed."""
+        """Return the queue of unanswered requests, creating it on first use."""
         if self.pending is None:
             self.pending = deque()
         return self.pending

@@ -1,4 +1,4 @@
-"""The `Host` of client connections: lets each one in, and cleans up after it."""
+"""Admits new client connections to a front end, and cleans up after closed ones."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from znoded.server.state import ServerState
 
 
 class Connections:
-    """All that a connection knows of its front end."""
+    """Implements `Host`, the interface through which client connections call their front end."""
 
     def __init__(
         self,
@@ -32,7 +32,7 @@ class Connections:
         serve_read: Callable[[Received], None],
         serve_polled: Callable[[Received], None],
     ) -> None:
-        """`serve_read` gets what a transport has read by itself, and `serve_polled` what the poller has read."""
+        """Create the host. `serve_read` handles input read by a transport, `serve_polled` input read by the poller."""
         self._state = state
         self._availability = availability
         self._expiry_log = expiry_log
@@ -66,14 +66,14 @@ class Connections:
         return self._state.monotonic_ms()
 
     def connection_made(self, connection: ClientConnection) -> None:
-        """A client connected."""
+        """Admit a new connection, or close it if a connection limit is reached."""
         connection.route_sync(self._availability.follows)
         refusal = self.admission.enter(connection, self._handshake.new_sessions.displace)
         if refusal is not None:
             self.cut_off(connection, f"refused: {refusal}")
 
     def connection_lost(self, connection: ClientConnection) -> None:
-        """A client's connection is gone. Its session goes on until its timeout."""
+        """Release the resources of a closed connection. Its session stays alive until it times out."""
         if connection.session_id:
             debug_log.client(connection, "disconnected")
         self._expiry_log.report([connection.live])

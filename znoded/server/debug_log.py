@@ -1,4 +1,4 @@
-"""The debug lines that follow a session and its refused requests. They quote no data and no credential."""
+"""Debug logging of session events and failed requests. It never includes znode data or credentials."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ log = Logger()
 
 
 def session(session_id: int, address: str, what: str) -> None:
-    """Log a step in the life of a session. The id is 0 for a client that has none yet."""
+    """Log a session event at debug level. `session_id` is 0 for a client that has no session yet."""
     if threshold.is_debug:
         text = "session {session} of {address}: {what}"
         log.debug(text, event="session", session=f"0x{session_id & (1 << 64) - 1:x}", address=address, what=what)
 
 
 def client(connection: ClientConnection, what: str, session_id: int = 0) -> None:
-    """Log a step of a connection's session, or of the one that it asks for."""
+    """Log a debug event for a connection's session, or for the `session_id` that the client wants to resume."""
     if threshold.is_debug and not connection.is_own:
         session(session_id or connection.session_id, str(Address(connection.host, connection.port)), what)
 
 
 def logins(connection: ClientConnection) -> None:
-    """Log who a client has proved to be, if anybody."""
+    """Log the client's authenticated identities, if it has any."""
     if threshold.is_debug and (names := login_texts(connection.identities)):
         client(connection, f"login as {printable(', '.join(names))}")
 

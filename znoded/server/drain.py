@@ -1,4 +1,4 @@
-"""The gradual drain: connections are closed at an even rate, so their clients do not all move at once."""
+"""Drains connections by closing them at an even rate, so that their clients do not all reconnect at once."""
 
 from __future__ import annotations
 
@@ -22,17 +22,20 @@ class Drainable(Protocol):
 
     @property
     def is_closed(self) -> bool:
-        """Whether its socket is closed."""
+        """Whether the connection's socket is closed."""
 
     def close_when_answered(self) -> None:
-        """Take no new requests, and close if none is outstanding. Called at each step until it is closed."""
+        """Stop accepting requests, and close if none is pending. Called repeatedly until the connection is closed."""
 
 
 class Drain:
-    """`done` fires with how it ended, when no connection is left or the time is over. Cancel it to end it at once."""
+    """Closes connections at an even rate over a given time.
+
+    `done` fires with a phrase for the log when all are closed or time runs out. Cancel `done` to stop early.
+    """
 
     def __init__(self, reactor: Reactor, connections: Iterable[Drainable], duration_ms: int, grace_ms: int = 0) -> None:
-        """The last connections have `grace_ms` beyond the duration to be answered."""
+        """Start the drain. The last connections get `grace_ms` after `duration_ms` to finish their requests."""
         self._reactor = reactor
         self._waiting = deque(connections)
         self._closing: list[Drainable] = []
@@ -50,7 +53,7 @@ class Drain:
         waiting = self._waiting
         while waiting and (waiting[0].is_closed or self._started_count < due_count):
             connection = waiting.popleft()
-            if not connection.is_closed:  # one that left by itself takes no turn, so the drain ends earlier
+            if not connection.is_closed:  # closed ones do not count against the rate, so the drain ends earlier
                 self._started_count += 1
                 self._closing.append(connection)
         self._closing = [connection for connection in self._closing if not connection.is_closed]
@@ -66,7 +69,7 @@ class Drain:
 
 
 def drain_before_stop(reactor: Reactor, connections: Sequence[Drainable], duration_ms: int) -> Deferred[None]:
-    """A `Drain` that is logged."""
+    """Close the connections gradually over `duration_ms` before shutdown, and log the start and the result."""
 
     def ended(how: str) -> None:
         left = sum(not connection.is_closed for connection in connections)

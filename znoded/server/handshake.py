@@ -1,6 +1,7 @@
-"""The first bytes of a connection: a four-letter word, or the request that opens or resumes a session.
+"""Handles the first bytes of a connection: a four-letter word, or the request that opens or resumes a session.
 
-Protocol facts 1.4 to 1.7 have the rules.
+An "attach" is the token by which a connection owns a session; each reconnect proposes a higher one. It includes the
+member's number and a "mark", a random id of the process. Protocol facts 1.4 to 1.7 have the handshake's rules.
 """
 
 from __future__ import annotations
@@ -46,24 +47,24 @@ from znoded.tree.sessions import (
 )
 
 CONNECT_REQUEST_BYTES = 28  # without a password and the read-only byte
-#: Those of all clients are below 50, and ZooKeeper takes any frame; but who has no session yet may hold only so much.
+#: Real clients send under 50 bytes, and ZooKeeper accepts any frame. This bounds the memory of sessionless clients.
 MAX_CONNECT_REQUEST_BYTES = 128 * 1024
-#: The marks of a parent and its workers differ only in so many low bits.
+#: The number of low bits in which the marks of a parent process and its workers differ.
 SIBLING_BITS = 10
 
 
 def new_mark() -> int:
-    """Tells the attaches of this process from those of any other with the same number."""
+    """Return a random id that distinguishes this process from others with the same member number."""
     return int.from_bytes(secrets.token_bytes(MARK_BITS // 8))
 
 
 def sibling_mark(mark: int, count: int) -> int:
-    """The mark of the `count`th worker process of the parent with `mark`."""
+    """Derive the mark (random process id) of the `count`th worker from its parent's `mark`."""
     return mark ^ count % (1 << SIBLING_BITS)
 
 
 def _why_no_connect_request(data: bytes, length: int) -> str:
-    """Say why a connection's first frame, of this `length`, cannot be a connect request; empty if it can."""
+    """Return why a connection's first frame, of this `length`, cannot be a connect request; empty if it can."""
     why = wrong_protocol(data, Spoken.CLIENT, "client.proxy_protocol_from")
     if why or CONNECT_REQUEST_BYTES <= length <= MAX_CONNECT_REQUEST_BYTES:
         return why
@@ -72,7 +73,7 @@ def _why_no_connect_request(data: bytes, length: int) -> str:
 
 
 def _refuse(connection: ClientConnection, session_id: int, why: str) -> None:
-    """Close without an answer, so that the client tries again, here or elsewhere."""
+    """Close a connection without a response, so that the client retries at this or another server."""
     debug_log.client(connection, f"handshake refused: {why}", session_id)
     connection.abort()
 
@@ -95,7 +96,7 @@ class Handshake:
         hooks: Hooks,
         owner: tuple[int, int],
     ) -> None:
-        """`owner` is the number and the mark in each attach of this process. A worker has its parent's number."""
+        """Create the handler. `owner` is the member number (a worker uses its parent's) and the process's random id."""
         self._state = state
         self._availability = availability
         self._backend = backend
@@ -114,12 +115,12 @@ class Handshake:
         self.new_sessions = NewSessions(state, availability, limiter, reactor, self._open)
         self.request_count = 0
         self.zxid_ahead_count = 0
-        self.revalidate_count = 0  # those that asked for a session they had
+        self.revalidate_count = 0  # connect requests for an existing session
         #: At the leader: sessions that a client of another member or of a proxy asked to resume.
         self.remote_resume_count = 0
 
     def consume(self, connection: ClientConnection, data: bytes) -> bytes:
-        """Take the first frame from `data`, and return the rest; or have it kept, until the frame is whole."""
+        """Handle a new connection's first frame, and return the rest of `data`. An incomplete frame is buffered."""
         if self._router is not None and self._router.hand_over(connection, data):
             return b""
         if len(data) < 4:
@@ -128,13 +129,13 @@ class Handshake:
         word = data[:4]
         if self._words.is_word(word):
             self._received(connection)
-            connection.is_reading = False  # nothing more is, and `stat` and `cons` show it
+            connection.is_reading = False  # nothing more is read, as `stat` and `cons` show
             connection.state = OPENING
             if answer := self.answer_probe(data):
                 self._answer_word(connection, answer)
             else:
                 self._scheduler.run(partial(self._ask_word, connection, data), word)
-            connection.stop_reading()  # if the answer takes a while: `nc` closes its half of the connection meanwhile
+            connection.stop_reading()  # `nc` half-closes, and reading that EOF would cut off a slow reply
             return b""
         (length,) = INT.unpack(word)
         if why := _why_no_connect_request(data, length):
@@ -155,7 +156,7 @@ class Handshake:
         return data[4 + length :]
 
     def answer_probe(self, first_bytes: bytes) -> bytes:
-        """Empty unless a member of this cluster asks whose port this is."""
+        """Return the confirmation if `first_bytes` are this cluster's probe for its own ports, else empty bytes."""
         return answer_to(first_bytes, lambda: self._backend.cluster_id)
 
     def _ask_word(self, connection: ClientConnection, data: bytes) -> None:
@@ -171,12 +172,15 @@ class Handshake:
             connection.close_when_answered()
 
     def _received(self, connection: ClientConnection) -> None:
-        """Count a packet that the pipeline does not see."""
+        """Count a received handshake packet in the statistics, since the pipeline does not see it."""
         connection.stats.packets_received += 1
         self._state.stats.packets_received += 1
 
     def _connect(self, connection: ClientConnection, request: ConnectRequest, is_confirmed: bool = False) -> None:
-        """`is_confirmed`: all that was committed when the request came is applied here."""
+        """Handle a connect request: open a session, resume one, or reject the client.
+
+        `is_confirmed` means that every command committed before the request arrived is applied here.
+        """
         state = self._state
         if self._router is not None and not self._router.admits(connection):
             return
@@ -187,7 +191,7 @@ class Handshake:
             return
         live = self._session_of(request) if request.session_id and not is_read_only else None
         if live is not None and live.session_id in state.tree.moves.ending:
-            # Not told that it has expired until it has, and its ephemerals are gone.
+            # Do not report the session as expired until it has ended and its ephemerals are gone.
             _refuse(connection, request.session_id, "its tenant has moved")
             return
         config = state.config
@@ -196,7 +200,7 @@ class Handshake:
             _refuse(connection, request.session_id, "the session cannot be resumed here now")
             return
         if (availability.has_storm or len(self.new_sessions)) and connection.client_has_closed:
-            connection.abort()  # it gave up in the listen backlog: work for it would make the next ones give up too
+            connection.abort()  # it timed out in the listen backlog; serving it would make later ones time out too
             return
         is_behind = request.last_zxid_seen > state.zxid
         may_be_behind = is_behind or (request.session_id != 0 and request.session_id not in state.tree.sessions)
@@ -208,7 +212,7 @@ class Handshake:
         connection.read_only_byte = request.read_only is not None
         is_current = (is_confirmed or confirm is None) and not is_read_only
         if is_behind and is_current and live is None and (self._router is not None or state.tree.moves.by_name):
-            self._turn_away(connection, request.session_id)  # this cell may never reach its zxid, another cell's
+            self._turn_away(connection, request.session_id)  # its zxid may be another cell's
             return
         if is_behind:
             # The client must look for another member. ZooKeeper closes without an answer, too.
@@ -229,14 +233,14 @@ class Handshake:
             self.new_sessions.ask(connection, timeout_ms)
 
     def _session_of(self, request: ConnectRequest) -> LiveSession | None:
-        """The session that a request resumes, if it has the password: a wrong one must not disturb the owner."""
+        """Return the session to resume, or None if it is unknown or the password is wrong. Its owner is unaffected."""
         session = self._state.tree.sessions.get(request.session_id)
         if session is None or not hmac.compare_digest(session.password, request.password or b""):
             return None
         return self._state.sessions.get(request.session_id)
 
     def forget(self, connection: ClientConnection) -> None:
-        """The connection has its session, or is closed."""
+        """Remove a connection from the handshake queues, once it has its session or is closed."""
         self.resumes.forget(connection)
         self.new_sessions.forget(connection)
 
@@ -261,6 +265,7 @@ class Handshake:
             _refuse(connection, 0, "this server takes no writes now")
 
     def _assigned(self, connection: ClientConnection, earlier_ids: list[int], session_id: int) -> None:
+        """Register the connection under its new session id, replacing any earlier id. An id of 0 rejects it."""
         if earlier_ids:
             self._opening.pop((earlier_ids.pop(), self._first_attach), None)
         if session_id:
@@ -270,22 +275,25 @@ class Handshake:
             _refuse(connection, 0, "no session id was assigned")
 
     def open_unconnected(self, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
-        """Propose a session that no connection waits for; see `OpenSession`."""
+        """Propose a new session that has no connection, for the HTTP API. See `OpenSession`."""
         return self._open_session(self._first_attach, timeout_ms, assigned)
 
     def _next_attach(self, attach: int) -> int:
         return next_attach(attach, self._number, self._mark)
 
     def _is_own(self, attach: int) -> bool:
-        """Whether a connection to this server has this attach. Proxies share a number, and differ in their marks."""
+        """Return whether this server or one of its workers issued `attach`, a session ownership token.
+
+        All proxies share one member number, so they are told apart by the random process id in the token.
+        """
         is_sibling = (attach_mark(attach) ^ self._mark) >> SIBLING_BITS == 0
         return attach_member(attach) == self._number and (self._number != AT_A_PROXY or is_sibling)
 
     def session_created(self, session_id: int, attach: int, error: int) -> None:
-        """A new session came out of the log: watch over it, and let its client in if it waits here.
+        """Handle an applied createSession: track the session, and complete the handshake if its client waits here.
 
-        One that was refused is a repetition, or its id is old: so is that of a member whose clock was set back, and
-        that did not know of its last sessions. The client comes back.
+        An error means a duplicate command or a reused id, and the client retries. A member can reuse an id if its clock
+        was set back and it did not know of its latest sessions.
         """
         state = self._state
         if error:
@@ -299,7 +307,7 @@ class Handshake:
 
     def _resume(self, connection: ClientConnection, live: LiveSession, timeout_ms: int) -> None:
         session = self._state.tree.sessions[live.session_id]
-        # What the session sent on its old connection takes effect before anything it sends on this one, or never.
+        # Requests from the session's old connection take effect before any from this one, or never.
         live.attach_asked = attach = self._next_attach(max(session.attach, live.attach_asked))
         if not self._backend.propose_attach(attach_session(wall_ms(), session.id, attach, timeout_ms)):
             _refuse(connection, session.id, "this server takes no writes now")
@@ -308,7 +316,10 @@ class Handshake:
         self._opening[session.id, attach] = connection
 
     def session_attached(self, session_id: int, attach: int, error: int) -> None:
-        """A connection, here or at another member, took a session over, or may not."""
+        """Handle an applied command that resumes a session, whichever server its client is connected to.
+
+        On success the session moves to the new connection. On an error, that connection is rejected.
+        """
         state = self._state
         self.resumes.attached(session_id)
         self.remote_resume_count += self._backend.leads and self._availability.serving and not self._is_own(attach)
@@ -319,7 +330,7 @@ class Handshake:
                 self._turn_away(connection, session_id)
                 connection.server.flusher.flush_later(connection)
             elif connection is not None:
-                # Another one was later; its client comes back, if it still wants the session.
+                # A later reconnect won. This client retries if it still wants the session.
                 _refuse(connection, session_id, "another connection has the session")
             return
         if live.former is not None:
@@ -332,10 +343,10 @@ class Handshake:
         self._let_in(live, session.password, "resumed")
 
     def _detach(self, live: LiveSession, connection: ClientConnection, attach: int) -> None:
-        """The session goes on without this connection. One that another member took may read on, as in ZooKeeper.
+        """Take a session from its old connection, which may still read if the new one is elsewhere, as in ZooKeeper.
 
-        It still keeps the session alive: the client may never have heard of the other connection, as when it gave up
-        on a member that was cut off, and whose wish to take the session over came through later.
+        The old connection still keeps the session alive, because the client may not know of the takeover. For example,
+        it may have given up on a partitioned member, whose proposal to resume the session was committed later.
         """
         live.connection = None
         connection.forbid_writes()
@@ -345,13 +356,13 @@ class Handshake:
             live.former = connection
 
     def _turn_away(self, connection: ClientConnection, session_id: int) -> None:
-        """The session is gone, or never was this client's."""
+        """Respond with "session expired" and close, because the session has ended or the password is wrong."""
         debug_log.client(connection, "handshake refused: the session has ended, or the password is wrong", session_id)
         self._respond(connection, 0, 0, bytes(PASSWORD_BYTES))
         connection.finish()
 
     def _let_in(self, live: LiveSession, password: bytes, how: str) -> None:
-        """Open the connection that asked for this hold of the session, if it is here and still there."""
+        """Complete the handshake of the connection that now owns the session, if it is still waiting at this server."""
         connection = self._opening.pop((live.session_id, live.attach), None)
         if connection is None or connection.state is not OPENING:
             return
@@ -375,10 +386,10 @@ class Handshake:
         connection.server.flusher.flush_later(connection)
 
     def _open_read_only(self, connection: ClientConnection, request: ConnectRequest, timeout_ms: int) -> None:
-        """Serve a client that asked for it with what is known here. It keeps its session if it has one."""
+        """Complete a handshake in read-only mode, from local state alone. A client with a session keeps it."""
         state = self._state
         if request.session_id and not state.tree.cell_secret:
-            # Nothing is applied here yet, so that no password can be judged.
+            # No state has been applied here yet, so the password cannot be verified.
             _refuse(connection, request.session_id, "this server has no data yet")
             return
         password = password_if_not_over(state.tree, request.session_id) if request.session_id else None
@@ -398,6 +409,6 @@ class Handshake:
         self._respond(connection, timeout_ms, session_id, password)
 
     def _respond(self, connection: ClientConnection, timeout_ms: int, session_id: int, password: bytes) -> None:
-        """Answer in kind: an old client that sent no read-only byte must not get one."""
+        """Queue the connect response. An old client that sent no read-only byte must not get one."""
         read_only = connection.is_read_only if connection.read_only_byte else None
         connection.put(connect_frame(timeout_ms, session_id, password, read_only))

@@ -1,4 +1,4 @@
-"""How features take part in a front end that does not know them: `TreeObserver`, and the `Hooks` around it."""
+"""The callbacks through which features, such as tenants and migration, plug into a front end."""
 
 from __future__ import annotations
 
@@ -11,50 +11,50 @@ from znoded.access.rates import Bucket
 from znoded.server.connection import ClientConnection, Received
 from znoded.tree.migration.phases import Listener
 
-#: What `admit` answers: the request goes on and the tree decides (falsy); it goes on and the roles allow it; it waits.
-#: Only a guard in front of the throttle answers REFUSED, and it has replied to the request then.
+#: The verdicts of `admit`. UNCHECKED (falsy): serve, and let the tree check roles. GRANTED: serve, the roles allow it.
+#: HELD: the request waits. REFUSED: a guard in front of the throttle has already replied with an error.
 UNCHECKED, GRANTED, HELD, REFUSED = range(4)
-#: The verdict, and a lane: an op, a prefix and a bucket. For the rest of its pass over this connection's data, the
-#: pipeline charges requests with that op and prefix to the bucket by itself, which is several times faster.
+#: A verdict, plus a fast path ("lane"): an op, a path prefix and a token bucket. For the rest of this connection's
+#: input, the pipeline charges matching requests to the bucket directly, which is several times faster than `admit`.
 Verdict: TypeAlias = tuple[int, int | None, bytes, Bucket]
-#: As `Throttle.admit`. The first argument is the tree's `Tenants`; a guard is called with None too.
+#: The signature of `Throttle.admit`. The first argument is the tree's `Tenants`; a guard may also get None.
 Admit: TypeAlias = Callable[[Any, ClientConnection, int, bytes, int, int], Verdict]
 UNLIMITED = Bucket(math.inf)
 GRANTED_ONCE: Verdict = (GRANTED, None, b"", UNLIMITED)
 
 
 class TreeObserver:
-    """Follows the changes of a tree, and implements only the calls that it needs.
+    """Base class for callbacks on changes of the tree. Subclasses override only the methods that they need.
 
-    The first four calls come in this order, from `Delivery.apply_batch`.
+    `Delivery.apply_batch` calls the first four methods, in this order.
     """
 
     def committed(self, first_index: int, commands: list[bytes]) -> None:
-        """A batch is about to be applied."""
+        """Called just before a batch of committed commands is applied."""
 
     def internal_applied(self, op: int, command: bytes, error: int) -> None:
-        """The command just applied is a server's own, and is not about a session."""
+        """Called after a server-generated command is applied, unless it opens, resumes or closes a session."""
 
     def before_replies(self) -> None:
-        """The batch is applied, and its replies are not sent yet."""
+        """Called after a batch is applied, before its replies are sent."""
 
     def after_replies(self, commands: list[bytes]) -> None:
-        """The batch's replies and notifications are sent."""
+        """Called after a batch's replies and notifications are sent."""
 
     def state_replaced(self) -> None:
-        """The tree was loaded from a checkpoint or a snapshot."""
+        """Called after the tree was loaded from a checkpoint or a snapshot."""
 
     def leader_reached(self) -> None:
-        """There is a new leader, or a new connection to it: what it was sent lately may be lost."""
+        """Called on a new leader or a new connection to the leader. Recent messages to the leader may be lost."""
 
     def stopping(self) -> None:
-        """The front end takes no more requests."""
+        """Called at shutdown, when the front end stops accepting requests."""
 
 
 class Observers:
     """The observers of a tree, in the order in which they are called.
 
-    For each call that comes with every batch, it lists those that implement it.
+    For each per-batch callback, an attribute of the same name lists only the methods that override it.
     """
 
     def __init__(self, *observers: TreeObserver) -> None:
@@ -81,33 +81,33 @@ class Observers:
 
 
 class Migration(Listener, Protocol):
-    """A live migration, in which ZooKeeper may order the writes."""
+    """The front end's interface to a live migration, during which ZooKeeper may order the writes."""
 
     def confirm(self, then: Callable[[bool], None]) -> None:
-        """As `Backend.confirm_reads`, for what ZooKeeper has committed."""
+        """Call `then(True)` once all writes that ZooKeeper has committed are applied here; False on failure."""
 
 
 class Router(Protocol):
-    """Chooses the cell of each connection, at a proxy with several."""
+    """Routes each connection to a cell, at a proxy that serves several cells (clusters)."""
 
     def serve(self, received: Received) -> None:
-        """Serve what the poller has read, each connection in its cell."""
+        """Pass the input of each connection to the cell that serves that connection."""
 
     def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
-        """Whether another cell has taken a new connection, with its first bytes."""
+        """Move a new connection and its first bytes to another cell if it belongs there. Return True if moved."""
 
     def admits(self, connection: ClientConnection) -> bool:
-        """Whether its cell is still the right one. If not, it was closed."""
+        """Return whether a connection is still routed to the right cell, and close it if not."""
 
 
 @dataclass(frozen=True)
 class Hooks:
-    """All that a front end calls of features."""
+    """The callbacks through which a front end calls features: tenants, migration and routing."""
 
-    #: A part that starts later appends itself.
+    #: A feature that starts later appends itself to these.
     observers: Observers
     migration: Migration
-    #: Sees each request first: of a tree with tenants, or of any tree if there is a `router`.
+    #: Checks each request before it is served, if the tree has tenants or there is a `router`.
     admit: Admit
     #: Whether the tenants' quotas allow watches on these paths; the flag is set for watches that are restored.
     quota_allows: Callable[[Iterable[bytes], bool], bool]

@@ -19,12 +19,12 @@ from znoded.watches.table import WATCH_BYTES
 
 log = Logger()
 
-#: The write window of a process after a quiet time, and during a reconnect storm.
+#: The write window (the limit on writes in flight) after an idle period, and during a reconnect storm.
 MIN_WINDOW_WRITES = 250
 
 
 class Limiter:
-    """The limits of one front end, each by its key in `[limits]`."""
+    """Enforces the `[limits]` on pending requests, watches and logins, and counts the hits of each limit."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class Limiter:
         quota_allows: Callable[[Iterable[bytes], bool], bool],
         clock_s: Callable[[], float],
     ) -> None:
-        """`quota_allows(paths, are_restored)` is whether the tenants' quotas allow watches on these paths."""
+        """Create the limiter. `quota_allows(paths, are_restored)` checks new watches against the tenants' quotas."""
         self._state = state
         self._availability = availability
         self._backend = backend
@@ -44,14 +44,14 @@ class Limiter:
         self.client_memory = ClientMemory(state)
         #: How often each limit was hit.
         self.hits: Counter[str] = Counter()
-        self._throttled: dict[str, str] = {}  # since the last report: the limit, and an address that it stopped
-        self._host_at_window = ""  # an address that the window stopped since the last report
+        self._throttled: dict[str, str] = {}  # each limit hit since the last report, with one throttled address
+        self._host_at_window = ""  # an address that the write window throttled since the last report
         self._was_window_full = False
 
     def is_over_outstanding_limit(self, connection: ClientConnection) -> bool:
-        """Whether so many requests of a connection wait that it must not be read from for now.
+        """Return whether reading from a connection must pause because too many requests are pending.
 
-        The limits for all connections stop only those that have at least their equal share waiting.
+        The server-wide limits pause only connections that have at least their equal share pending.
         """
         limits, backend = self._state.limits, self._backend
         pending, pending_bytes = len(connection.pending or ()), connection.waiting_bytes
@@ -75,23 +75,23 @@ class Limiter:
         return True
 
     def room_for_writes(self) -> tuple[int, int]:
-        """Update the window, and return how many more writes, and bytes of them, all connections together may send."""
+        """Update the write window, and return how many more writes and bytes all connections together may propose."""
         limits, backend = self._state.limits, self._backend
         window = self._window.update(backend.applied_count)
         self._max_writes = min(limits.outstanding, MIN_WINDOW_WRITES if self._availability.has_storm else window)
         return self._max_writes - backend.outstanding, limits.outstanding_bytes - backend.outstanding_bytes
 
     def share_of_writes(self, connection: ClientConnection) -> tuple[int, int]:
-        """How many requests, and how many bytes of them, a connection may have waiting when there is no room.
+        """Return how many requests and bytes a connection may have pending once the server-wide limit is reached.
 
-        The HTTP API's connection carries one write for each of many clients, so the window does not cut its share.
+        The HTTP API's connection carries the writes of many clients, so the write window does not reduce its share.
         """
         limits, connections = self._state.limits, max(1, len(self._state.admission))
         writes = limits.outstanding if connection.is_own else self._max_writes
         return writes // connections, limits.outstanding_bytes // connections
 
     def may_watch(self, connection: ClientConnection, paths: Iterable[bytes], are_restored: bool = False) -> bool:
-        """Whether a connection may watch these paths too. One that it watches already costs nothing."""
+        """Return whether the limits let a connection add watches on `paths`. Paths that it already watches are free."""
         state = self._state
         added, count, size_bytes = state.watches.usage_with(paths, connection)
         if count > state.limits.watches_per_session:
@@ -106,7 +106,10 @@ class Limiter:
         return False
 
     def admit_login(self, connection: ClientConnection, gained: Identities) -> bool:
-        """Count the memory of a login, or close the connection: AuthFailed would keep it from trying other servers."""
+        """Account for the memory of a login and return True, or close the connection if there is not enough.
+
+        An AuthFailed reply would keep the client from trying other servers.
+        """
         added_bytes = login_bytes(tuple(each for each in gained if each not in connection.identities))
         if added_bytes and not self._has_memory(connection, added_bytes):
             self.cut_off(connection, "no memory for its logins (limits.client_memory_bytes)", "client_memory_bytes")
@@ -126,14 +129,14 @@ class Limiter:
             self.cut_off(connection, why, "client_memory_bytes")
 
     def hit(self, limit: str, host: str, effect: str, count: int = 1) -> None:
-        """Count that a client reached the limit with this key, and log it, rate-limited for each limit."""
+        """Count that a client reached the named limit, and log a rate-limited warning."""
         self.hits[limit] += count
         if self._state.client_log.allows(limit):
             log.warn("limits.{limit} reached by {host}: {effect}", limit=limit, host=host, effect=effect)
 
     def report(self) -> None:
-        """Once a second: the limits that are hit too often to report each time, and those of the tree."""
-        self._free_memory()  # the tree may have grown into it
+        """Log and count recent throttling, and the writes that the tree's limits rejected. Call this once a second."""
+        self._free_memory()  # a growing tree lowers the clients' memory limit
         throttled, self._throttled = self._throttled, {}
         for limit, host in throttled.items():
             self.hit(limit, host, "its requests are read more slowly")
@@ -165,7 +168,7 @@ class Limiter:
         self._was_window_full = is_full
 
     def cut_off(self, connection: ClientConnection, why: str, limit: str = "") -> None:
-        """Close a connection that broke a rule, or met the limit with this key."""
+        """Abort a connection and log the reason. If `limit` names a limit, count a hit of it."""
         if connection.state is not State.ENDED:
             if limit:
                 self.hits[limit] += 1

@@ -22,7 +22,7 @@ from znoded.server.connection import ClientConnection, Host
 
 
 class ClientFactory(ServerFactory):
-    """Makes the protocol of each accepted connection."""
+    """Creates a `ClientConnection` for each accepted socket."""
 
     noisy = False
 
@@ -36,12 +36,12 @@ class ClientFactory(ServerFactory):
 
 
 def label_of(kind: str, endpoint: str) -> str:
-    """Names an endpoint of `client.listen` or `client.tls.listen` in a parent and in its workers."""
+    """Return the label by which a parent process and its workers identify a plain or TLS client endpoint."""
     return f"{kind} {endpoint}"
 
 
 class Ports:
-    """Opens the client ports of a process that has them to itself. With workers, subclasses take its place."""
+    """Opens the client ports of a single-process server. Servers with worker processes use subclasses."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
@@ -49,14 +49,14 @@ class Ports:
     async def open(
         self, kind: str, endpoints: Sequence[str], factory: Any, poller: SocketPoller, balancers: Balancers | None
     ) -> list[Listener]:
-        """Raises CannotListenError or TlsFilesError."""
+        """Listen on the endpoints, and return their listeners. Raises CannotListenError or TlsFilesError."""
         listeners = await listen_all(self._reactor, endpoints, factory, framed=True, balancers=balancers)
         for listener in listeners:
             self.opened(label_of(kind, listener.endpoint), listener, poller)
         return listeners
 
     def opened(self, label: str, listener: Listener, poller: SocketPoller) -> None:
-        """Decide who accepts at this listener."""
+        """Hand a new listener's plain sockets to the poller, which accepts their connections."""
         for port in listener.ports if is_plain_socket(listener.endpoint) else ():
             poller.take_over(port)
 
@@ -93,12 +93,12 @@ class Listeners:
         return succeed(None) if self._is_withheld else self.resume()
 
     def withhold(self) -> Deferred[list[None]]:
-        """Leave the ports to another process until `resume`, also if `open` is called meanwhile."""
+        """Close the ports so that another process can bind them. They stay closed until `resume`, even after `open`."""
         self._is_withheld = True
         return self.close()
 
     def resume(self) -> Deferred[None]:
-        """The end of `withhold`. Fails as `open` does."""
+        """Open the ports that `withhold` kept closed. Fails with CannotListenError or TlsFilesError."""
         self._is_withheld = False
         return Deferred.fromCoroutine(self._opening()) if self._opening else succeed(None)
 
@@ -130,16 +130,16 @@ class Listeners:
 
     @property
     def plain_addresses(self) -> list[IAddress]:
-        """Where it listens without TLS, or with the TLS of an `ssl:` endpoint."""
+        """The bound addresses of `client.listen`. These use no TLS, unless the endpoint is an `ssl:` one."""
         return [port.getHost() for port in self._plain]
 
     @property
     def tls_addresses(self) -> list[IAddress]:
-        """Where it listens with the TLS of the configuration."""
+        """The bound addresses of `client.tls.listen`."""
         return [port.getHost() for port in self._tls]
 
     def close(self) -> Deferred[list[None]]:
-        """Stop accepting connections; those that are open stay."""
+        """Stop listening. Established connections stay open."""
         ports = self._plain + self._tls
         self._plain, self._tls = [], []
         return gatherResults([port.stopListening() for port in ports])

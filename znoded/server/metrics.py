@@ -1,6 +1,6 @@
-"""The metrics of any front end, member or proxy. Each collector takes the parts that it reads.
+"""Collects the metrics that members and proxies have in common.
 
-Anybody may read metrics, so those by top-level znode name only what anybody could list.
+Metrics need no login, so their labels name only top-level znodes that an anonymous client could list.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from znoded.watches.table import Watches
 
 
 def namespace_metrics(state: ServerState) -> Iterator[Metric]:
-    """The name of a tenant is in other metrics already."""
+    """Return the metrics per top-level znode, naming only tenants (already public) and znodes anyone can list."""
     tree, config = state.tree, state.config
     serves_anybody = not needs_certificate(config.client, None) and (
         IP.text in config.auth.require or logins.has_required((), config.auth)
@@ -44,18 +44,19 @@ def namespace_metrics(state: ServerState) -> Iterator[Metric]:
     return state.load.namespaces.metrics(lambda name: may_list or name in tenants)
 
 
-#: The Stat and the length of the data, which do not count as data.
+#: The bytes of a stored znode that are not data: the Stat and the data's length.
 NODE_OVERHEAD_BYTES = 72
-#: How many times as long as counting took a count is good for.
+#: The tree's data size is cached for this multiple of the time that computing it took.
 COUNT_GOOD_FOR = 100
 #: The keys of `[limits]` that a client can run into. A session timeout out of range is negotiated, not refused.
 COUNTED_LIMITS = tuple(each.name for each in fields(Limits) if not each.name.startswith("session_timeout_"))
-#: The tree enforces these, so the parent counts the hits of all clients when it applies their writes.
+#: The limits that the tree enforces. The parent process applies every write, so its counts include its workers'
+#: clients.
 TREE_LIMITS = frozenset(name for name, _ in declared_as(Limits, OnProxy.IGNORED)) | {"memory_bytes"}
 
 
 def request_metrics(stats: ServerStats, watches: Watches[Any]) -> Iterator[Metric]:
-    """Traffic, watches and logins."""
+    """Yield the metrics of traffic, watches and logins."""
     yield counter("bytes_received_count", stats.received_bytes, "bytes", "Received from clients", SUM)
     yield counter(
         "connection_drop_count", stats.dropped_count, "connections", "Ended by the client or the network", SUM
@@ -70,7 +71,7 @@ def request_metrics(stats: ServerStats, watches: Watches[Any]) -> Iterator[Metri
 
 
 def connection_metrics(admission: Admission, limit_hits: Mapping[str, int]) -> Iterator[Metric]:
-    """Connections, and the limits that clients reached."""
+    """Yield the metrics of connections, and the number of hits of each limit."""
     yield gauge("num_alive_connections", len(admission), "connections", "Open client connections", SUM)
     yield gauge("connection_drop_probability", 0.0, "", "Always 0: connections are not dropped at random", PARENT)
     yield counter("connection_rejected", admission.rejected, "connections", "Refused by a limit", SUM)
@@ -82,7 +83,7 @@ def connection_metrics(admission: Admission, limit_hits: Mapping[str, int]) -> I
 
 
 def handshake_metrics(handshake: Handshake, resumes: Resumes) -> Iterator[Metric]:
-    """Clients on their way to a session."""
+    """Yield the metrics of connect requests, and of clients that wait to open or resume a session."""
     yield counter("connection_request_count", handshake.request_count, "requests", "Connect requests", SUM)
     yield counter("connection_revalidate_count", handshake.revalidate_count, "requests", "Session resumptions", SUM)
     text = "Session resumptions at other servers, counted by the leader"
@@ -90,7 +91,7 @@ def handshake_metrics(handshake: Handshake, resumes: Resumes) -> Iterator[Metric
     text = "Refused because the client saw a higher zxid"
     yield counter("connection_refused_zxid_ahead", handshake.zxid_ahead_count, "connections", text, SUM)
     yield gauge("resumes_waiting", len(resumes), "connections", "Clients that wait for a session that they had", SUM)
-    # A storm reaches every process, and would count once for each.
+    # Every process notices a storm, so a sum would count it several times.
     yield counter("reconnect_storms", resumes.storm_count, "storms", "Very many clients resumed at once", PARENT)
     queue = handshake.new_sessions
     yield gauge("new_sessions_waiting", len(queue), "connections", "Clients in the queue for a new session", SUM)
@@ -98,7 +99,7 @@ def handshake_metrics(handshake: Handshake, resumes: Resumes) -> Iterator[Metric
 
 
 def session_metrics(sessions: SessionTracker, leases: Leases) -> Iterator[Metric]:
-    """Live sessions, and how they end."""
+    """Yield the metrics of live sessions, lapsed leases and expiries."""
     yield gauge("global_sessions", len(sessions), "sessions", "Live sessions of the whole cluster", PARENT)
     yield gauge("local_sessions", 0, "", "Always 0: there are no local sessions", PARENT)
     yield counter("session_leases_lapsed", leases.lapsed_count, "connections", "Closed for a lapsed lease", SUM)
@@ -106,7 +107,7 @@ def session_metrics(sessions: SessionTracker, leases: Leases) -> Iterator[Metric
 
 
 def batching_metrics(gate: ReadGate | None, coalescer: ReadCoalescer, policy: BatchPolicy | None) -> Iterator[Metric]:
-    """The delays that make batches larger."""
+    """Yield the time spent waiting for larger batches of requests, and whether SCHED_BATCH is on."""
     yield batch_delay("read", gate.delay.total_s if gate else 0.0)
     yield batch_delay("poll", coalescer.rested_s)
     is_on = policy is not None and policy.is_on
@@ -114,25 +115,25 @@ def batching_metrics(gate: ReadGate | None, coalescer: ReadCoalescer, policy: Ba
 
 
 def batch_delay(kind: str, total_s: float) -> Metric:
-    """The time spent in one batching delay."""
+    """Return the counter of the time spent in one kind of batching delay."""
     return counter(
         "batch_delay_seconds", total_s, "seconds", "Time spent waiting for larger batches", PARENT, kind=kind
     )
 
 
 def digest_metrics(index: int, value: int) -> Iterator[Metric]:
-    """Prometheus' floats cannot hold all of a digest."""
+    """Yield the latest state digest and its log index. The digest is cut to 48 bits to fit a Prometheus float."""
     yield gauge("state_digest", value % (1 << 48), "", "Low 48 bits of the latest digest of the state", PARENT)
     yield gauge("state_digest_index", index, "", "The log index of that digest", PARENT)
 
 
 def alarm_metrics(alarms: Alarms) -> Iterator[Metric]:
-    """Those that no operator has cleared."""
+    """Yield the number of divergence alarms that no operator has cleared."""
     yield gauge("divergence_alarms", len(alarms.raised), "alarms", "Processes found with a different state", PARENT)
 
 
 class TreeMetrics:
-    """The size of the tree and of its history."""
+    """Collects the metrics of the size of the tree and of its history."""
 
     def __init__(self, tree: Tree, monotonic_ms: Callable[[], int]) -> None:
         self._tree = tree
@@ -160,7 +161,7 @@ class TreeMetrics:
 
     @property
     def data_bytes(self) -> int:
-        """Anyone may ask for it as often as they like: the longer it takes to count, the longer the count is good."""
+        """The total size of all paths and data. Anyone can request it, so it is cached in proportion to its cost."""
         began_ms = self._monotonic_ms()
         if began_ms >= self._data_bytes_good_until_ms:
             nodes = self._tree.nodes

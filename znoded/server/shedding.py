@@ -1,4 +1,4 @@
-"""Moves clients to other servers: the few that `znoded rebalance` names, and all from a member that is failing."""
+"""Disconnects clients so that they move to other servers: for `znoded rebalance`, or when this member is failing."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from znoded.tree.sessions import Session
 from znoded.zab_raft.replica.fitness.ranking import FAILING, UNFIT
 from znoded.zab_raft.replica.fitness.report import LASTING_S, MAX_PAUSE_S
 
-#: The topics of the survey.
+#: The topics of the two cluster-wide requests (see `ClusterSurvey`) that a rebalance makes.
 COUNT, SHED = "count connections", "shed connections"
-#: Sessions offered in one answer, without and with ephemerals each.
+#: A response offers up to this many movable sessions without ephemerals, and as many with ephemerals.
 OFFERED = 500
-#: A connection that is not answered this long after its turn is closed anyway: its pings are not read meanwhile.
+#: The extra time for draining connections to finish their requests. It is short, since their pings are not read.
 GRACE_MS = 1_000
-#: Of a session's ephemerals, so many are looked at.
+#: How many of a session's ephemerals are checked to guess whether it holds locks.
 PATHS_SEEN = 16
 SEQUENCE_DIGITS = 10
-#: The session timeout that a client needs to reconnect: Java's may wait 2 s, and pings after a third.
+#: The shortest session timeout that is safe to move: Java's client may wait 2 s to reconnect, and pings after a third.
 MIN_TIMEOUT_MS = 4_000
 
 log = Logger()
@@ -38,20 +38,20 @@ log = Logger()
 
 class Sheddable(Drainable, Protocol):
     def abort(self) -> None:
-        """Close at once."""
+        """Close the connection immediately."""
 
 
 class ApiConnections(Protocol):
-    """What is used of the HTTP API's site."""
+    """The interface for counting the HTTP API's connections, and choosing some to close."""
 
     connections_count: int
 
     def movable(self) -> Sequence[Sheddable]:
-        """Those that would lose no place in the queue of a lock."""
+        """Return the connections that can be closed without losing a position in a lock's queue."""
 
 
 class Shedding:
-    """Answers the two topics. `api` is set when the HTTP API starts, if the process has one."""
+    """Counts and closes client connections, to rebalance or to relieve this member. The HTTP API sets `api`."""
 
     def __init__(
         self, state: ServerState, availability: Availability, backend: Backend, reactor: Reactor, survey: ClusterSurvey
@@ -68,7 +68,7 @@ class Shedding:
 
     @property
     def _fault(self) -> str:
-        """Why it should neither get clients nor send any away."""
+        """The reason why this member should neither gain nor shed clients; empty if there is none."""
         if self._availability.is_draining:
             return DRAINING
         if self._availability.turns_clients_away or not self._backend.reaches_leader:
@@ -80,11 +80,12 @@ class Shedding:
         return [each for each in admitted if each.state is OPEN and each.owns_session and not each.is_own]
 
     def _movable(self, connections: list[ClientConnection], least_timeout_ms: int) -> list[Session]:
-        """A client that is not read from may have sent its last ping long ago."""
+        """Return the sessions with enough time to reconnect. Paused connections are skipped: their pings may be old."""
         sessions = (self._state.tree.sessions.get(each.session_id) for each in connections if each.is_reading)
         return [each for each in sessions if each is not None and each.timeout_ms >= least_timeout_ms]
 
     def _count(self, question: Any) -> dict[str, Any]:
+        """Handle a count request: return the connection counts, and a random sample of the movable sessions."""
         connections, api = self._connections(), self.api
         sessions = self._movable(connections, question["min_timeout_ms"])
         groups = [each for each in sessions if not each.ephemerals], [each for each in sessions if each.ephemerals]
@@ -97,7 +98,7 @@ class Shedding:
         }
 
     def _shed(self, question: Any) -> dict[str, Any]:
-        """Of `sessions`, those that are here; and as many of the API as `api` has for this member."""
+        """Handle a shed request: drain the listed sessions' connections, and a number of HTTP API connections."""
         if self._fault:
             return {"sessions": [], "api_connections": 0}
         wanted, api = set(question["sessions"]), self.api
@@ -111,7 +112,7 @@ class Shedding:
         return {"sessions": [each.session_id for each in clients], "api_connections": len(chosen) - len(clients)}
 
     def tick(self) -> None:
-        """Move each session away from a failing member, once: a client that comes back has nowhere else to go."""
+        """If this member is failing, disconnect each client once. A client that returns has no other server."""
         grade = self._backend.grade
         if grade < UNFIT:
             self._moved.clear()
@@ -132,7 +133,7 @@ class Shedding:
 
 
 def _holds(ephemerals: Collection[bytes]) -> str:
-    """Locks and elections are made of sequential ephemerals."""
+    """Classify a session as holding "locks", "ephemerals" or "nothing". Sequential ephemerals count as locks."""
     if any(path[-SEQUENCE_DIGITS:].isdigit() for path in islice(ephemerals, PATHS_SEEN)):
         return "locks"
     return "ephemerals" if ephemerals else "nothing"

@@ -25,10 +25,10 @@ from znoded.watches.table import Watches
 
 
 def tree_options(config: Config) -> TreeOptions:
-    """The part of the configuration that decides what commands do."""
+    """Build the tree's options from the server's configuration."""
     return TreeOptions(
         history_bytes=buffer_bytes(config, config.history.bytes) if config.is_proxy else config.history.bytes,
-        history_memory_bytes=unstored_limit_bytes(config) * 3 // 2,  # with the writes that are under way
+        history_memory_bytes=unstored_limit_bytes(config) * 3 // 2,  # the extra half is for writes in flight
         room_bytes=tree_room_bytes(config, process_bytes(config)),
         history_retention_ms=config.history.retention_ms,
         child_lists_bytes=buffer_bytes(config, TreeOptions().child_lists_bytes),
@@ -37,7 +37,7 @@ def tree_options(config: Config) -> TreeOptions:
 
 
 class ServerState:
-    """Shared data. It proposes nothing and runs no timer."""
+    """The state that all parts of a front end share. It is passive: it proposes no commands and runs no timers."""
 
     def __init__(
         self,
@@ -51,19 +51,19 @@ class ServerState:
         cell_name: str = "",
         occupancy: Occupancy | None = None,
     ) -> None:
-        """`read_stored` and `leads` are the back end's. `pulse` is called during long work, to send heartbeats.
+        """Create the state, with an empty tree. `read_stored` and `leads` come from the back end.
 
-        `occupancy` is given where the cells of a proxy share the limits on connections.
+        `pulse` is called during long work, to send heartbeats. A proxy's cells share connection limits by `occupancy`.
         """
         #: A proxy replaces both when it inherits settings.
         self.config, self.limits = config, config.limits
-        #: Whether it is a part of another process' server, which then logs what concerns the whole.
+        #: Whether this is a worker process, which leaves server-wide log messages to its parent.
         self.is_worker = is_worker
-        #: Where its operator token is. A member and its workers show the members and have one; a proxy does neither.
+        #: The directory of the operator token. Members and their workers (`shows_members`) have one; proxies do not.
         self.token_dir = config.data_dir if shows_members else None
-        #: Which cell it serves, where a proxy has several.
+        #: At a proxy with several cells, the cell that this front end serves.
         self.cell_name = cell_name
-        #: Whose connections they are, in the attach of each.
+        #: The member number that identifies this server in session ids and attaches.
         self.number = AT_A_PROXY if config.is_proxy else config.member
         self.tree = Tree(tree_options(config), pulse, read_stored)
         self.watches: Watches[ClientConnection] = Watches(pulse)
@@ -75,20 +75,20 @@ class ServerState:
         self.stats = ServerStats()
         self.load = Load(self.tree, time.monotonic, Random())
         self.clients = Clients(self.admission, self.stats, self.watches, self.load.namespaces)
-        #: Connections whose session is on its way through the log, by its id and their attach.
+        #: The connections waiting for their session to be created or resumed, by session id and attach.
         self.opening: dict[tuple[int, int], ClientConnection] = {}
         self.client_log = ClientLog(self.monotonic_ms)
         #: How many connections the HTTP API may have.
         self.api_connections = config.limits.api_connections
-        #: How often a proxy has inherited other `auth` settings. What was let in before has to log in again.
+        #: How often a proxy has inherited new `auth` settings. Clients admitted before a change must log in again.
         self.access_changes = 0
-        #: How often its tree was found to differ from the cluster's. What was read before has to be read again.
+        #: How often the tree was found to differ from the cluster's. Each time invalidates all earlier reads.
         self.divergences = 0
         self._last_session_number = 0
 
     @staticmethod
     def monotonic_ms() -> int:
-        """The clock that sessions live by, in ms from an arbitrary start."""
+        """Return the monotonic time in ms, which session timeouts are measured in."""
         return time.monotonic_ns() // 1_000_000
 
     @property
@@ -98,13 +98,13 @@ class ServerState:
 
     @property
     def leaderless_ms(self) -> int:
-        """Without a leader for so long, a process sends its clients away. An election can end in that time."""
+        """How long a process without a leader keeps its clients connected. It is long enough for an election."""
         return max(3 * self.config.tick_ms // 2, 2 * self.config.cell.election_ms)
 
     def track_sessions(self) -> None:
-        """Track the sessions of a recovered tree. No client was heard meanwhile, so each has its full timeout.
+        """Start tracking the sessions of a recovered tree. Each gets a full timeout, since no client could connect.
 
-        Those that began in the log's tail are tracked already, but may have been taken over since.
+        Sessions created during log replay are tracked already, but may have moved to another connection since.
         """
         now_ms = self.monotonic_ms()
         for session in self.tree.sessions.values():
@@ -115,15 +115,15 @@ class ServerState:
         self.sessions.restart_clock(now_ms)
 
     def disown_answers(self) -> None:
-        """The tree differs from the cluster's: no client may go on as if what it has read were right."""
+        """Disconnect all clients because the tree has diverged from the cluster's, so their reads may be wrong."""
         self.divergences += 1
         self.admission.abort(lambda connection: connection.state is not NEW)
 
     def next_session_id(self) -> int:
-        """A session id never used before: the member's number, 40 bits of the clock, 16 to count (protocol 1.6).
+        """Return an unused session id: the member's number, 40 bits of the clock and a 16-bit counter (protocol 1.6).
 
-        The clock alone would not do: set back over a restart, it would give the id of a session that ended, and its
-        password with it, to another client.
+        The id also exceeds the last one in the tree. Otherwise a clock set back across a restart could give an ended
+        session's id, and so its password, to another client.
         """
         by_clock = (wall_ms() & (1 << 40) - 1) << 16
         last = self.tree.session_numbers.get(self.number, 0)

@@ -1,4 +1,4 @@
-"""Bounds the output that waits for slow clients, of all connections together (`limits.unread_bytes`).
+"""Limits the total output that is buffered for slow clients (`limits.unread_bytes`).
 
 At the limit, reads with large replies wait, and the clients that hold the memory without reading are disconnected.
 """
@@ -15,11 +15,12 @@ from znoded.server.limiter import Limiter
 from znoded.server.state import ServerState
 
 LOOK_S = 0.5
-#: At the limit, a client may read nothing for so many looks. One would not do: this process may have been busy itself.
+#: At the limit, a client is dropped after this many checks without progress. One is too few: the server may have
+#: lagged.
 IDLE_LOOKS = 2
-#: It has so many to read all that waits for it.
+#: At the limit, a client has this many checks to read all of its output.
 MAX_LOOKS = 20
-#: Replies that cannot wait, such as those between two writes, may take all together this far above the limit.
+#: Replies that cannot be deferred, such as those between two writes, may raise the total to this multiple of the limit.
 MAX_EXCESS = 1.5
 
 
@@ -32,7 +33,7 @@ class _Unread:
 
 
 class UnreadOutput:
-    """The blocked connections of one front end, the longest blocked first."""
+    """Tracks the unsent output of connections whose sockets are full, and disconnects slow clients at the limit."""
 
     def __init__(self, state: ServerState, limiter: Limiter, reactor: Reactor) -> None:
         self.is_full = False
@@ -45,7 +46,7 @@ class UnreadOutput:
         self._is_looking = False
 
     def add(self, connection: ClientConnection, size_bytes: int) -> None:
-        """Count what was left over when its socket filled up, or a reply that was built since."""
+        """Add to a blocked connection's unsent bytes. Far over the limit, close it if it was already blocked."""
         was_blocked = connection in self._blocked
         self._blocked.setdefault(connection, _Unread(0)).size_bytes += size_bytes
         self._count(size_bytes)
@@ -54,13 +55,13 @@ class UnreadOutput:
         self._look_later()
 
     def remove(self, connection: ClientConnection) -> None:
-        """Its client has read it, or is gone."""
+        """Stop counting a connection's output, because the client has read it or has disconnected."""
         if (unread := self._blocked.pop(connection, None)) is not None:
             self._count(-unread.size_bytes)
             self.wake_next()
 
     def wait(self, then: Callable[[], None]) -> None:
-        """Call it when there is room. It has to call `wake_next` once it has used that."""
+        """Queue `then` until unread output is below the limit. It must call `wake_next` after producing its output."""
         self._waiting.append(then)
 
     def wake_next(self) -> None:
@@ -77,7 +78,7 @@ class UnreadOutput:
             self._reactor.callLater(LOOK_S, self._look)
 
     def _look(self) -> None:
-        """All that have stopped reading go at once. One at a time, each would hold up the others for another look."""
+        """At the limit, disconnect all clients that read too slowly. Doing it one per check would delay the others."""
         self._is_looking = False
         if not self.is_full:
             return
@@ -91,7 +92,7 @@ class UnreadOutput:
 
     def _cut_off(self, connection: ClientConnection) -> None:
         self._limiter.cut_off(connection, "does not read its replies (limits.unread_bytes)", "unread_bytes")
-        connection.abort()  # also one that has ended, and lingers
+        connection.abort()  # `cut_off` skips a connection that is already closing
         connection.out.clear()
         connection.out_bytes = 0
         self.remove(connection)

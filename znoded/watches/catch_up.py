@@ -1,8 +1,8 @@
-"""Setting watches again after a reconnect: what was missed is told, the rest is armed.
+"""Restores a client's watches after a reconnect, and computes the events that it missed.
 
-The one-shot lists follow ZooKeeper (protocol facts 7.4). Persistent watches are better off here than there: every
-change they missed is told, once and in order, as long as the history reaches back. If it does not, events are
-made up from the present state, so that a client that looks again at every node it is told of misses nothing.
+One-shot watches behave as in ZooKeeper (protocol facts 7.4). Unlike in ZooKeeper, persistent watches get every missed
+change, once and in order, if the history reaches back far enough. Otherwise events are synthesized from the current
+state, so that a client that re-reads every znode it is notified of misses nothing.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from znoded.watches.table import Watches
 
 W = TypeVar("W", bound=Hashable)
 
-#: The zxid in the header of an event that stands for changes whose own zxid is not told.
+#: The zxid in the header of an event that is not tied to one specific change.
 NO_ZXID = -1
 
 CREATED = EventType.NODE_CREATED
@@ -26,7 +26,7 @@ CHILDREN_CHANGED = EventType.NODE_CHILDREN_CHANGED
 
 
 class Missed(NamedTuple):
-    """An event to send before the reply."""
+    """A watch event that a client missed while disconnected. It is sent before the reply to setWatches."""
 
     zxid: int
     event_type: int
@@ -34,34 +34,34 @@ class Missed(NamedTuple):
 
 
 class NodeZxids(NamedTuple):
-    """When a node was created, last set, and last given or bereft of a child."""
+    """The zxids of a znode's creation, its last data change, and the last change to its list of children."""
 
     czxid: int
     mzxid: int
     pzxid: int
 
 
-#: Zxid, event type, path, and whether the watcher might read the node at that time; None if that is not known.
+#: A past change: zxid, event type, path, and whether the watcher could read the znode then (None if unknown).
 Change: TypeAlias = tuple[int, int, bytes, bool | None]
 
 
 class TreeView(Protocol):
-    """What catching up has to know of the tree. The root's path is `/`."""
+    """The queries on the tree and its history that `catch_up` uses to find missed events. The root's path is `/`."""
 
     def zxids(self, path: bytes) -> NodeZxids | None:
-        """Those of the node, or None if there is none."""
+        """Return a znode's czxid, mzxid and pzxid, or None if it does not exist."""
 
     def changes_after(self, zxid: int, paths: Collection[bytes]) -> Iterable[Change] | None:
-        """Each change after `zxid`, oldest first; None if they are not all known any more.
+        """Return the changes after `zxid`, oldest first, or None if the history no longer has them all.
 
-        Only changes of `paths`, of their children and of what lies below them are asked for; others do no harm.
+        Only changes at and below `paths` are required; the result may include others.
         """
 
     def changed_below(self, path: bytes, zxid: int) -> Iterable[bytes]:
-        """The paths of the nodes below one that changed after `zxid` or whose children did, parents first."""
+        """Return the descendants of `path` whose data or children changed after `zxid`, parents first."""
 
     def may_read(self, path: bytes) -> bool:
-        """Whether the watcher may read the node now, or, if it is gone, may know that."""
+        """Return whether the watcher may read a znode now or, if it was deleted, may learn of the deletion."""
 
 
 def catch_up(
@@ -77,10 +77,10 @@ def catch_up(
     recursive: Iterable[bytes] = (),
     received_zxid: int = NO_ZXID,
 ) -> list[Missed]:
-    """Set the watches of setWatches or setWatches2 for `watcher`, which last saw `zxid`; the events to send it at once.
+    """Restore the watches of a setWatches or setWatches2, and return the events that `watcher` missed since `zxid`.
 
-    It is known to have received the events up to `received_zxid`: persistent watches do not repeat those.
-    Only the events of persistent watches are told to nobody but who may read: ZooKeeper does not filter the others.
+    Persistent watches do not repeat events up to `received_zxid`, which the watcher is known to have received. Only
+    their events are filtered by read permission; as in ZooKeeper, those of one-shot watches are not.
     """
     persistent_paths, recursive_paths = list(dict.fromkeys(persistent)), list(dict.fromkeys(recursive))
     for path in persistent_paths:
@@ -116,24 +116,24 @@ def catch_up(
 
 
 class _Told:
-    """Which one-shot watches the replayed events use up in the client: these need no event of their own."""
+    """Finds the one-shot watches that the replayed events already trigger in the client, and so need no extra event."""
 
     def __init__(self, replayed: Iterable[Missed]) -> None:
         self._events = {(event.event_type, event.path) for event in replayed}
 
     def of_data(self, path: bytes) -> bool:
-        """Whether a data watch on `path` is used up."""
+        """Return whether a replayed event triggers a data watch on `path`."""
         return any((event_type, path) in self._events for event_type in (CREATED, DATA_CHANGED, DELETED))
 
     def of_children(self, path: bytes) -> bool:
-        """Whether a child watch on `path` is used up."""
+        """Return whether a replayed event triggers a child watch on `path`."""
         return (CHILDREN_CHANGED, path) in self._events or (DELETED, path) in self._events
 
 
 def _replay(
     watches: Watches[W], view: TreeView, zxid: int, persistent: list[bytes], recursive: list[bytes]
 ) -> list[Missed]:
-    """What persistent watches missed, each change once, in the order of the changes."""
+    """Return the events that persistent watches missed after `zxid`: in order from the history, or else synthesized."""
     changes = view.changes_after(zxid, [*persistent, *recursive])
     if changes is None:
         return _made_up(view, zxid, persistent, recursive)
@@ -150,10 +150,10 @@ def _replay(
 
 
 def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list[bytes]) -> list[Missed]:
-    """Events that lead a client to every node that changed after `zxid`, made from what the nodes are now.
+    """Derive events from the current tree, without the history, for every watched znode that changed after `zxid`.
 
-    A deletion below a recursive watch left no trace but the pzxid of the parent. A recursive watch has no child events,
-    so the parent is told as changed: whoever then looks at its Stat sees another cversion and reads the children again.
+    A deletion below a recursive watch shows only in the parent's pzxid. Recursive watches get no child events, so the
+    parent is reported as changed: the client then sees a new cversion in its Stat, and lists the children again.
     """
     events: dict[tuple[int, bytes], None] = {}
     for path in persistent:
@@ -167,7 +167,7 @@ def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list
         node = view.zxids(top)
         if event_type := _what_became_of(node, zxid, children_count=True):
             events[event_type, top] = None
-        if node is not None and tops.at_or_above(top) == [top]:  # what lies below another one is looked at for that
+        if node is not None and tops.at_or_above(top) == [top]:  # a nested watch is covered by the outer scan
             for path in view.changed_below(top, zxid):
                 events[_what_became_of(view.zxids(path), zxid, children_count=True), path] = None
     return [
@@ -178,18 +178,21 @@ def _made_up(view: TreeView, zxid: int, persistent: list[bytes], recursive: list
 
 
 def _may_have_gone(view: TreeView, path: bytes, zxid: int) -> bool:
-    """Whether a node that is not there may have been deleted after `zxid`."""
+    """Return whether a missing znode may have been deleted after `zxid`."""
     above = next(filter(None, map(view.zxids, nearest_ancestors(path))), None)
     return above is None or above.pzxid > zxid
 
 
 def nearest_ancestors(path: bytes, most: int = 8) -> list[bytes]:
-    """From the parent upwards. The first that exists has in its `pzxid` when a missing path was last there."""
+    """Return up to `limit` ancestors of `path`, parent first.
+
+    A missing znode cannot have been deleted after the `pzxid` of its nearest existing ancestor.
+    """
     return [path.rsplit(b"/", steps)[0] or b"/" for steps in range(1, min(most, path.count(b"/")) + 1)]
 
 
 def _what_became_of(node: NodeZxids | None, zxid: int, *, children_count: bool) -> int:
-    """The event of a node itself after `zxid`, 0 for none."""
+    """Return the event type for a znode's change after `zxid`, or 0. With `children_count`, child changes count too."""
     if node is None:
         return DELETED
     if node.czxid > zxid:

@@ -1,10 +1,10 @@
-"""Who watches what, and which event goes to whom.
+"""The watch table: stores all watches, and finds the watchers to notify of each event.
 
-One watcher (a connection) may watch one path in four ways at once, as ZooKeeper 3.9 has it: one-shot data, one-shot
-children, persistent, and persistent-recursive. A change is looked up in two tables, DATA and CHILD, and a watcher hears
-of it once per table (protocol facts 7.1, 7.2).
+As in ZooKeeper 3.9, a watcher (a connection) may watch a path in four modes at once: one-shot data, one-shot children,
+persistent, and persistent-recursive. A change is looked up in two tables, DATA and CHILD, and a watcher is notified
+once per table (protocol facts 7.1, 7.2).
 
-Watchers are opaque: anything hashable. Paths are `bytes`, and are not checked here.
+Watchers are opaque: anything hashable. Paths are `bytes`, and are not validated here.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from znoded.jute.ops import EventType, WatcherType
 
 W = TypeVar("W", bound=Hashable)
 
-# The ways a watcher watches a path are bits of one small integer.
+# The watch modes, as bit flags.
 _DATA = 1
 _CHILDREN = 2
 _PERSISTENT = 4
@@ -34,25 +34,25 @@ _WAYS_OF_TYPE: dict[int, int] = {
     WatcherType.PERSISTENT_RECURSIVE: _RECURSIVE,
 }
 
-# Looked up for every change of the tree, where an attribute of an enum would cost more than all the rest.
+# Plain ints, because an enum attribute lookup would dominate the cost of handling a change.
 _DELETED = int(EventType.NODE_DELETED)
 _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
 
-#: The memory of a watched path, and of one in the index of recursive watches. Each comes with twice its length.
+#: The memory overhead of a watched path, and of an entry in the recursive index. Each adds twice the path's length.
 WATCH_BYTES = 260
 RECURSIVE_BYTES = 300
 
-#: Path to its one watcher, bare, or to a dict of its several watchers. A dict is never a watcher itself, for it is not
-#: hashable; and it keeps the order in which they came, so that a run can be repeated.
+#: Maps a path to its only watcher, or to a dict of several watchers. A dict is unhashable, so it cannot be mistaken for
+#: a watcher. It also keeps insertion order, which makes runs reproducible.
 _Table = dict[bytes, Any]
-#: By way and path, the watchers that are left after an event.
+#: The cache of `fire_groups`: by mode and path, the watchers that remain after an event.
 Lasting = dict[tuple[int, bytes], tuple[W, ...]]
 
 
 class Watches(Generic[W]):
     """The watches of all connections of one member.
 
-    `watchers` has those who watch anything; it is to be read only, and costs less to ask than a method.
+    The keys of `watchers` are the watchers with at least one watch. It is read-only, and cheaper than a method call.
     """
 
     def __init__(self, pulse: Callable[[], None] = lambda: None) -> None:
@@ -61,7 +61,7 @@ class Watches(Generic[W]):
         self._ways: dict[W, dict[bytes, int]] = {}
         self.watchers: Mapping[W, object] = self._ways
         self._path_bytes: dict[W, int] = {}
-        #: About the memory of all watches.
+        #: The estimated memory of all watches.
         self.memory_bytes = 0
         self._data: _Table = {}
         self._children: _Table = {}
@@ -69,32 +69,32 @@ class Watches(Generic[W]):
         self._recursive_paths = PathIndex()
         self._data_count = 0
         self._children_count = 0
-        self._counts_by_top: dict[bytes, int] | None = None  # kept only once somebody has asked
+        self._counts_by_top: dict[bytes, int] | None = None  # maintained only after the first `count_in`
 
     # ---- setting and removing
 
     def add_data(self, path: bytes, watcher: W) -> None:
-        """Watch `path` once for its creation, deletion and data, as getData and exists ask."""
+        """Add a one-shot watch for the creation, deletion or data change of `path`, as set by getData and exists."""
         self._add(_DATA, path, watcher)
 
     def add_children(self, path: bytes, watcher: W) -> None:
-        """Watch `path` once for its deletion and its list of children, as getChildren asks."""
+        """Add a one-shot watch for the deletion of `path` or a change of its children, as set by getChildren."""
         self._add(_CHILDREN, path, watcher)
 
     def add_persistent(self, path: bytes, watcher: W) -> None:
-        """Watch `path` for everything until the watch is removed."""
+        """Add a persistent watch for all events of `path`."""
         self._add(_PERSISTENT, path, watcher)
 
     def add_recursive(self, path: bytes, watcher: W) -> None:
-        """Watch `path` and all below it for creation, deletion and data until the watch is removed."""
+        """Add a persistent watch for creations, deletions and data changes at and below `path`."""
         self._add(_RECURSIVE, path, watcher)
 
     def check(self, watcher_type: int, path: bytes, watcher: W) -> bool:
-        """Whether `watcher` has a watch of that WatcherType on exactly `path`. Raises KeyError for an unknown type."""
+        """Return whether `watcher` has a watch of this type on exactly `path`. Raises KeyError for an unknown type."""
         return bool(self._ways.get(watcher, {}).get(path, 0) & _WAYS_OF_TYPE[watcher_type])
 
     def remove(self, watcher_type: int, path: bytes, watcher: W) -> bool:
-        """Remove what `check` finds: whether there was anything. Raises KeyError for an unknown type."""
+        """Remove a watch of this type on `path`, and return whether it existed. Raises KeyError for an unknown type."""
         if not self.check(watcher_type, path, watcher):
             return False
         self._clear(_WAYS_OF_TYPE[watcher_type], path, watcher)
@@ -135,7 +135,7 @@ class Watches(Generic[W]):
             _hold(self._recursive, path, watcher)
 
     def _clear(self, ways: int, path: bytes, watcher: W) -> None:
-        """Forget some of the ways in which `watcher` watches `path`."""
+        """Remove the watches of `watcher` on `path` whose modes are in the bit mask `modes`."""
         ways_of_path = self._ways[watcher]
         before = ways_of_path[path]
         after = before & ~ways
@@ -146,7 +146,7 @@ class Watches(Generic[W]):
         self._leave_tables(before, path, watcher, after)
 
     def _forget_path(self, path: bytes, watcher: W, ways_of_path: dict[bytes, int]) -> None:
-        """`watcher` watches `path` in no way any more; `ways_of_path` are all its ways."""
+        """Remove `path` from the watcher's `modes_by_path` and from the usage counts, once its last watch is gone."""
         self.memory_bytes -= WATCH_BYTES + 2 * len(path)
         if self._counts_by_top is not None:
             _count(self._counts_by_top, path, -1)
@@ -158,7 +158,7 @@ class Watches(Generic[W]):
             del self._path_bytes[watcher]
 
     def _leave_tables(self, before: int, path: bytes, watcher: W, after: int = 0) -> None:
-        """Take `watcher` out of the tables it was in by the ways `before` and is not in by the ways `after`."""
+        """Remove `watcher` from the tables that its watch modes `before` needed, and its modes `after` do not."""
         if before & _IN_DATA_TABLE and not after & _IN_DATA_TABLE:
             _release(self._data, path, watcher)
             self._data_count -= 1
@@ -174,7 +174,7 @@ class Watches(Generic[W]):
     # ---- firing
 
     def fire(self, event_type: int, path: bytes) -> list[W]:
-        """Who is to be told of one event of the tree, first come first told. One-shot watches it meets are used up.
+        """Return the watchers to notify of an event, in registration order, and remove the triggered one-shot watches.
 
         A creation or deletion is two events: the node's own, then NODE_CHILDREN_CHANGED of its parent.
         """
@@ -186,15 +186,15 @@ class Watches(Generic[W]):
         if self._recursive:
             self._meet_above(path, told)
         if event_type == _DELETED:
-            # Whoever was told as a watcher of the data is not told again as a watcher of the children.
+            # A watcher with both a data watch and a child watch is notified only once.
             told |= self._meet(_CHILDREN, path)
         return list(told)
 
     def fire_groups(self, event_type: int, path: bytes, lasting: Lasting[W]) -> list[tuple[W, ...]]:
-        """`fire` for one of many events, with no work for each persistent watcher. The groups may overlap.
+        """Fire an event's watches, and return the watchers in groups that may overlap. Faster than `fire` in bulk.
 
-        `lasting` starts empty, and is valid until a watch is added or removed. Events that meet the same persistent
-        watches get the same tuple from it.
+        `lasting` caches the groups, so events that match the same persistent watches share a tuple and do no work per
+        watcher. It starts empty, and is valid until a watch is added or removed.
         """
         met = []
         if event_type != _CHILDREN_CHANGED:
@@ -215,9 +215,9 @@ class Watches(Generic[W]):
         return groups
 
     def _meet(self, one_shot: int, path: bytes) -> dict[W, None]:
-        """The watchers of `path` in the table of this one-shot way, which is used up: who watches by no other leaves.
+        """Return the data or child watchers of `path`, as `one_shot` selects, and remove their one-shot watches.
 
-        They may be very many: so they leave all at once, and not one by one by `_clear`.
+        There may be very many watchers, so they are removed in bulk rather than one at a time by `_clear`.
         """
         table, in_table = (self._data, _IN_DATA_TABLE) if one_shot == _DATA else (self._children, _IN_CHILD_TABLE)
         told: dict[W, None] = dict.fromkeys(_watchers(table, path))
@@ -240,7 +240,7 @@ class Watches(Generic[W]):
         return told
 
     def _meet_above(self, path: bytes, told: dict[W, None]) -> None:
-        """Add the recursive watchers of all ancestors of `path`, the nearest first."""
+        """Add the recursive watchers of all ancestors of `path` to `targets`, nearest ancestor first."""
         for ancestor in reversed(self._recursive_paths.at_or_above(path)):
             if ancestor != path:
                 told.update(dict.fromkeys(_watchers(self._recursive, ancestor)))
@@ -248,11 +248,11 @@ class Watches(Generic[W]):
     # ---- counts and lists
 
     def count_of(self, watcher: W) -> int:
-        """How many paths `watcher` watches, in whatever ways."""
+        """Return the number of paths that `watcher` watches, in any mode."""
         return len(self._ways.get(watcher, ()))
 
     def usage_with(self, paths: Iterable[bytes], watcher: W) -> tuple[set[bytes], int, int]:
-        """Those of the paths that `watcher` does not watch in any way, and `count_of` and `bytes_of` once it does."""
+        """Return the `paths` that are new to `watcher`, and its path count and path bytes if it watched them too."""
         watched, size_bytes = self._ways.get(watcher, ()), self._path_bytes.get(watcher, 0)
         added: set[bytes] = set()
         for path in paths:
@@ -262,7 +262,7 @@ class Watches(Generic[W]):
         return added, len(watched) + len(added), size_bytes
 
     def count_in(self, top: bytes) -> int:
-        """Pairs of path and watcher at and below the top-level znode with this name."""
+        """Return the number of (path, watcher) pairs at and below the top-level znode named `top`."""
         if self._counts_by_top is None:
             self._counts_by_top = {}
             for paths in self._ways.values():
@@ -272,43 +272,43 @@ class Watches(Generic[W]):
         return self._counts_by_top.get(top, 0)
 
     def bytes_of(self, watcher: W) -> int:
-        """How long the paths that `watcher` watches are together."""
+        """Return the total length of the paths that `watcher` watches."""
         return self._path_bytes.get(watcher, 0)
 
     def memory_of(self, watcher: W) -> int:
-        """Its part of `memory_bytes`, without the index that recursive watches share."""
+        """Estimate the memory of a watcher's watches, excluding the shared index of recursive watches."""
         return WATCH_BYTES * self.count_of(watcher) + 2 * self.bytes_of(watcher)
 
     @property
     def data_count(self) -> int:
-        """Pairs of path and watcher in the data table."""
+        """The number of (path, watcher) pairs with a data, persistent or recursive watch."""
         return self._data_count
 
     @property
     def children_count(self) -> int:
-        """Pairs of path and watcher in the child table."""
+        """The number of (path, watcher) pairs with a child watch or a non-recursive persistent watch."""
         return self._children_count
 
     @property
     def data_path_count(self) -> int:
-        """Paths in the data table."""
+        """The number of distinct paths with a data, persistent or recursive watch."""
         return len(self._data)
 
     def all(self) -> Iterator[tuple[W, bytes, bool, bool]]:
-        """Each watcher and path, whether it is watched in a way that outlasts an event, and whether recursively."""
+        """Yield (watcher, path, is persistent, is recursive) for every watched path of every watcher."""
         for watcher, ways_of_path in self._ways.items():
             self.pulse()
             for path, ways in ways_of_path.items():
                 yield watcher, path, ways >= _PERSISTENT, ways >= _RECURSIVE
 
     def data_paths_by_watcher(self) -> Iterator[tuple[W, Iterator[bytes]]]:
-        """Each watcher in the data table with the paths it watches there."""
+        """Yield each watcher that has data, persistent or recursive watches, with the paths of those watches."""
         for watcher, ways_of_path in self._ways.items():
             if any(ways & _IN_DATA_TABLE for ways in ways_of_path.values()):
                 yield watcher, (path for path, ways in ways_of_path.items() if ways & _IN_DATA_TABLE)
 
     def data_watchers_by_path(self) -> Iterator[tuple[bytes, tuple[W, ...]]]:
-        """Each path in the data table with its watchers."""
+        """Yield each path that has data, persistent or recursive watches, with its watchers."""
         for path in self._data:
             yield path, tuple(_watchers(self._data, path))
 
@@ -345,7 +345,7 @@ def _release(table: _Table, path: bytes, watcher: Hashable) -> None:
 
 
 def _keep(table: _Table, path: bytes, staying: dict[Any, None]) -> None:
-    """Of the watchers of `path`, only these stay in the table."""
+    """Replace the watchers of `path` with `staying`, or delete the entry if that is empty."""
     if len(staying) > 1:
         table[path] = staying
     elif staying:

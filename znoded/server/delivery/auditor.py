@@ -1,4 +1,4 @@
-"""Which applied commands go into this member's audit log: as in ZooKeeper, those of its own clients."""
+"""Selects the applied commands for this member's audit log: as in ZooKeeper, the writes of its own clients."""
 
 from __future__ import annotations
 
@@ -12,37 +12,40 @@ from znoded.server.connection import ClientConnection
 from znoded.server.state import ServerState
 from znoded.tree.commands import HEAD, HEAD_BYTES
 
-#: Closed connections whose writes may still be applied.
+#: The maximum number of closed connections to remember because their writes may still be applied.
 MAX_DEPARTED = 100_000
 
 log = Logger()
 
 
 class Auditor:
-    """Sees each command just after it was applied, before its client is answered."""
+    """Writes audit entries for commands, after they are applied and before their clients get a reply."""
 
     def __init__(self, state: ServerState, availability: Availability) -> None:
-        """Raises OSError if the audit file cannot be opened."""
+        """Open the audit log. Raises OSError if its file cannot be opened."""
         self._state = state
         self._availability = availability
         self.log = AuditLog(state.config.audit)
-        #: Session id and attach, oldest first.
+        #: The session id and attach of each connection that closed with writes in flight, oldest first.
         self._departed: dict[tuple[int, int], None] = {}
 
     def server(self, operation: str, result: str) -> None:
-        """serverStart or serverStop."""
+        """Write a serverStart or serverStop audit entry, unless this is a worker process."""
         if not self._state.is_worker:
             self.log.server(operation, result)
 
     def connection_lost(self, connection: ClientConnection) -> None:
-        """A client does not escape the log by leaving before its answer."""
+        """Remember a connection that closed with writes in flight, so that those writes are still audited."""
         if connection.sequence > connection.answered_sequence:
             self._departed[connection.session_id, connection.attach] = None
             if len(self._departed) > MAX_DEPARTED:
                 del self._departed[next(iter(self._departed))]
 
     def applied(self, command: bytes, error: int, reply: bytes) -> None:
-        """Every member logs the end of a session, but not again when it replays its log at a start."""
+        """Audit an applied command if it came from one of this server's clients.
+
+        Every member audits the ephemerals that a session's end deletes, except while replaying its log at startup.
+        """
         if len(command) < HEAD_BYTES or error == ErrorCode.SESSION_MOVED:
             return
         _, session_id, attach, _, op, _ = HEAD.unpack_from(command)

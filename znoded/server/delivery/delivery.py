@@ -1,8 +1,8 @@
-"""What becomes of committed commands: apply each to the tree, answer its client, tell the watchers.
+"""Applies each committed command to the tree, replies to its client and notifies the watchers.
 
-Notifications of a change are queued before the reply of the write that caused it, and before any reply that could show
-the new state; each connection touched by a batch is flushed once, at its end. Only the last notification of a batch
-goes out before that, if it is for many watchers.
+A change's notifications are queued before the reply to the write that caused it, and before any reply that could show
+the new state. Each affected connection is flushed once, at the end of the batch. Only the batch's last notification is
+sent earlier, if it has many watchers.
 """
 
 from __future__ import annotations
@@ -32,21 +32,22 @@ from znoded.tree.migration.apply import runs
 from znoded.tree.tree import Applied
 
 SESSION_MOVED = int(ErrorCode.SESSION_MOVED)
-#: Where the op of a command begins: its first byte is 0xFF for the internal ones, which are negative.
+#: The offset of the op in a command. Internal ops are negative, so their first byte is 0xFF.
 OP_OFFSET = struct.calcsize(">qqqq")
-#: Those of them that answer a connection's request.
+#: The internal ops that produce a reply to a client's request.
 ANSWERS = (int(Command.DECIDED_RECONFIG), TXN)
-#: Of fewer watchers one may well be the writer, whose notification and reply are better sent together.
+#: The threshold for notifying directly. With fewer watchers, one may well be the writer, whose notification and reply
+#: are better sent together.
 MANY_WATCHERS = 8
-#: So many are in no cache of the processor. They are notified in the order in which they connected, which is about the
-#: order of their objects and sockets in memory.
+#: This many watchers do not fit in the CPU cache. They are notified in the order in which they connected, which is
+#: roughly the order of their objects and sockets in memory.
 SORTED_WATCHERS = 4096
-#: A create or delete has so many. More events of one command are queued in bundles.
+#: The number of events of one create or delete. A command with more has its events queued in bundles.
 FEW_EVENTS = 2
 
 
 class Delivery:
-    """Applies batches of commands for one front end."""
+    """Applies batches of committed commands to the tree, and sends their replies and watch events."""
 
     def __init__(
         self,
@@ -63,11 +64,11 @@ class Delivery:
         self._pipeline, self._flusher = pipeline, pipeline.flusher
         self._handshake = handshake
         self._observers, self._migration = hooks.observers, hooks.migration
-        self._notified = 0  # watchers, in the batch that is being applied
+        self._notified = 0  # the number of notifications in the current batch
         self.auditor: Auditor | None = None
 
     def follow_audit_settings(self) -> None:
-        """Begin or end auditing, as the configuration says now. Raises OSError if the audit file cannot be opened."""
+        """Turn auditing on or off to match the configuration. Raises OSError if the audit file cannot be opened."""
         is_enabled = self._state.config.audit.enabled
         self.auditor = (self.auditor or Auditor(self._state, self._availability)) if is_enabled else None
 
@@ -92,7 +93,7 @@ class Delivery:
             after_replies(commands)
 
     def _deliver(self, commands: Iterable[bytes], applied: Iterator[Applied], last_zxid: int) -> None:
-        """Carry out each command, and queue its notifications and its reply."""
+        """Apply each command by advancing `applied`, and queue its notifications and its reply."""
         state = self._state
         tree = state.tree
         migration = tree.migration
@@ -118,27 +119,27 @@ class Delivery:
             if auditor is not None:
                 auditor.applied(command, error, body)
             if watchers:
-                # Behind an internal command more may follow: a session that expired is closed without being told.
+                # Never send early for an internal command: an expired session must be closed without its events.
                 self._notify(tree.zxid, tree.zxid == last_zxid and command[OP_OFFSET] != 0xFF)
             events.clear()
             if command[OP_OFFSET] == 0xFF and self._changed_session(command, session_id, attach, sequence, error):
                 if tree.migration is not migration:
-                    break  # one has begun, and the rest is applied by its rules
+                    break  # a migration has begun, and its rules apply to the remaining commands
                 continue
             live = find(session_id)
             if live is None or live.attach != attach:
-                continue  # its connection is gone, and with it whoever waits for the answer
+                continue  # the connection that sent the command is gone
             connection = live.connection
             if connection is None or connection.state is not OPEN:
                 continue
             if error == SESSION_MOVED:
                 if sequence > connection.answered_sequence:
                     connection.abort()
-                continue  # or a repetition: a command goes to the next leader again until it is applied here
+                continue  # otherwise a duplicate: unapplied commands are resent to each new leader
             pending = connection.pending
             if not pending:
                 continue
-            # The oldest write of this connection was applied: answer it, and what waited for it.
+            # This connection's oldest write was applied: reply to it, and to the requests queued after it.
             xid, _, connection.last_received = pending.popleft()
             if is_debug:
                 debug_log.write_answered(connection, xid, command, error, body)
@@ -158,21 +159,27 @@ class Delivery:
         sampler.gap = gap
 
     def _client_of(self, session_id: int, attach: int, error: int) -> ClientConnection | None:
-        """Who sent a command to this process, unless it is a repetition. The HTTP API counts its own clients."""
+        """Return the local connection that sent a command, for the load statistics.
+
+        Returns None for a duplicate command, and for the HTTP API, which counts its own clients.
+        """
         live = self._state.sessions.get(session_id)
         if live is None or live.attach != attach or error == SESSION_MOVED:
             return None
         return None if live.connection is None or live.connection.is_own else live.connection
 
     def _count_notifications(self, first_command: bytes) -> None:
-        """Their delay begins at the time in the command, so it includes replication and this member's lag."""
+        """Record the delay of this batch's watch notifications in the metrics.
+
+        The delay starts at the command's timestamp, so it includes replication and this member's lag.
+        """
         count, self._notified = self._notified, 0
         if len(first_command) >= HEAD.size:
             delay_ms = max(0, wall_ms() - HEAD.unpack_from(first_command)[0])
             self._state.stats.watch_delays.observe(delay_ms / 1000, count)
 
     def _catch_up(self, command: bytes) -> None:
-        """Answer the reads that its session sent before this command: they must not see what it does."""
+        """Answer the queued reads that the command's session sent before it, since they must not see its effect."""
         connection = self._flusher.lagging.get(HEAD.unpack_from(command)[1]) if len(command) >= HEAD.size else None
         if connection is None:
             return
@@ -184,7 +191,7 @@ class Delivery:
     def _notify(self, zxid: int, ends_batch: bool) -> None:
         """Queue the notifications of one change: one per event and watcher, if the watcher may read the node.
 
-        No other follows the last one of a batch, to be sent with it: many watchers get that one at once.
+        If a batch's last notification has many watchers, it is sent at once: no later one could share its packet.
         """
         state = self._state
         if len(state.tree.events) > FEW_EVENTS:
@@ -192,7 +199,7 @@ class Delivery:
                 self._queue_bundle(bundle)
             return
         frame = b""
-        told: list[ClientConnection] = []  # of `frame`, which is queued once it is known whether another follows
+        told: list[ClientConnection] = []  # the recipients of `frame`, queued once it is known if it is the last
         for event_type, path, acl in state.tree.events:
             if watchers := state.watches.fire(event_type, path):
                 state.tree.pulse()
@@ -220,7 +227,7 @@ class Delivery:
                 self._flusher.flush_later(watcher)
 
     def _queue_bundle(self, bundle: Bundle) -> None:
-        """`notify` takes the last piece, counts it as one packet and checks the output limit."""
+        """Queue a bundle of events for its watchers. The last piece goes through `notify`, which checks the limit."""
         *pieces, last = bundle.pieces
         size_bytes, packets = sum(map(len, pieces)), len(bundle.frames) - 1
         watchers = [watcher for watcher in bundle.watchers if not watcher.has_ended]
@@ -235,20 +242,20 @@ class Delivery:
         self._queue(last, watchers)
 
     def _changed_session(self, command: bytes, session_id: int, attach: int, sequence: int, error: int) -> bool:
-        """Whether this was about a session, and not about znodes."""
+        """Handle an applied session command or other internal command. Return False if it still needs a reply."""
         op: int = HEAD.unpack_from(command)[4]
         if op == Op.CREATE_SESSION:
             self._handshake.session_created(session_id, attach, error)
         elif op == ATTACH:
             self._handshake.session_attached(session_id, attach, error)
         elif op == Op.CLOSE_SESSION and session_id in self._state.tree.sessions:
-            # The decision to expire it was overtaken: somebody had come back for it.
+            # The expiry had no effect, because the client resumed the session first.
             live = self._state.sessions.get(session_id)
             if live is not None and live.closing:
                 self._state.sessions.reopen([live])
                 for connection in (live.connection, live.former):
                     if connection is not None:
-                        self._flusher.flush_later(connection)  # which reads on
+                        self._flusher.flush_later(connection)  # this also resumes reading
         elif op == Op.CLOSE_SESSION:
             self._session_ended(session_id, attach, sequence, error)
         elif op not in ANSWERS:
@@ -257,12 +264,12 @@ class Delivery:
         return op not in ANSWERS
 
     def _session_ended(self, session_id: int, attach: int, sequence: int, error: int) -> None:
-        """Answer the client that closed its session; one whose session expired is closed mutely, as ZooKeeper does."""
+        """Close an ended session's connections. A closeSession gets a reply; an expiry gets none, as in ZooKeeper."""
         state = self._state
         live = state.sessions.remove(session_id)
         if live is not None and live.closing and sequence == EXPIRY_SEQUENCE:
             state.sessions.expired_count += 1
-        # Not while the log is replayed.
+        # Expiries are not logged again during log replay.
         if live is not None and sequence == EXPIRY_SEQUENCE and self._availability.serving:
             self._expiry_log.expired(live, state.number)
         if live is not None and live.address:

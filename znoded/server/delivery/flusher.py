@@ -1,4 +1,4 @@
-"""Sends what a batch of commands made: each connection that it touched is flushed once, at its end."""
+"""Sends the output of a batch of commands. Each affected connection is flushed once, at the end of the batch."""
 
 from __future__ import annotations
 
@@ -14,29 +14,29 @@ log = Logger()
 
 
 class Flusher:
-    """Collects the connections that have something to send."""
+    """Collects the connections that have queued output, and flushes them together."""
 
     def __init__(self, tree: Tree, stats: ServerStats) -> None:
         self._tree = tree
         self._stats = stats
-        #: Those whose `touched` is set.
+        #: The connections to flush next. Each has its `touched` flag set.
         self.to_flush: list[ClientConnection] = []
-        #: By session, the connections whose clients were too slow to be told all that their last write let be answered.
+        #: By session id, the connections with requests that are ready to be answered, but whose sockets are full.
         self.lagging: dict[int, ClientConnection] = {}
 
     def failed(self, connection: ClientConnection) -> None:
-        """An error while one client was answered, which is ours, ends its connection and touches nobody else."""
+        """Log an internal error raised while replying to a client, and close only that client's connection."""
         log.failure("internal error while replying to a client; closing its connection")
         connection.abort()
 
     def flush_later(self, connection: ClientConnection) -> None:
-        """Have the connection flushed, and read from again if it waited for this, at the end of the batch."""
+        """Mark a connection to be flushed at the end of the batch, and resumed if it is paused."""
         if not connection.touched:
             connection.touched = True
             self.to_flush.append(connection)
 
     def flush(self) -> None:
-        """Send what the batch made."""
+        """Send the queued output of all marked connections, and resume the paused ones."""
         if not self.to_flush:
             return
         touched, self.to_flush = self.to_flush, []
@@ -47,9 +47,9 @@ class Flusher:
             if not connection.pending:
                 connection.waits_for_writes = False
             try:
-                if connection.out:  # seldom, which saves a call for each
+                if connection.out:  # rarely true, so the check saves a call
                     connection.flush()
-                if connection.waiting_bytes:  # which one that was only sent an event has not
+                if connection.waiting_bytes:  # zero if the connection only got an event
                     connection.forget_waiting_bytes()
                 if not connection.is_reading:
                     connection.go_on()
@@ -57,10 +57,10 @@ class Flusher:
                 self.failed(connection)
 
     def _count_answers(self, connections: list[ClientConnection]) -> None:
-        """Put the writes that were answered into the metrics."""
+        """Record the number and the latency of these connections' answered writes in the metrics."""
         now = time.monotonic()
         zxid = self._tree.zxid
-        by_arrival: dict[float, int] = {}  # the writes of a batch were received at a few times only
+        by_arrival: dict[float, int] = {}  # a batch's writes have few distinct arrival times
         for connection in connections:
             if answered := connection.writes_answered:
                 connection.writes_answered = 0

@@ -1,4 +1,4 @@
-"""Watches on a tenant that has moved between clusters: which ones end their session, and which events they missed."""
+"""Handles watches on tenants that moved: a departure ends the watchers' sessions, and an arrival yields events."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def end_clients(backend: Backend, connections: Collection[ClientConnection]) -> 
 
 
 def has_left(tree: Tree, path: bytes, seen_zxid: int) -> bool:
-    """Whether a watch that is restored after a reconnect is in a tenant that left after its client saw this zxid."""
+    """Return whether `path` is in a tenant that is gone from this cluster, or that left it after `seen_zxid`."""
     placement = tree.moves.at(path)
     return placement.has_left or 0 < seen_zxid < placement.left_zxid
 
@@ -36,7 +36,7 @@ def has_left(tree: Tree, path: bytes, seen_zxid: int) -> bool:
 def missed_arrivals(
     tree: Tree, seen_zxid: int, persistent: Collection[bytes], recursive: Collection[bytes], identities: Identities
 ) -> list[Missed]:
-    """The creations, for persistent watches, of the tenants that arrived after this zxid. The history lacks them."""
+    """Return creation events for watched znodes of tenants that moved in after `seen_zxid`. The history lacks them."""
     arrived = {
         name
         for name, placement in tree.moves.by_name.items()
@@ -54,7 +54,7 @@ def missed_arrivals(
 
 
 def _subtrees(tree: Tree, tops: set[bytes]) -> Iterator[bytes]:
-    """Each znode once, parents first."""
+    """Yield the path of each znode at or below `tops` once, parents first."""
     for top in sorted(filter(tree.nodes.__contains__, tops)):
         waiting = [top]
         while waiting:

@@ -1,7 +1,7 @@
-"""Who gets the events of a command. The work for many events grows with events plus watchers, not with their product.
+"""Fans out a command's watch events, at a cost that grows with events plus watchers, not with their product.
 
-The events are taken a block at a time. A set of a block's events is an integer with one bit for each. Watchers with
-the same set share one bundle of frames.
+Events are processed in blocks. A subset of a block's events is a bit mask. Watchers with the same mask share one bundle
+of frames.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from znoded.tree.pulse import paced
 from znoded.tree.tree import Tree
 from znoded.watches.table import Lasting, Watches
 
-#: A block ends when it reaches either.
+#: A block of events ends when it reaches either limit.
 BLOCK_EVENTS = 1024
 BLOCK_BYTES = 64 * 1024
 _POINTER_BYTES = 8
@@ -26,7 +26,7 @@ _DIGITS_TO_FLAGS = bytes.maketrans(b"01", b"\0\1")
 
 
 class Bundle(NamedTuple):
-    """`pieces` hold the `frames` of some events, in order, for each of `watchers`."""
+    """Notification frames that all go to the same watchers. `pieces` are the `frames` to send, possibly joined."""
 
     pieces: list[bytes]
     frames: list[bytes]
@@ -35,7 +35,7 @@ class Bundle(NamedTuple):
 
 @dataclass(slots=True)
 class _Audience:
-    """A group of watchers, and those of its events that need the same rights as the one at `path`."""
+    """A group of watchers, and a bit mask of their events that need the same read permission as `path`."""
 
     watchers: Sequence[ClientConnection]
     path: bytes
@@ -44,14 +44,14 @@ class _Audience:
 
 
 def readers(tree: Tree, watchers: Sequence[ClientConnection], path: bytes, acl: Acls | None) -> list[ClientConnection]:
-    """Those that may read a node with this ACL. It can be long, and most watchers are alike."""
+    """Return the watchers that may read the znode. An ACL can be long, so it is checked once per set of identities."""
     distinct = {watcher.identities for watcher in watchers}
     may_read = {identities for identities in distinct if tree.may_read(path, acl, identities)}
     return [watcher for watcher in watchers if watcher.identities in may_read]
 
 
 def bundles(tree: Tree, watches: Watches[ClientConnection], zxid: int) -> Iterator[Bundle]:
-    """Fire `tree.events`. The bundles of one watcher come in the order of their events."""
+    """Fire the watches for `tree.events`, and yield the notifications in bundles, in event order for each watcher."""
     lasting: Lasting[ClientConnection] = {}
     audiences: dict[Hashable, _Audience] = {}
     frames: list[bytes] = []
@@ -62,7 +62,7 @@ def bundles(tree: Tree, watches: Watches[ClientConnection], zxid: int) -> Iterat
             continue
         scope = None if tree.tenants is None else tree.tenants.scope(path)
         for group in groups:
-            key = id(group), acl, scope  # the audience keeps the group alive
+            key = id(group), acl, scope  # the audience references the group, so its id is not reused
             if key not in audiences:
                 audiences[key] = _Audience(group, path, acl)
             audiences[key].events |= 1 << len(frames)

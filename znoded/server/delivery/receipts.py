@@ -1,15 +1,16 @@
-"""Which watch events a client has received, so that setWatches2 does not replay them after a reconnect.
+"""Infers which watch events a client has received, so that setWatches2 does not replay them after a reconnect.
 
-A client's last zxid moves only with replies, and the protocol has no acknowledgement. A TCP ACK may come from a proxy.
-But a Java or C client disconnects when it has read nothing for 2/3 of its session timeout. So a client that still
-pings that long after an event was sent has read past the event, unless it reads a backlog. Three conditions must hold:
+A "receipt" is the zxid up to which a session is known to have received its events. A client's last zxid advances only
+with replies, the protocol has no acknowledgement, and a TCP ACK may come from a proxy. But a Java or C client
+disconnects when it has read nothing for 2/3 of its session timeout. So a client that still pings that long after an
+event was sent has read the event, unless it is working through a backlog. Three conditions must hold:
 
-- Time: the read timeout has passed here, with a margin for the delay of the network.
-- Count: so many pings came that it has passed at the client too. Pings that were held up on the way prove no more.
-- Backlog: the time starts when a slow client would have read all frames sent so far, and nothing is queued here.
+- Time: the read timeout has passed on the server, with a margin for network delay.
+- Count: enough pings arrived to show that it has passed on the client too, even if they were delayed in transit.
+- Backlog: the time starts when a slow client would have read all frames sent so far, and no output is queued.
 
-A client that has received all its events has missed nothing, however far the tree has moved on. Its receipt is renewed
-before the history drops that zxid, or a reconnect could not be served from the history.
+A client that has received all its events has missed nothing, however far the tree has advanced. Its receipt is renewed
+before the history drops that zxid; otherwise a reconnect could not be served from the history.
 """
 
 from __future__ import annotations
@@ -28,39 +29,39 @@ from znoded.tree.receipts import receipts_command
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
 
-#: The slowest reader that is allowed for takes this long for a frame.
+#: The time that the slowest supported client takes to read one frame.
 FRAME_MS = 10
 MIN_MARGIN_MS = 500
-#: Marks kept for one connection.
+#: The maximum number of unconfirmed `Mark`s per connection.
 MAX_MARKS = 64
 #: The receipts of all connections are collected for this long and become one command.
 BATCH_S = 0.1
 MAX_BATCH_RECEIPTS = 4096
-#: Receipts are renewed each time that the history has moved by this share of its retention or of its size limit.
+#: Receipts are renewed whenever the history has advanced by this fraction of its retention time or size limit.
 RENEWAL_SHARE = 1 / 8
-#: Or by so many bytes: the client may reconnect to a proxy, whose history is smaller.
+#: They are also renewed after this many bytes: the client may reconnect to a proxy, whose history is smaller.
 MAX_RENEWAL_BYTES = 4 << 20
 
 
 class Mark(NamedTuple):
-    """All events up to `zxid` were sent. They count as received at a ping with this time and number, or later ones."""
+    """A record that events up to `zxid` were sent. They count as received at `due_ms` and after `due_pings` pings."""
 
     zxid: int
     due_ms: int
     due_pings: int
-    #: The number of the ping at which it was made.
+    #: The number of the ping at which the mark was created.
     ping: int
 
 
 def pings_in_read_timeout(timeout_ms: int) -> int:
-    """How many intervals between pings outlast a client's read timeout. Java pings early, and at least every 10 s."""
+    """Return how many ping intervals exceed a client's read timeout. Java pings early, and at least every 10 s."""
     third_ms = max(1, timeout_ms // 3)
     interval_ms = min(third_ms, max(1000, third_ms - 1000), 10_000)
     return timeout_ms * 2 // 3 // interval_ms + 1
 
 
 class Listener:
-    """The events on their way to one connection that has persistent watches."""
+    """Infers from its pings which events a client with persistent watches has received."""
 
     __slots__ = (
         "_drained_ms",
@@ -74,18 +75,18 @@ class Listener:
     )
 
     def __init__(self) -> None:
-        #: Frames that were queued in one piece, and so are missing in the connection's count.
+        #: The number of frames that were queued joined together, and so are missing from the connection's packet count.
         self.extra_frames = 0
         self._frames = self._pings = self._drained_ms = 0
-        #: The number of the first ping after the last event, and the `ping` of the last mark that was received.
+        #: The number of the first ping after the last event, and the `ping` of the last confirmed mark.
         self._event_ping = self._proved_ping = 0
         self._is_marked = True
         self._marks: deque[Mark] = deque()
 
     def pinged(self, now_ms: int, timeout_ms: int, frames: int, sent_zxid: int | None) -> int:
-        """A ping is about to be answered: the zxid that it proves to be received, or 0.
+        """Record a ping, and return the zxid up to which it proves that the client has received its events, or 0.
 
-        `frames` were made for the connection so far. `sent_zxid` is None while the socket has not taken them all.
+        `frames` counts the frames queued for the connection so far. `sent_zxid` is None while some are still unsent.
         """
         self._pings += 1
         frames += self.extra_frames
@@ -115,12 +116,15 @@ class Listener:
 
     @property
     def has_received_all(self) -> bool:
-        """Whether all events up to the last ping have arrived. Before the first one, more setWatches may follow."""
+        """Whether the client has received all events that were queued before its last ping.
+
+        False before the first ping, because more setWatches requests may follow.
+        """
         return self._pings > 0 and self._proved_ping >= self._event_ping
 
 
 class Receipts:
-    """Proposes the receipts of one member's connections, so that every member knows them."""
+    """Replicates, through the log, the zxid up to which each local client has received its watch events."""
 
     def __init__(
         self,
@@ -141,7 +145,7 @@ class Receipts:
         self._renewed_bytes = 0
 
     def pinged(self, connection: ClientConnection, listener: Listener) -> None:
-        """A ping of this connection is about to be answered."""
+        """Handle a ping before its reply. If it proves that events were received, queue that receipt for proposal."""
         live = connection.live
         if live is None or not connection.owns_session:
             return
@@ -156,10 +160,10 @@ class Receipts:
             self._collected[live.session_id] = zxid
 
     def renew(self) -> None:
-        """Renew the receipts of the quiet listeners, if that is due. Call it several times a second.
+        """Record that clients with no watch event in flight are up to date at the current zxid, if a renewal is due.
 
-        It waits for no ping, since a busy history can be shorter than the time between two. Only a change of a znode
-        outdates a receipt, so an idle cluster writes nothing.
+        Call this several times a second. It does not wait for pings, since a busy history can be shorter than the ping
+        interval. Only a znode change outdates a receipt, so an idle cluster writes nothing.
         """
         tree, history, now_ms = self._tree, self._tree.history.log, self._state.monotonic_ms()
         step_ms = tree.options.history_retention_ms * RENEWAL_SHARE
@@ -177,7 +181,7 @@ class Receipts:
         self._propose()
 
     def _propose(self) -> None:
-        """A receipt that the log does not take is dropped: its events are then repeated, not lost."""
+        """Propose the collected receipts. Rejected ones are dropped, which can repeat events but never loses any."""
         collected, self._collected = list(self._collected.items()), {}
         if self._availability.serving and self._tree.level >= Level.ONE_ENGINE and self._tree.migration is None:
             for start in range(0, len(collected), MAX_BATCH_RECEIPTS):

@@ -1,4 +1,4 @@
-"""setWatches after a reconnect: the tree and its history, as catching up has to see them."""
+"""Handles setWatches and setWatches2: restores a reconnected client's watches, and sends the events it missed."""
 
 from __future__ import annotations
 
@@ -25,31 +25,31 @@ from znoded.watches.catch_up import Change, NodeZxids, catch_up
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
 
-#: Who has seen no more than this is told that everything has changed.
+#: A zxid before every change. With it as the last seen zxid, every watched znode counts as changed.
 BEFORE_ALL_ZXID = -1
 
 
 class TreeAsSeen:
-    """A tree as one client may see it (the `TreeView` of catching up)."""
+    """The `TreeView` for finding missed events: the tree and its history, with one client's permissions."""
 
     def __init__(self, tree: Tree, identities: tuple[Identity, ...]) -> None:
         self._tree = tree
         self._identities = identities
 
     def zxids(self, path: bytes) -> NodeZxids | None:
-        """When a node was created, last set, and last given or bereft of a child."""
+        """Return a znode's czxid, mzxid and pzxid, or None if it is missing or hidden by a tenant move."""
         self._tree.pulse()
-        node = self._tree.nodes.get(path or b"/")  # by the empty path, ZooKeeper finds the root
+        node = self._tree.nodes.get(path or b"/")  # ZooKeeper treats the empty path as the root
         if node is None or _is_hidden(self._tree, path):
             return None
         return NodeZxids(czxid_of(node), mzxid_of(node), pzxid_of(node))
 
     def changes_after(self, zxid: int, paths: Collection[bytes]) -> Iterable[Change] | None:
-        """The changes of these paths and below, others among them; None if they are not all kept, or too many."""
+        """Return at least the changes after `zxid` at and below `paths`; None if they are unavailable or too many."""
         return self._tree.history.since(zxid, paths, self._identities)
 
     def changed_below(self, path: bytes, zxid: int) -> Iterable[bytes]:
-        """The nodes below that changed after `zxid` or whose children did, parents first."""
+        """Yield the descendants of `path` whose data or children changed after `zxid`, parents first."""
         nodes, children = self._tree.nodes, self._tree.children
         waiting = [path]
         while waiting:
@@ -61,7 +61,7 @@ class TreeAsSeen:
                     waiting.append(child)
 
     def may_read(self, path: bytes) -> bool:
-        """Whether the node may be read; of one that is gone, whether what is left of its ancestors may."""
+        """Return whether the client may read a znode. For a deleted znode, its nearest existing ancestor decides."""
         self._tree.pulse()
         acl = self._tree.acls.get(nearest(path, self._tree.nodes))
         return self._tree.may_read(path, acl, self._identities)
@@ -74,7 +74,7 @@ def _is_hidden(tree: Tree, path: bytes) -> bool:
 def set_watches(
     state: ServerState, limiter: Limiter, backend: Backend, connection: ClientConnection, request: SetWatches2Request
 ) -> ErrorCode:
-    """Set the watches of a setWatches or setWatches2, and queue what was missed; the error to answer with."""
+    """Restore the watches of a setWatches request, queue the missed events, and return the reply's error code."""
     given = (request.data, request.exist, request.child, request.persistent, request.persistent_recursive)
     lists = [paths for paths in given if paths is not None]
     if len(lists) < len(given):
@@ -85,7 +85,7 @@ def set_watches(
         end_clients(backend, [connection])
         return ErrorCode.SESSION_EXPIRED
     if tree.tenants is not None:
-        # A watch that the roles forbid is dropped, whatever is at its path. One in a tenant that is arriving waits.
+        # Drop watches that the roles forbid, whether or not the path exists. Keep those in a tenant that is moving in.
         lists = [
             tuple(
                 path
@@ -121,6 +121,6 @@ def set_watches(
         connection.listener.extra_frames += len(missed)
     if missed:
         connection.was_notified = True
-        # One piece, however long: it is an answer, and its client is not slow before it could read it.
+        # Queue the events as one piece, like a reply: the client must not count as slow before it could read them.
         connection.put(b"".join([notification_frame(*event) for event in paced(missed, tree.pulse)]))
     return ErrorCode.OK

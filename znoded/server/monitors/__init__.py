@@ -1,1 +1,5 @@
-"""Periodic checks of a front end: its leader, its memory, its tree and its readiness."""
+"""Background checks of a front end.
+
+Start at `housekeeping.py`, which runs the cleanup timers. `leader.py` disconnects clients when the leader is lost, and
+`readiness.py` answers probes. `memory.py` and `tree.py` warn of limits; `alarms.py` records diverged state.
+"""

@@ -1,4 +1,4 @@
-"""Gets findings of a diverged state into the replicated alarms, and shows both to the operator."""
+"""Raises, lists and clears the replicated alarms that report a process whose state differs from the cluster's."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ RETRY_S = 1.0
 
 
 class Alarms:
-    """A finding stays in this process until the tree has it: a cluster below feature level 4 cannot store it."""
+    """The divergence alarms. A new alarm is held locally until it is replicated, which needs feature level 4."""
 
     def __init__(self, reactor: Reactor, backend: Backend, tree: Tree) -> None:
         self._reactor = reactor
@@ -29,14 +29,14 @@ class Alarms:
         return sorted({**self._unstored, **self._tree.alarms}.values())
 
     def found(self, subject: str, log_index: int) -> None:
-        """The state of `subject` differed from the cluster's at this index."""
+        """Raise an alarm that the state of the process `subject` differed from the cluster's at `log_index`."""
         key = subject.encode(errors="replace")[:SUBJECT_BYTES_LIMIT]
         if key not in self._unstored and len(self._unstored) < ALARMS_LIMIT and alarms.is_new(self._tree, key):
             self._unstored[key] = Alarm(key, log_index, wall_ms())
             self._store()
 
     def clear(self, seen: list[Alarm]) -> bool:
-        """Begin to clear these; they leave `raised` when that is applied. False if the log takes nothing now."""
+        """Propose to clear these alarms, which stay in `raised` until that is applied. Return False if rejected."""
         if self._tree.alarms and not self._backend.propose([alarms.clear_command(wall_ms(), seen)]):
             return False
         for alarm in seen:
@@ -48,7 +48,7 @@ class Alarms:
             self._retry.cancel()
 
     def _store(self) -> None:
-        """A proposal can be lost, as when a proxy loads a snapshot."""
+        """Propose the unreplicated alarms, with retries: a proposal can be lost, as when a proxy loads a snapshot."""
         self.stop()
         self._unstored = {key: alarm for key, alarm in self._unstored.items() if alarms.is_new(self._tree, key)}
         if not self._unstored:

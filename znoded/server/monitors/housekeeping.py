@@ -1,4 +1,4 @@
-"""What a member does by the clock: sweeps containers and TTL nodes, ends lock-delays, closes mute connections."""
+"""Periodic cleanup: sweeps (deletes) expired container and TTL znodes, ends lock-delays, and times out handshakes."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ from znoded.tree.lock_delay import Delays
 from znoded.tree.proposals import sweep_node
 from znoded.tree.sweep import sweep_candidates
 
-#: Nodes swept per round, at most: they must not stand before everybody's writes.
+#: The maximum number of znodes deleted per round, so that sweeps do not hold up clients' writes.
 SWEEPS_PER_ROUND = 10_000
-#: A round looks at so many containers and TTL nodes at a time, and then lets others have the reactor for a moment.
+#: A round checks this many container and TTL znodes at a time, and then briefly yields to the reactor.
 SWEEP_STEP_NODES = 1_000
 SWEEP_PAUSE_S = 0.002
 LOBBY_CHECK_S = 1.0
-#: Between two looks at what lock-delays keep: somebody waits for each lock.
+#: The interval between checks for ended lock-delays. It is short, because clients are waiting for those locks.
 DELAYS_LOOK_S = 0.2
-#: Between two samples of the applied zxid. A TTL node may live this much longer.
+#: The interval between samples of the applied zxid. A TTL znode may outlive its TTL by this much.
 AGES_SAMPLE_S = 0.2
 
 
 class Housekeeping:
-    """The timers of one member. Each decision becomes a command; the log decides when it takes effect."""
+    """Runs a server's periodic cleanup. Deletions are proposed as commands, and take effect when they are applied."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class Housekeeping:
         self.tree_monitor = TreeMonitor(state.tree, lambda: state.monotonic_ms())
         self._ages: Ages
         self._next_sweep_step: IDelayedCall | None = None
-        self._wall_offset_ms = 0  # from the monotonic clock, at the start
+        self._wall_offset_ms = 0  # the wall clock minus the monotonic clock, at startup
         tree = state.config.tree
         self._timers = (
             (Periodic(reactor, self._end_delays), DELAYS_LOOK_S),
@@ -64,7 +64,6 @@ class Housekeeping:
         )
 
     def start(self) -> None:
-        """Start all timers."""
         now_ms = self._state.monotonic_ms()
         self._wall_offset_ms = wall_ms() - now_ms
         self._ages = Ages(self._state.tree.zxid, now_ms, 0 if self._backend.standalone else SKEW_MS)
@@ -74,7 +73,6 @@ class Housekeeping:
         self._look_at_tree()
 
     def stop(self) -> None:
-        """Stop those that run."""
         for timer, _ in self._timers:
             timer.stop()
         if self._next_sweep_step:
@@ -82,13 +80,13 @@ class Housekeeping:
             self._next_sweep_step = None
 
     def _end_delays(self) -> None:
-        """Every member looks at what a lock-delay keeps, so that whoever leads next knows since when."""
+        """Delete the znodes whose lock-delay has ended. Followers only time the delays, in case they become leader."""
         over = self._delays.over(self._state.tree, self._state.monotonic_ms(), SWEEPS_PER_ROUND)
         if self._availability.ends_sessions:
             self._propose_sweeps(over)
 
     def _sample_ages(self) -> None:
-        """Sample the applied zxid, expire the history, and keep the receipts within it.
+        """Record the applied zxid with the time, expire old history, and renew the clients' watch event receipts.
 
         Every member samples, so that the next leader knows the age of each TTL node without trusting a clock.
         """
@@ -103,12 +101,15 @@ class Housekeeping:
         self._receipts.renew()
 
     def _sweep(self) -> None:
-        """Begin a round, unless the last one goes on."""
+        """Start a round of deleting expired container and TTL znodes, if this member leads and no round is running."""
         if self._availability.ends_sessions and not self._next_sweep_step:
             self._sweep_step(list(reversed(self._state.tree.kinds)), SWEEPS_PER_ROUND)
 
     def _sweep_step(self, unseen: list[bytes], limit: int) -> None:
-        """Look at the last of `unseen`. A wall clock that was set forward since the start makes no TTL node older."""
+        """Check the next chunk of `unseen`, propose to delete up to `limit` expired znodes, and schedule the next step.
+
+        Setting the wall clock forward after startup does not age TTL znodes.
+        """
         self._next_sweep_step = None
         if not self._availability.ends_sessions:
             return
@@ -120,15 +121,16 @@ class Housekeeping:
             self._next_sweep_step = self._reactor.callLater(SWEEP_PAUSE_S, self._sweep_step, unseen, limit - len(found))
 
     def _propose_sweeps(self, candidates: list[tuple[bytes, int, int]]) -> bool:
-        """Have these nodes deleted, as many as the log takes for now. False if it did not take all."""
+        """Propose the deletion of each candidate znode. Stop and return False at the first rejected proposal."""
         time_ms = wall_ms()
         return all(self._backend.propose([sweep_node(time_ms, *candidate)]) for candidate in candidates)
 
     def _look_at_tree(self) -> None:
-        if not self._state.is_worker:  # its parent warns
+        if not self._state.is_worker:  # the parent process logs the warnings
             self.tree_monitor.look()
 
     def _close_silent_connections(self) -> None:
+        """Report limit hits, check the tree, and close connections that timed out or whose login was revoked."""
         state = self._state
         state.client_log.end_period()
         self._limiter.report()
@@ -138,7 +140,7 @@ class Housekeeping:
         self._look_at_tree()
         for connection in state.admission.overstayed(state.monotonic_ms()):
             if connection.has_ended:
-                connection.abort()  # it was told to go, and does not take what was left to tell
+                connection.abort()  # it is closing, but the client does not read the remaining output
             else:
                 limit_ms = state.limits.handshake_timeout_ms
                 why = f"sent no connect request within {limit_ms} ms (limits.handshake_timeout_ms)"

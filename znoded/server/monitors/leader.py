@@ -1,6 +1,6 @@
-"""Sends clients away from a member that has no leader or has stalled, so that they look for another one.
+"""Disconnects the clients of a member that has no leader or has stalled, so that they try another member.
 
-Without a leader, those that are content to read what the member knows may stay for as long as `Leases` keeps them.
+Without a leader, clients that use serializable (local) reads may stay until their lease lapses; see `Leases`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ log = Logger()
 
 
 class LeaderMonitor:
-    """Keeps `is_cut_off` of a member up to date; `look` has to be called regularly."""
+    """Detects a lost leader or stalled replication, and updates `Availability.is_cut_off`. Call `check` regularly."""
 
     def __init__(
         self,
@@ -38,14 +38,14 @@ class LeaderMonitor:
         self._stall = ""
 
     def start(self) -> None:
-        """The member begins to serve: the time that its recovery took does not count."""
+        """Restart the no-leader timer when the member begins to serve, so that recovery time does not count."""
         self._leaderless_since_ms = self._state.monotonic_ms()
 
     def look(self, now_ms: int) -> None:
-        """A leader that is heard and cannot be told anything is as good as none: no write or read gets anywhere."""
+        """Disconnect clients after too long without a leader. A leader that confirms no reads counts as absent."""
         state = self._state
         self._look_for_stall()
-        # Confirmations wait for the commit of an expiry, and in a reconnect storm behind many commands.
+        # A confirmation can wait for an expiry to commit and, in a reconnect storm, for many other commands.
         timeout_ms = state.config.cell.election_ms + self._disk_slack_ms()
         is_answered = self._availability.has_storm or self._leases.unconfirmed_ms <= timeout_ms
         if self._backend.reaches_leader and is_answered:
@@ -68,7 +68,7 @@ class LeaderMonitor:
             )
 
     def _look_for_stall(self) -> None:
-        """A stalled member would answer pings and miss events: a lock's next owner would never learn of it."""
+        """Disconnect clients while replication is stalled: they would miss events, such as the release of a lock."""
         before, self._stall = self._stall, self._backend.stall
         if self._stall:
             if not before:

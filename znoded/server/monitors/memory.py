@@ -1,4 +1,4 @@
-"""Follows the memory limit of a process, and warns when its trees come near it."""
+"""Tracks the memory limit of a process, and warns when its trees approach it."""
 
 from __future__ import annotations
 
@@ -22,12 +22,15 @@ log = Logger()
 INTERVAL_S = 2.0
 #: A limit that changes by less than this share counts as unchanged.
 LEAST_CHANGE = 0.02
-#: The shares of the tree's room from which the log warns, and below which it is ready to warn again.
+#: Warn when the trees use the first fraction of their capacity; warn again only after usage fell below the second.
 WARNING_SHARE, CALM_SHARE = 0.8, 0.7
 
 
 class MemoryMonitor:
-    """`read_limit()` gives the memory of this process, or None if that is not to be looked at. It may raise OSError."""
+    """Polls the process's memory limit, and warns when the trees have nearly used up their part of it.
+
+    `read_limit()` returns the limit, or None if the check is disabled. It may raise OSError.
+    """
 
     def __init__(
         self, config: Config, reactor: Reactor, read_limit: Callable[[], MemoryLimit | None], trees: Sequence[Tree]
@@ -47,7 +50,7 @@ class MemoryMonitor:
 
     @property
     def room_bytes(self) -> int:
-        """What the trees may take here; 0 if that is not known."""
+        """The memory available to this process's trees, or 0 if it is unknown."""
         return tree_room_bytes(self._config, self._limit.size_bytes) if self._limit else 0
 
     def metrics(self) -> Iterator[Metric]:
@@ -60,7 +63,7 @@ class MemoryMonitor:
         return sum(map(memory.estimate, self._trees))
 
     def _look(self) -> None:
-        with suppress(OSError):  # the last reading stays
+        with suppress(OSError):  # keep the previous reading
             limit, before = self._read_limit(), self._limit
             if limit and (not before or abs(limit.size_bytes - before.size_bytes) > before.size_bytes * LEAST_CHANGE):
                 self._limit = limit

@@ -1,4 +1,4 @@
-"""Whether a member of a cluster serves clients now: it is asked what a client would ask, a linearizable read."""
+"""The readiness probe: checks that a member can serve clients, by making a linearizable read."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from twisted.internet.defer import Deferred
 
 from znoded.net.reactor.interface import Reactor
 
-#: The answer comes before a probe gives up, which Kubernetes does after 1 s unless it is told otherwise.
+#: Shorter than Kubernetes' default probe timeout of 1 s, so that the prober gets a response.
 PROBE_TIMEOUT_S = 0.75
 
 
 class Readiness:
-    """One read is under way at most, however many probes wait for it."""
+    """Answers readiness probes by making a linearizable read. Concurrent probes share one read in flight."""
 
     def __init__(
         self, reactor: Reactor, confirm: Callable[[Callable[[bool], None]], None], missing: Callable[[], str]
     ) -> None:
-        """`confirm` is that of a `ReadGate`; `missing()` says what a read that it does not confirm waits for."""
+        """Create the check. `confirm` is `ReadGate.confirm`, and `missing()` explains why a read is not confirmed."""
         self._reactor = reactor
         self._confirm = confirm
         self._missing = missing
@@ -27,7 +27,7 @@ class Readiness:
         self._waiting: list[tuple[Deferred[str], Any]] = []
 
     def look(self) -> Deferred[str]:
-        """Fires within `PROBE_TIMEOUT_S`, with what is missing; empty if a read was confirmed."""
+        """Return a Deferred that fires within `PROBE_TIMEOUT_S` with the reason for not being ready; "" if ready."""
         answer: Deferred[str] = Deferred()
         self._waiting.append((answer, self._reactor.callLater(PROBE_TIMEOUT_S, self._give_up, answer)))
         if not self._is_asking:
@@ -44,6 +44,6 @@ class Readiness:
             answer.callback(text)
 
     def _give_up(self, answer: Deferred[str]) -> None:
-        """The read stays under way: those that ask next wait for it too."""
+        """Report "not ready" to a probe that timed out. The read stays in flight, and later probes wait for it."""
         self._waiting = [each for each in self._waiting if each[0] is not answer]
         answer.callback(self._missing())

@@ -14,12 +14,12 @@ from znoded.tree import quota
 from znoded.tree.tree import Tree
 from znoded.tree.znode import INT32_MAX
 
-#: Three quarters of the range: at 1,000 creates a second, six days are left.
+#: Warn when a sequence counter reaches 3/4 of its range. At 1,000 creates a second, six days are left.
 SEQUENCE_WARNING = 3 << 29
-#: The counters are searched again after this many times as long as the last search took.
+#: The pause between scans of the sequence counters, as a multiple of the last scan's duration.
 SEARCH_GOOD_FOR = 1_000
 QUOTAS_PER_LOOK = 200
-#: Of the top-level znodes with quotas, so many have series: first those above a limit. Longer names have none.
+#: Limits on the number and name length of top-level znodes with quota metrics. Exceeded quotas have priority.
 MAX_NAMESPACES = 200
 MAX_NAME_BYTES = 255
 #: While its cause lasts, a warning is repeated at this interval. At most `MAX_WARNINGS` of a kind are logged in it.
@@ -32,7 +32,7 @@ log = Logger()
 
 @dataclass(slots=True)
 class _Namespace:
-    """The sums over the quotas below one top-level znode. A limit that none of them has is absent."""
+    """The summed usage and limits of the quotas under one top-level znode. `limits` omits kinds that no quota sets."""
 
     usage: Counter[str] = field(default_factory=Counter)
     limits: Counter[str] = field(default_factory=Counter)
@@ -40,24 +40,24 @@ class _Namespace:
 
 
 class TreeMonitor:
-    """Call `look` once a second."""
+    """Scans the tree for exceeded quotas and nearly exhausted sequence counters. Call `check` once a second."""
 
     def __init__(self, tree: Tree, monotonic_ms: Callable[[], int]) -> None:
         self._tree = tree
         self._monotonic_ms = monotonic_ms
-        #: By kind, what was warned of in this interval.
+        #: The warnings already logged in this interval, by kind.
         self._warned: dict[str, set[tuple[bytes, object]]] = {}
         self._repeat_at_ms = 0
         self._highest_counter = 0
         self._search_at_ms = 0
-        #: The quotas that the current pass has yet to see, its sums so far, and those of the last whole pass.
+        #: The quotas left to check in the current pass, that pass's sums so far, and the sums of the last full pass.
         self._unseen: list[bytes] = []
         self._summing: dict[bytes, _Namespace] = {}
         self._namespaces: dict[bytes, _Namespace] = {}
         self._exceeded = 0
 
     def look(self) -> None:
-        """Do a bounded share of the work, and log what it finds."""
+        """Check the next chunk of quotas and, when due, the sequence counters. Log a warning for each problem."""
         now_ms = self._monotonic_ms()
         if now_ms >= self._repeat_at_ms:
             self._warned, self._repeat_at_ms = {}, now_ms + REPEAT_MS
@@ -67,7 +67,7 @@ class TreeMonitor:
         self._look_at_quotas()
 
     def metrics(self) -> Iterator[Metric]:
-        """Those by `key` are ZooKeeper's, where the key is the name of a top-level znode."""
+        """Yield the sequence counter and quota metrics. As in ZooKeeper, the label `key` names a top-level znode."""
         self.look()
         yield gauge("sequence_number_max", self._highest_counter, "creates", "The highest sequence counter", PARENT)
         yield gauge("quotas_exceeded", self._exceeded, "quotas", "Quotas with a usage above a limit", PARENT)

@@ -1,6 +1,6 @@
-"""What is answered to each request that is not a write: the reads, the watches, sync and ping.
+"""The handlers of requests that are not writes: reads, watch requests, sync and ping.
 
-An answer is an error code and, if that is OK, the reply's record. A record that cannot be decoded raises JuteError.
+A handler returns an error code and, if that is OK, the reply's record. It raises JuteError for a malformed request.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ Answer: TypeAlias = Callable[[ClientConnection, bytes], Reply | SplitReply]
 
 
 class Answers:
-    """Answers the requests of all connections of one member. `by_op` has the answer to each op."""
+    """Computes the replies to reads, watch requests, syncs and pings. `by_op` maps each op to its handler."""
 
     def __init__(self, state: ServerState, limiter: Limiter, backend: Backend, receipts: Receipts) -> None:
         self._state = state
@@ -67,9 +67,9 @@ class Answers:
     # ---- reads
 
     def read_and_watch(self, connection: ClientConnection, op: int, path: bytes, has_role: int = False) -> SplitReply:
-        """`reads.read` with the watch flag. exists also watches a znode that is not there, for its creation.
+        """Read a znode and set a one-shot watch on it. An exists request also watches a missing znode.
 
-        A watch on the empty path is no watch on the root, and never fires, as in ZooKeeper.
+        As in ZooKeeper, a watch on the empty path does not watch the root, and never fires.
         """
         if not (has_role or self._tree.roles_let_read(path, connection.identities)):
             return ErrorCode.NO_AUTH, b"", b""
@@ -84,8 +84,8 @@ class Answers:
         return reply
 
     def _read(self, op: int, connection: ClientConnection, record: bytes) -> SplitReply:
-        """Decodes a `PathWatchRequest` in place: every read behind a write of its session comes by."""
-        path_end = INT.size + int.from_bytes(record[: INT.size])  # without its sign, a null path leads beyond the end
+        """Handle exists, getData or getChildren. Decodes inline, since every read queued after a write uses this."""
+        path_end = INT.size + int.from_bytes(record[: INT.size])  # unsigned, so a null path (-1) fails the check
         if path_end >= len(record):
             raise JuteError("a read without a path or a watch flag")
         path = record[INT.size : path_end]
@@ -114,7 +114,7 @@ class Answers:
         return reads.who_am_i(connection.identities)
 
     def _sync(self, connection: ClientConnection, record: bytes) -> Reply:
-        """Behind the session's own writes, where it stands, it has nothing to wait for: one voter has applied all."""
+        """Reply to a sync by echoing its path. The pipeline has already done any waiting that the sync needs."""
         path = _path(record)
         return ErrorCode.OK, encode_ustring(None if path is None else readable(path))
 
@@ -174,12 +174,12 @@ def _path(record: bytes) -> bytes | None:
 
 
 def _watched(path: bytes | None) -> bytes:
-    """The path of a watch: null is one of its own, which never fires. Java writes it so, too."""
+    """Return the path to register a watch under. As in Java, a null path becomes "null", which never fires."""
     return b"null" if path is None else path
 
 
 def _required(path: bytes | None) -> bytes:
-    """The path of a read, which cannot be null; an empty one is the root's (protocol facts 2)."""
+    """Return `path`, or raise JuteError if it is null. An empty path means the root (protocol facts 2)."""
     if path is None:
         raise JuteError("a null path")
     return path

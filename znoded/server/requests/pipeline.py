@@ -1,9 +1,9 @@
-"""From received bytes to answers: every request of a client in its place.
+"""Parses client requests, answers the reads and proposes the writes, keeping each session's order.
 
-One pass over what a readable event brought: reads are answered at once, writes go to the log, and what stands behind a
-write of the same session waits for it, so that each session's requests take effect and are answered in the order they
-were sent. An answer that has to wait is kept as the function that will make it. What the reactor turn has no time for
-is queued for a later one.
+One pass handles a batch of input: reads are answered at once, and writes go to the log. A request that follows a write
+of the same session is queued, with the function that will reply to it, until that write is applied. So each session's
+requests take effect, and are answered, in the order sent. Requests that exceed the reactor iteration's time budget wait
+in a "lane", one of the scheduler's queues.
 """
 
 from __future__ import annotations
@@ -53,56 +53,56 @@ from znoded.tree.znode import STAT_BYTES
 
 log = Logger()
 
-REQUEST = struct.Struct(">iii")  # frame length, xid, op: 12 bytes, which `serve` has as a number
-#: The same, and the length of the path if the record begins with one. Unsigned, so a null path fits no frame.
+REQUEST = struct.Struct(">iii")  # frame length, xid, op: 12 bytes, which `serve` hard-codes
+#: `REQUEST`, plus the path length if the record begins with a path. Unsigned, so that a null path fits no frame.
 REQUEST_WITH_PATH = struct.Struct(">iiiI")
-#: The least that a read of one path has: the header, the length of the path, the watch flag.
+#: The size of a single-path read without its path: the header, the path length and the watch flag.
 PATH_READ_BYTES = REQUEST_HEADER_BYTES + 5
 PING = int(Op.PING)
 SYNC = int(Op.SYNC)
-#: A request up to this many times the limit is still read to its end, so that its error can be answered; a larger one
-#: ends the connection, as Kazoo's own tests ask for 2 MiB at the default limit.
+#: A request up to this multiple of the frame limit is skipped and gets an error reply. A larger one closes the
+#: connection, which Kazoo's own tests expect for 2 MiB at the default limit.
 OVERSIZED_FRAMES_READ = 2
 
-#: Clients do not report an error of these to the application, so an oversized one closes the connection.
+#: Ops whose errors clients hide from the application, so an oversized one closes the connection instead.
 ERRORS_IGNORED = ops_with(Trait.ERRORS_IGNORED)
 LOGINS = ops_with(Trait.LOGIN)
 
-#: All that change something: `WRITES`, and the one whose command its leader makes.
+#: All ops that change state: the writes, and reconfig, whose command the leader builds.
 CHANGES = ops_with(Trait.WRITE | Trait.DECIDED)
 
-#: What waits, in a cluster, until it is known that nothing newer was committed elsewhere. `sync` does always.
+#: Ops that wait at the read gate until the local state is confirmed current. `sync` waits even in serializable mode.
 GATED = ops_with(Trait.GATED)
 NOTHING: frozenset[int] = frozenset()
-#: What a member that is cut off from the others cannot do.
+#: Ops that are rejected in read-only mode.
 NOT_READ_ONLY = CHANGES | {SYNC}
 
 WAITS_ALONE = ops_with(Trait.WAITS_ALONE)
-#: Reads whose answers may be large, with the path in front.
+#: Reads whose replies may be large. Their records begin with the path.
 LARGE_READS = ops_with(Trait.LARGE)
-#: Those of them that are made entry by entry.
+#: The large reads whose replies are encoded entry by entry.
 LISTS = LARGE_READS - {GET_DATA}
 MAY_BE_LONG = WAITS_ALONE | LISTS
-#: The same while there is no room for large replies.
+#: Ops that may be deferred while unread output is at its limit. Otherwise, `MAY_BE_LONG` applies.
 MAY_WAIT = MAY_BE_LONG | LARGE_READS
-#: A connection with more to be served than this does not wait in the same lane as those with little.
+#: A deferred connection with more input than this waits in the "bulk" lane instead of the "small" one.
 BULK_BYTES = 2048
-#: About so many reads of all connections may queue behind writes, to be answered while a batch is applied.
+#: Roughly how many reads, of all connections, may be queued after writes and answered while a batch is applied.
 READS_BEHIND_WRITES = 20_000
-#: So much of an answer takes as long as one small read: if it has to be encoded, and if it is a copy.
+#: The reply bytes that cost as much time as one small read: for an encoded list, and for copied data.
 LIST_BYTES_PER_READ = 512
 DATA_BYTES_PER_READ = 4096
-#: After so many bytes of replies to reads, a pass looks at the clock and at the connection's output again.
+#: After this many bytes of read replies, `serve` checks the clock and the connection's output again.
 UNCHECKED_REPLY_BYTES = 16 * 1024
-#: A read that takes as long as so many small ones is long.
+#: A read is "long" if it costs more than this many small reads.
 LONG_COST = 16
-#: A turn that is so far over its budget answers no list that has grown much while it was queued behind a write.
+#: A reactor iteration this far over its budget rejects lists that grew a lot while they were queued after a write.
 MAX_OVERRUN_S = 0.25
 
-#: What a place in a connection's queue holds: sends the answer to a request of this xid and record.
+#: A function that sends the reply to a request, given the connection, the xid and the request's record.
 Send = Callable[[ClientConnection, int, bytes], None]
-#: A connection with something to send, or a reason not to be read from; the reads that were answered at once; and
-#: whether that is all that came.
+#: A connection that needs flushing or pausing, the number of its reads that were answered at once, and whether those
+#: were its only requests.
 Served = tuple[ClientConnection, int, bool]
 
 _unpack_request, _pack_reply = REQUEST_WITH_PATH.unpack_from, REPLY.pack
@@ -140,7 +140,7 @@ class Pipeline:
         self._tree = state.tree
         self._stats = state.stats
         self._load = state.load
-        self._other_reads = 0  # answered in this pass by `_answer`
+        self._other_reads = 0  # the number of reads that `_answer` handled in this pass
         self._batch = WriteBatch(backend, limiter, state.limits)
         self.limit_frames(state.limits.frame_bytes)
         self._admit = hooks.admit
@@ -153,11 +153,11 @@ class Pipeline:
         }
 
     def limit_frames(self, frame_bytes: int) -> None:
-        """Take requests up to this size."""
+        """Set the maximum size of a request frame."""
         self._frame_bytes = frame_bytes
         self.kept_bytes_limit = max(HELD_BYTES_LIMIT, 4 + frame_bytes)
 
-    # ---- the way in
+    # ---- requests
 
     def serve(
         self,
@@ -167,12 +167,12 @@ class Pipeline:
         turn: Hashable = None,
         was_kept: bool = False,
     ) -> None:
-        """Serve what each of these connections received; their answers are sent together, at the end.
+        """Parse and serve the input of each connection, then send all replies together.
 
-        `confirmed`: all that was committed when it was received is applied here. Else it was received just now.
-        `held_s`: how long it waited for that confirmation, and in the queue.
-        `turn`: where it has waited. Its first request is not queued again, unless it is long and that was another lane.
-        `was_kept`: it has waited for another reason. What has waited is no sign of life.
+        `confirmed`: every command committed before the input arrived is applied here, so reads skip the read gate.
+        `held_s`: how long the input waited at the read gate and in the request queue.
+        `from_lane`: the scheduler queue that it left. Its first request waits again only if long, in its op's queue.
+        `was_held`: it waited for some other reason. Input that has waited anywhere does not keep its session alive.
         """
         clock, tree, load, gate, batch = self._scheduler.clock, self._tree, self._load, self.gate, self._batch
         ends_s = clock() + self._scheduler.left_s
@@ -181,7 +181,7 @@ class Pipeline:
         self._leases.enforce()
         if started >= load.period_ends_s:
             load.end_period(started)
-        sampled = load.plain_reads.gap  # the next read to sample, as `answered` counts
+        sampled = load.plain_reads.gap  # the value of `answered` at which to sample the next read
         is_new = not (confirmed or was_kept) and turn is None
         heard, takes_writes, zxid = self._state.sessions.heard, self._backend.writable, tree.zxid
         has_rules = tree.tenants is not None or self._is_guarded
@@ -214,7 +214,7 @@ class Pipeline:
                     frame_end = position + 4 + length
                     if frame_end > end or not REQUEST_HEADER_BYTES <= length <= self._frame_bytes:
                         break
-                    # What is not confirmed yet goes to the gate first, or it would wait twice.
+                    # An unconfirmed read goes to the read gate first; otherwise it would be queued twice.
                     if (is_late or op in may_wait or (connection.pending and op in GATED)) and (
                         op not in gated or (connection.is_serializable and op != SYNC)
                     ):
@@ -230,7 +230,7 @@ class Pipeline:
                         if is_in_lane and path_bytes >= len(lane_prefix) and lane_bucket.level >= 1:
                             lane_bucket.level -= 1
                             lane_bucket.served += 1
-                        elif op not in gated or connection.is_serializable:  # the others are charged after the gate
+                        elif op not in gated or connection.is_serializable:  # gated reads are charged after the gate
                             admitted = self._admit(tree.tenants, connection, op, data, position, frame_end)
                             verdict, lane_op, lane_prefix, lane_bucket = admitted
                             if verdict == HELD:
@@ -245,7 +245,7 @@ class Pipeline:
                             continue
                         may_stall = True
                         break
-                    # Who is content with serializable reads waits only for a sync, which is refused if it is read-only.
+                    # Serializable clients skip the gate, except for a sync. A read-only client's sync is rejected.
                     if op in gated and not (connection.is_read_only if op == SYNC else connection.is_serializable):
                         assert gate is not None
                         gate.hold(connection, data[position:])
@@ -310,9 +310,9 @@ class Pipeline:
     def _holds_after_silence(
         self, connection: ClientConnection, live: LiveSession, data: bytes, confirmed: bool, held_s: float
     ) -> bool:
-        """Send a session that was silent for half its timeout to the read gate, unless it has just passed that.
+        """Hold a session's input at the read gate after a silence of half its timeout. Return True if held.
 
-        A lease covers neither so long a silence nor so old a confirmation: the session may expire.
+        A lease does not cover such a silence, so the session may be expiring. Only recently confirmed input may pass.
         """
         if self.gate is None:
             return False
@@ -324,16 +324,16 @@ class Pipeline:
         return False
 
     def _count_if_unread(self, connection: ClientConnection, size_bytes: int) -> None:
-        """Count replies to a client that does not read. What it has asked for may wait for it."""
+        """If the socket is full, count reply bytes as unread output, exempt from the per-connection output limit."""
         if connection.is_blocked:
             connection.waiting_bytes += size_bytes
             self.unread.add(connection, size_bytes)
 
     def _waits_for_writes(self, connection: ClientConnection, op: int, data: bytes, start: int, end: int) -> bool:
-        """Whether the request in `data[start:end]` is left unread until its session's writes are answered.
+        """Return whether to leave the request in `data[start:end]` unparsed until its session's writes are answered.
 
-        No budget can defer a read that queues behind writes. Of `READS_BEHIND_WRITES`, each connection has the share
-        that it has of the outstanding writes. A list counts as not cached: by its turn it may not be.
+        A read that is queued after a write escapes the time budget, so connections share `MAX_QUEUED_READS` in
+        proportion to their writes in flight. A list counts as uncached, since it may be by the time it is served.
         """
         if op in WAITS_ALONE:
             return True
@@ -347,16 +347,19 @@ class Pipeline:
     def _lane_to_wait_in(
         self, connection: ClientConnection, op: int, data: bytes, start: int, end: int, is_late: bool, turn: Hashable
     ) -> Hashable:
-        """None if the request in `data[start:end]` is served now. One that is long to make also waits for its kind."""
+        """Return the scheduler queue in which the request in `data[start:end]` must wait, or None to serve it now.
+
+        An expensive request waits even if there is time left, when others with its op are already queued.
+        """
         is_short_of_room = is_late or self.unread.is_full
         if connection.is_own or not (is_short_of_room or self._scheduler.is_waiting(op)):
-            return None  # an own one is part of an HTTP request, which has had its turn
+            return None  # an internal connection's write is part of an HTTP request, which was already scheduled
         has_turn = turn is not None and not start
         cost: float = 1
         if op in LARGE_READS:
             record = data[start + 12 : end]
             cost = self._cost_of(connection, op, record)
-            # A cached list passes the queue while there is time. Else it must not fill the lane of small requests.
+            # A cached list skips the queue while there is time. Otherwise it must not fill the lane of small requests.
             if not is_short_of_room:
                 cost *= self._share_to_encode(op, record)
         if cost > LONG_COST or op in WAITS_ALONE:
@@ -366,18 +369,18 @@ class Pipeline:
         return "bulk" if len(data) - start > BULK_BYTES else "small"
 
     def _cost_of(self, connection: ClientConnection, op: int, record: bytes) -> int:
-        """About how many small reads take as long as one of `LARGE_READS`, if nothing of its answer is cached."""
+        """Estimate the cost of a large read, in units of one small read, assuming that its reply is not cached."""
         bytes_per_read = LIST_BYTES_PER_READ if op in LISTS else DATA_BYTES_PER_READ
         return 1 + reply_bytes(self._tree, op, record, connection.session_id) // bytes_per_read
 
     def _share_to_encode(self, op: int, record: bytes) -> float:
-        """How much of the answer to one of `LARGE_READS` is made entry by entry, as things are."""
+        """Return the fraction of a large read's reply that must be encoded entry by entry, rather than copied."""
         if op in CHILD_READS:
             return self._tree.child_lists.share_to_encode(record[INT.size : -1] or b"/")
         return op in LISTS
 
     def _to_serve(self, connection: ClientConnection, data: bytes) -> bytes:
-        """The part of `data` that is requests to be served now, with what was kept in front of it."""
+        """Join `data` to the buffered input, run the handshake if needed, and return the request bytes to serve now."""
         self._batch.propose()
         if connection.kept is not None:
             if connection.only_hears:
@@ -394,7 +397,7 @@ class Pipeline:
         return data if connection.state is OPEN else b""
 
     def _keep_rest(self, connection: ClientConnection, rest: bytes) -> None:
-        """Keep what is left behind the requests that were served, if what begins there can become a request."""
+        """Buffer the input left over after the served requests, or reject it if its frame length is out of range."""
         self._batch.propose()
         if connection.state is not OPEN:
             return
@@ -410,7 +413,7 @@ class Pipeline:
             self._oversized(connection, rest, length)
 
     def _oversized(self, connection: ClientConnection, rest: bytes, length: int) -> None:
-        """A frame above the limit: read past it and answer with an error, if it is a request at all and not absurd."""
+        """Skip an oversized frame and reply with an error. Disconnect if it is huge, or its op cannot report errors."""
         why = f"sent a frame of {length} bytes, and limits.frame_bytes allows {self._frame_bytes}"
         if length > self._frame_bytes * OVERSIZED_FRAMES_READ:
             self._limiter.cut_off(connection, why, "frame_bytes")
@@ -430,7 +433,7 @@ class Pipeline:
         self.serve([(connection, rest[4 + length :])], was_kept=True)
 
     def _settle(self, served: list[Served], started: float, held_s: float) -> None:
-        """Send each connection its answers, and read no more from one that should not send more for now."""
+        """Send the replies of each served connection, record their latency, and pause connections that are stalled."""
         latency_ms = (time.monotonic() - started) * 1000
         zxid = self._tree.zxid
         all_answered = 0
@@ -441,7 +444,7 @@ class Pipeline:
                 connection.stats.answered(answered, latency_ms)
             try:
                 has_sent = not connection.out or connection.flush()
-                # Nothing but a client that does not take the answers is a reason to stop after reads alone.
+                # After reads alone, only a full socket can stall a connection.
                 if not (only_read and has_sent) and connection.is_stalled():
                     connection.stop_reading()
             except Exception:
@@ -454,14 +457,14 @@ class Pipeline:
             self._stats.reads.observe(held_s + latency_ms / 1000, reads)
 
     def oversized(self, connection: ClientConnection, xid: int) -> None:
-        """A frame above the limit came to its end: answer it."""
+        """Reply with an error to an oversized request whose frame has been skipped completely."""
         connection.stats.packets_received += 1
         self._stats.packets_received += 1
         self._limiter.hit("frame_bytes", connection.host, "a request is refused")
         self.refuse(connection, xid, ErrorCode.BAD_ARGUMENTS)
 
     def _answer(self, connection: ClientConnection, xid: int, op: int, record: bytes) -> None:
-        """Serve a request that is neither a write for the batch nor a plain read that can be answered at once."""
+        """Serve a request on the slow path: anything but a batched write or a simple read that is answered at once."""
         if op == PING and connection.is_logged_in and not connection.pending and connection.listener is None:
             connection.put(_pack_reply(REPLY_HEADER_BYTES, PING_XID, self._tree.zxid, 0))
             return
@@ -493,15 +496,17 @@ class Pipeline:
             connection.abort()
         elif op == Op.RECONFIG and self._backend.writable:
             self._reconfig(connection, xid, record)
-        elif op in CHANGES or op in connection.writes:  # of the member's own sessions, a TXN is one
+        elif op in CHANGES or op in connection.writes:  # the internal connection's `writes` include TXN
             self._decline_write(connection, xid)
         else:
-            # An operation that does not exist, or that is not a client's to ask for (createSession, deleteContainer, a
-            # lone check).
+            # An unknown op, or one that clients may not send (createSession, deleteContainer, a check outside a multi).
             self._in_turn(connection, xid, _send_last, reply_frame(xid, -1, ErrorCode.UNIMPLEMENTED))
 
     def _send_queued_list(self, op: int, max_bytes: int, connection: ClientConnection, xid: int, record: bytes) -> None:
-        """It cannot wait for a later turn, because it must not see its session's next write."""
+        """Reply to a list read that was queued after a write. Under overload, disconnect if it outgrew `max_bytes`.
+
+        The read cannot be deferred, because it must not see its session's next write.
+        """
         scheduler = self._scheduler
         if scheduler.left_s < -MAX_OVERRUN_S and reply_bytes(self._tree, op, record, connection.session_id) > max_bytes:
             self._limiter.cut_off(connection, "server overloaded by large lists that were pipelined behind writes")
@@ -511,7 +516,7 @@ class Pipeline:
         scheduler.spent(ends_s)
 
     def _in_turn(self, connection: ClientConnection, xid: int, send: Send, record: bytes) -> None:
-        """Answer now, or behind the session's own writes that are not applied yet."""
+        """Call `send` to reply now, or queue the reply after the session's pending requests."""
         if connection.pending:
             connection.pending.append((xid, send, record))
             connection.waiting_bytes += len(record)
@@ -519,12 +524,12 @@ class Pipeline:
             send(connection, xid, record)
 
     def _sender_of(self, answer: Answer, op: int | None = None) -> Send:
-        """Sends what `answer` makes of a request. With its `op`, it counts as load."""
+        """Wrap a request handler in a function that queues its reply. With `op`, it also samples the load."""
         load, sampler = self._load, self._load.requests
 
         def send(connection: ClientConnection, xid: int, record: bytes) -> None:
             if op is not None:
-                sampler.gap -= 1  # `is_due`, without the call: every read behind a write comes by
+                sampler.gap -= 1  # `is_due` inlined, since this runs for every read queued after a write
                 if sampler.gap <= 0:
                     load.request(connection, op, record)
             try:
@@ -544,22 +549,22 @@ class Pipeline:
         return send
 
     def refuse(self, connection: ClientConnection, xid: int, error: ErrorCode) -> None:
-        """Answer with an error, in turn."""
+        """Reply to a request with an error, after the replies to the connection's earlier requests."""
         self._in_turn(connection, xid, self._sender_of(lambda _connection, _record: (error, b"")), b"")
 
     def _decline_write(self, connection: ClientConnection, xid: int) -> None:
-        """The log does not take it."""
+        """Reject a write that the log cannot accept: with an error if the disk is full, by closing at shutdown."""
         if self._availability.serving:
-            # The disk is full. No code stands for that; this one is known to every client and ends none's connection.
+            # There is no error code for a full disk. Every client knows this one, and none disconnects on it.
             self.refuse(connection, xid, ErrorCode.SYSTEM_ERROR)
         else:
-            # The member stops. A client asks again, at another one, what a lost connection left open; not an error.
+            # After a lost connection the client retries at another member. After an error it would not.
             self._in_turn(connection, xid, _hang_up, b"")
 
     def answer_waiting(self, connection: ClientConnection, despite_block: bool = False) -> None:
-        """Answer what stands at the head of the queue, up to the next write that is not applied yet.
+        """Reply to a connection's pending requests, up to the next write that is not applied yet.
 
-        What a slow client cannot take yet is left until it can, or until its next write is applied (`despite_block`).
+        Stops when the socket is full, unless `despite_block` says that the session's next write is about to be applied.
         """
         pending = connection.pending
         while pending and connection.state is OPEN:
@@ -575,10 +580,10 @@ class Pipeline:
                 connection.flush()
         self.flusher.lagging.pop(connection.session_id, None)
 
-    # ---- who is asking
+    # ---- authentication
 
     def _auth(self, connection: ClientConnection, xid: int, record: bytes) -> None:
-        """The identity counts for all that is received from now on; the answer comes in arrival order, for Kazoo."""
+        """Handle an auth request. The identity applies at once, but the reply keeps request order, for Kazoo."""
         try:
             request = AuthRequest.decode(Reader(record))
             if request.scheme == auth.ENSEMBLE and not self._is_own_ensemble(connection, request):
@@ -616,7 +621,7 @@ class Pipeline:
             raise
 
     def _is_own_ensemble(self, connection: ClientConnection, request: AuthRequest) -> bool:
-        """A client of another ensemble is disconnected: AuthFailed would keep it from trying its other servers."""
+        """Return whether the client named this ensemble. If not, disconnect: AuthFailed would stop its failover."""
         result = auth.check_ensemble(request, self._state.config.auth)
         self._stats.ensemble_checks[result] += 1
         if result == "fail":
@@ -643,7 +648,7 @@ class Pipeline:
         self._in_turn(connection, xid, _send, reply_frame(xid, 0, ErrorCode.OK, encode_buffer(answer)))
 
     def _reconfig(self, connection: ClientConnection, xid: int, record: bytes) -> None:
-        """A write whose command the leader makes: it depends on who is connected to it."""
+        """Propose a reconfig. The leader builds the final command, which depends on the members connected to it."""
         connection.waiting_bytes += len(record)
         self._backend.propose_change(_next_command(connection, xid, Op.RECONFIG, record))
 
@@ -660,7 +665,7 @@ class Pipeline:
 
 
 def _next_command(connection: ClientConnection, xid: int, op: int, record: bytes) -> bytes:
-    """Make the command of a request that is proposed by itself, and queue the request for its answer."""
+    """Return the log command for a request that is not batched, and add the request to the pending queue."""
     connection.waiting().append((xid, None, time.monotonic()))
     connection.sequence += 1
     position = connection.session_id, connection.attach, connection.sequence
@@ -668,12 +673,12 @@ def _next_command(connection: ClientConnection, xid: int, op: int, record: bytes
 
 
 def _send(connection: ClientConnection, xid: int, frame: bytes) -> None:
-    """Send an answer that was made when its request came."""
+    """Queue a reply frame that was built in advance."""
     connection.put(frame)
 
 
 def _send_last(connection: ClientConnection, xid: int, frame: bytes) -> None:
-    """The same, and close the connection behind it."""
+    """Send a reply frame that was built in advance, and then close the connection."""
     if error := REPLY.unpack_from(frame)[3]:
         debug_log.refused(connection, xid, error)
     connection.put(frame)

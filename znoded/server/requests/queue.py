@@ -1,4 +1,4 @@
-"""Connections whose requests wait for a later reactor turn, or in their socket. Their pings still count."""
+"""Defers requests to a later reactor iteration, and keeps the sessions of deferred or paused connections alive."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ from znoded.server.unread_output import UnreadOutput
 _PING = struct.pack(">iii", 8, PING_XID, Op.PING)
 #: The longest time between two checks for pings.
 LOOK_S = 0.25
-#: Long requests wait in the lane of their op. These also wait for room for their replies.
+#: The lanes, named by op, whose requests also wait until unread output is below its limit.
 LARGE_REPLIES = ops_with(Trait.LARGE) | {int(Op.MULTI_READ)}
 
-#: As `Pipeline.serve`.
+#: The signature of `Pipeline.serve`.
 Serve = Callable[[Received, bool, float, Hashable], None]
 
 
 class HeldPings:
-    """Answers pings ahead of the requests that a connection keeps, as their fixed xid allows. Offsets are in `kept`."""
+    """Answers the pings in a connection's buffered input ahead of other requests, which their fixed xid allows."""
 
     __slots__ = ("_connection", "_searched", "_walked", "mark")
 
     def __init__(self, connection: ClientConnection, mark: int = 0) -> None:
         self._connection = connection
-        #: An offset of the caller's, which moves when pings before it are removed.
+        #: A buffer offset that the caller tracks. It is adjusted when pings before it are removed.
         self.mark = mark
-        #: Where the frames begin that were not walked yet, and where the search for a ping goes on.
+        #: The buffer offsets of the first unparsed frame, and of the next search for a ping.
         self._walked = self._searched = 0
 
     def answer(self, zxid: int, is_due: bool) -> bool:
-        """Answer those that have come, and return whether there were any.
+        """Reply to the buffered pings, and return whether any reply was sent.
 
-        The pings of a connection that is not read are out of reach: it gets one reply if that `is_due`.
+        A paused connection's pings are still in its socket, so it gets one reply without a ping if `is_due`.
         """
         connection = self._connection
         count = self._take() or int(is_due and not connection.is_reading and not connection.is_blocked)
@@ -59,7 +59,7 @@ class HeldPings:
         return bool(count)
 
     def _take(self) -> int:
-        """Remove the pings and count them. Frames are walked only up to what looks like one."""
+        """Remove the pings from the buffer and return their number. Parsing stops at the last possible ping."""
         kept = self._connection.kept
         assert kept is not None
         last = kept.rfind(_PING, self._searched)
@@ -85,14 +85,14 @@ class HeldPings:
 
 @dataclass(slots=True)
 class _Queued:
-    #: Its mark is the end of what is confirmed.
+    #: `pings.mark` is the end of the input that the read gate has confirmed.
     pings: HeldPings
-    #: When its client was last sent anything, as far as the queue knows.
+    #: When the connection was queued, or last got a ping reply from the queue.
     answered_ms: int
 
 
 class RequestQueue:
-    """The part of the scheduler's queue that is connections of one front end."""
+    """Holds connections' requests until the scheduler has time for them, and answers their pings meanwhile."""
 
     def __init__(self, state: ServerState, leases: Leases, unread: UnreadOutput, reactor: Reactor) -> None:
         self.scheduler = scheduler_of(reactor)
@@ -107,7 +107,7 @@ class RequestQueue:
     def hold(
         self, serve: Serve, lane: Hashable, connection: ClientConnection, data: bytes, confirmed: bool, held_s: float
     ) -> None:
-        """Have `data`, and what the connection sends behind it, served in its turn. A confirmation stays valid."""
+        """Queue `data` and the connection's later input in the scheduler's `lane`. Confirmed reads stay confirmed."""
         now_ms = self._state.monotonic_ms()
         connection.keep(data, UNTIL_CONFIRMED)
         connection.is_queued = True
@@ -117,7 +117,7 @@ class RequestQueue:
         self._look_later()
 
     def note_paused(self, connection: ClientConnection, is_paused: bool) -> None:
-        """Watch a socket for signs of life while it is not read, whatever the reason."""
+        """Record whether reading from a connection is paused. Paused sockets are polled for client activity."""
         if is_paused and connection.live is not None and connection.server.serving:
             self._paused[connection] = connection.live
             self._look_later()
@@ -125,7 +125,7 @@ class RequestQueue:
             self._paused.pop(connection, None)
 
     def hear(self, connection: ClientConnection, live: LiveSession, now_ms: int) -> None:
-        """Touch the session, unless the kernel knows that nothing has arrived since it was last touched."""
+        """Refresh the session's timeout, unless the kernel reports that no data has arrived since the last refresh."""
         age_ms = silent_ms(connection.transport) if connection.has_backlog else None
         if age_ms is None or now_ms - age_ms >= max(live.heard_ms, live.late_ms):
             self._state.sessions.touch(live, now_ms)

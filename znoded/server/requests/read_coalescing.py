@@ -1,10 +1,10 @@
-"""Read coalescing: in a burst, a member that was woken for only a few requests sleeps briefly, and then finds more.
+"""Read coalescing: during a burst, a member that woke up for only a few requests sleeps briefly to batch more.
 
-To be woken costs as much as several reads, and on a machine that is full it takes the processor from who sends the
-next ones. Network cards hold back their interrupts for the same reason. A few clients never wait, however fast they
-ask, and neither does a member that has enough to do.
+A wake-up costs as much as several reads, and on a saturated machine it takes the CPU from the clients. Network cards
+coalesce interrupts for the same reason. There is no sleep with only a few clients, however fast they send, or when the
+member has enough work.
 
-A burst is many connections that send at about the same time. Its start and its end are reported from here.
+A burst is many connections sending at about the same time. This module also reports its start and end.
 """
 
 from __future__ import annotations
@@ -14,39 +14,39 @@ from collections.abc import Callable
 
 from znoded.server.connection import Received
 
-#: So many different connections within so long are a burst, which lasts as long again.
+#: A burst is this many distinct connections sending within one window. It then lasts for one more window.
 BURST_CONNECTIONS = 24
 BURST_WINDOW_S = 0.004
-#: So many at one time are worth being woken for.
+#: There is no sleep after a batch with at least this many connections.
 ENOUGH_CONNECTIONS = 8
-#: As long as a dozen reads take. The reactor stands still meanwhile: its timers cannot wait less than a millisecond.
+#: About the time of a dozen reads. The sleep blocks the reactor, whose timers cannot wait less than a millisecond.
 REST_S = 0.00015
-#: After this much silence a burst has ended: its clients do not just wait for their answers.
+#: A burst is reported as ended after this delay, which rules out that its clients are just waiting for replies.
 BURST_END_S = 0.1
 
 
 class ReadCoalescer:
-    """Stands between the poller and the pipeline of one member."""
+    """Passes input from the poller to the pipeline, and sleeps briefly during bursts to get larger batches."""
 
     def __init__(
         self, serve: Callable[[Received], None], has_answered_all: Callable[[], bool], on_burst: Callable[[bool], None]
     ) -> None:
-        """`has_answered_all` tells that no write and no read of this member's connections waits.
+        """Wrap `serve`. `has_answered_all()` returns whether no read or write of this member's clients is pending.
 
         `on_burst` is called with True when a burst starts, and by `expire_burst` with False when it has ended.
         """
-        #: How long it has rested.
+        #: The total time slept.
         self.rested_s = 0.0
         self._serve = serve
         self._has_answered_all = has_answered_all
         self._on_burst = on_burst
         self._is_in_burst = False
-        self._heard: set[int] = set()  # by identity, so that none is kept that has ended
+        self._heard: set[int] = set()  # the `id()` of each connection, so that closed ones can be freed
         self._counts_until_s = 0.0
         self._burst_until_s = 0.0
 
     def serve(self, received: Received) -> None:
-        """Serve what these connections received; then rest, if they were a small part of a burst."""
+        """Serve a batch of input. Then sleep briefly if the batch was small and a burst is in progress."""
         self._serve(received)
         now_s = time.monotonic()
         if now_s >= self._counts_until_s:

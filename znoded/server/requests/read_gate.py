@@ -1,10 +1,10 @@
-"""The read gate of a cluster's member: a read waits until all that was committed before it arrived is applied here.
+"""The read gate makes reads linearizable: each waits until all commands committed before it arrived are applied here.
 
-One round of questions is with the leader, the next one collects meanwhile: the cost is for a round, not for a read.
-What a connection sends behind a read that waits, waits with it, so that its requests keep their order.
+Reads are confirmed in rounds, at the cost of one request to the leader per round. While one round is in flight, the
+next collects reads. Input that follows a held read is held too, so that a connection's requests keep their order.
 
-Who is answered may count on a session timeout from the moment at which it asked, as the holder of a lock does. So the
-leader is told whom this member heard before it confirms anything.
+A client that gets a reply, such as a lock holder, may rely on a full session timeout from when it sent the request. So
+the active sessions are reported to the leader before each round.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from znoded.net.reactor.interface import Reactor
 from znoded.server.connection import OPEN, UNTIL_CONFIRMED, ClientConnection
 from znoded.zab_raft.replica.loop.coalescing import BatchWindow, DelayTimer
 
-#: How long to wait, without a leader, before it is asked for again.
+#: The delay before retrying a confirmation that failed because there was no leader.
 RETRY_S = 0.05
-#: A connection is read from until so much of it waits.
+#: Reading from a connection pauses once this much of its input is held.
 HELD_BYTES_LIMIT = 256 * 1024
-#: Behind a round for so many connections the next waits a moment for them, but for no more than fill a round.
+#: After a round with at least `BURST_CONNECTIONS`, the next round briefly waits for as many, up to a full round.
 BURST_CONNECTIONS = 16
 FULL_ROUND_CONNECTIONS = 32
-#: About what it takes to answer a read and to get the next.
+#: Roughly the time to answer one read and receive the next.
 WAIT_PER_READ_S = 50e-6
 
 
 class ReadGate:
-    """Holds what connections sent until their member has confirmed that its state is new enough for it."""
+    """Holds clients' reads until the leader has confirmed that the local state is current enough to serve them."""
 
     def __init__(
         self,
@@ -37,10 +37,10 @@ class ReadGate:
         report: Callable[[], None],
         delays: bool,
     ) -> None:
-        """`confirm(then)` calls `then(True)` when all that was committed before is applied, `then(False)` if never.
+        """Create a gate that passes confirmed input to `serve`, which is `Pipeline.serve`.
 
-        `serve` is the pipeline's. `report` tells the leader who was heard. Unless `delays` are on, no round
-        waits for more readers.
+        `confirm` is `Backend.confirm_reads`. `report` sends the active sessions to the leader. If `delays` is false, a
+        round never waits for more readers.
         """
         self.delay = DelayTimer(reactor.seconds)
         self._delays = delays
@@ -50,25 +50,25 @@ class ReadGate:
         self._serve = serve
         self._readers = BatchWindow(reactor, BURST_CONNECTIONS, FULL_ROUND_CONNECTIONS, WAIT_PER_READ_S, self.ask)
         self._collecting: list[ClientConnection] = []
-        #: With each connection, how many of the bytes that it keeps came before the leader was asked.
+        #: The current round: each connection, and how many of its buffered bytes arrived before the round began.
         self._asked: list[tuple[ClientConnection, int]] = []
-        #: Since when the first of those that collect, and of those asked for, has waited.
+        #: When the first connection joined `_collecting`, and the same for the round in flight.
         self._collecting_since_s = self._asked_since_s = 0.0
 
     @property
     def is_empty(self) -> bool:
-        """Whether no connection waits here."""
+        """Whether no connection is waiting at the gate."""
         return not self._collecting and not self._asked
 
     def hold(self, connection: ClientConnection, data: bytes) -> None:
-        """Have `data`, and what the connection sends behind it, served when it is confirmed. `ask` has to follow."""
+        """Hold `data` and the connection's later input until the leader confirms. Call `start_round` afterwards."""
         connection.keep(data, UNTIL_CONFIRMED)
         if not self._collecting:
             self._collecting_since_s = self._reactor.seconds()
         self._collecting.append(connection)
 
     def ask(self) -> None:
-        """Begin the next round with all that is held, unless one is under way or more readers are expected."""
+        """Request confirmation of all held reads, unless a round is in flight or more readers are expected."""
         if not self._collecting or self._asked:
             return
         has_come = self._readers.has_come(len(self._collecting))

@@ -17,10 +17,10 @@ _pack_head = HEAD.pack
 
 
 class WriteBatch:
-    """Collects the writes of one pass of the pipeline, which calls `propose` before anything else can be proposed."""
+    """Collects the writes of one pipeline pass. The pipeline proposes the batch before any other command."""
 
     def __init__(self, backend: Backend, limiter: Limiter, limits: Limits) -> None:
-        #: Those that are not proposed yet.
+        #: The commands that are not proposed yet.
         self.commands: list[bytes] = []
         self._backend = backend
         self._limiter = limiter
@@ -29,7 +29,7 @@ class WriteBatch:
         self._now_ms = self._room = self._room_bytes = 0
 
     def add(self, connection: ClientConnection, xid: int, op: int, record: bytes, received_s: float) -> bool:
-        """Add a write. Returns whether the limits leave room for another one of this connection."""
+        """Add a write to the batch, and return whether the limits allow another write from this connection."""
         if not self.commands:
             self._now_ms = wall_ms()
             self._room, self._room_bytes = self._limiter.room_for_writes()
@@ -54,7 +54,7 @@ class WriteBatch:
         return (room > 0 or len(pending) < share) and (room_bytes > 0 or waiting_bytes < share_bytes)
 
     def propose(self) -> None:
-        """Give the commands to the log, if there are any."""
+        """Propose the collected commands, if any, and start a new batch."""
         if commands := self.commands:
             self.commands = []
             self._backend.propose(commands)

@@ -1,10 +1,10 @@
-"""The leader's session clock, and the expiry of the sessions whose time is up on it.
+"""Expires timed-out sessions at the leader, by a session clock that stops during outages.
 
-The clock shows the last time at which the cluster committed and confirmed reads, so it stops during an outage.
-It waits for one report's whole round trip: confirmations that all come late let no client keep its lease either.
+The clock shows the last time at which the cluster could both commit commands and confirm reads. It waits for the full
+round trip of a session report, because clients also lose their leases when every confirmation is late.
 
-An expiry that is in the log cannot be taken back, and all reads wait for it. So when sessions are due, the leader first
-proposes a command that changes nothing, and decides at a later look, when the clock has passed that moment.
+A proposed expiry cannot be withdrawn, and all reads wait for it. So when sessions are due, the leader first proposes a
+no-op (the "probe"), and expires them at a later check, once the clock has passed the time of the probe.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from znoded.server.sessions.reports import REPORTS_PER_TICK
 from znoded.server.state import ServerState
 from znoded.tree.proposals import commit_probe, expire_session
 
-#: Sessions ended at one look, at most: thousands that fall silent together must not stand before everybody's writes.
+#: The maximum number of sessions expired per check, so that a mass expiry does not hold up clients' writes.
 EXPIRIES_PER_LOOK = 2_000
 
 log = Logger()
 
 
 class SessionClock:
-    """Expires silent sessions while this member leads."""
+    """Expires timed-out sessions while this member is the leader."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class SessionClock:
         reactor: Reactor,
         has_unapplied: Callable[[], bool],
     ) -> None:
-        """`has_unapplied()`: whether anything is on its way through the log, whoever proposed it."""
+        """Create the clock. `has_unapplied()` returns whether the log has unapplied entries from any proposer."""
         self._state = state
         self._sessions = state.sessions
         self._availability = availability
@@ -49,19 +49,17 @@ class SessionClock:
         self._has_unapplied = has_unapplied
         self._tick_ms = state.sessions.step_ms * REPORTS_PER_TICK
         self._looked_ms = self._looked_zxid = 0
-        #: What the clock shows; and when the log last committed, or had nothing to commit.
+        #: The session clock's time, and the last time at which the log committed or had nothing to commit.
         self._time_ms = self._committed_ms = 0
-        #: When the probe was proposed that the next decision waits for.
+        #: When the pending probe was proposed, or None if there is none.
         self._probed_ms: int | None = None
         self._timer = Periodic(reactor, self._look, rests=True)
 
     def start(self) -> None:
-        """Start the timer."""
         self._time_ms = self._committed_ms = self._looked_ms = self._state.monotonic_ms()
         self._timer.start(self._sessions.step_ms / 1000, now=False)
 
     def stop(self) -> None:
-        """Decide nothing more."""
         self._timer.stop()
 
     def _look(self) -> None:
@@ -79,7 +77,7 @@ class SessionClock:
             self._sessions.pass_over()
             return
         stopped_ms = self._advance(now_ms)
-        # An expiry that an outage made void is probed again at once: the disks may just be slow.
+        # If an outage cancelled an expiry, probe again at once: the disks may just be slow.
         is_void = stopped_ms > self._tick_ms // 2 and self._sessions.restart_clock(now_ms, stopped_ms)
         if self._probed_ms is not None:
             if self._time_ms <= self._probed_ms:
@@ -89,7 +87,7 @@ class SessionClock:
         self._probed_ms = now_ms if is_probing else None
 
     def _advance(self, now_ms: int) -> int:
-        """Move the clock to the cluster's last progress, and return by how much."""
+        """Advance the session clock to when the cluster last made progress, and return the step in ms."""
         zxid, before_ms = self._state.tree.zxid, self._time_ms
         if self._backend.writable and (zxid != self._looked_zxid or not self._has_unapplied()):
             self._committed_ms = now_ms
@@ -99,7 +97,7 @@ class SessionClock:
         return self._time_ms - before_ms
 
     def _expire(self, due_ms: int) -> None:
-        """End the sessions that were due at `due_ms`, and still are."""
+        """Propose the expiry of the sessions that had timed out at `due_ms` and have been silent since."""
         time_ms, term = wall_ms(), self._backend.term
         ended = self._sessions.due(due_ms, EXPIRIES_PER_LOOK)
         commands = [expire_session(time_ms, live.session_id, live.attach, term) for live in ended]
@@ -108,4 +106,4 @@ class SessionClock:
             return
         for live in ended:
             if live.connection is not None:
-                live.connection.stop_reading()  # an answer would let its client count on another timeout
+                live.connection.stop_reading()  # a reply would let the client rely on another full timeout

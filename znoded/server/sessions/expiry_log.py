@@ -22,7 +22,7 @@ from znoded.tree.sessions import AT_A_PROXY, attach_member
 from znoded.tree.tree import Tree
 
 LINES_PER_MINUTE = 100
-#: Begins a report of addresses. A report of heard sessions cannot begin so: no session has the id 0.
+#: The prefix of an address report. A report of active sessions never starts with it, since no session has the id 0.
 ADDRESSES = bytes(8)
 #: Session id, attach and the length of the address that follows.
 _ENTRY = struct.Struct(">qqB")
@@ -31,24 +31,24 @@ log = Logger()
 
 
 class ExpiryLog:
-    """Keeps `LiveSession.address`, and logs it when the session expires."""
+    """Records the client address of each session, reports it to the leader, and logs it when the session expires."""
 
     def __init__(self, reactor: Reactor, backend: Backend, tree: Tree) -> None:
         self._log = RateLimitedLog.about(log, reactor, "expired sessions", LINES_PER_MINUTE)
         self._backend = backend
         self._tree = tree
         self._new: list[LiveSession] = []  # connected since the last regular report
-        self._reported_term: int | None = None  # whose leader has the addresses of all others
+        self._reported_term: int | None = None  # the term whose leader has all addresses except those in `_new`
 
     def connected(self, live: LiveSession, host: str, port: int | None = None) -> None:
-        """A client at this member created the session or took it over."""
+        """Record the address of a client that opened or resumed a session at this server."""
         address = host if port is None else str(Address(host, port))
         live.address, live.address_attach, live.address_term = address, live.attach, 0
         if not self._backend.standalone:
             self._new.append(live)
 
     def report_new(self, connections: Iterable[ClientConnection]) -> None:
-        """The regular report. It looks at all connections only once for each leader."""
+        """Send the leader the addresses of new clients, or of all `connections` if the leader has changed."""
         new, self._new = self._new, []
         if not self._may_report:
             self._reported_term = None
@@ -60,11 +60,11 @@ class ExpiryLog:
 
     @property
     def _may_report(self) -> bool:
-        """A leader below level 2 would not understand the report."""
+        """Whether there is a remote leader to send addresses to. Below feature level 2 it would not understand them."""
         return not self._backend.leads and self._backend.reaches_leader and self._tree.level >= Level.ONE_ENGINE
 
     def report(self, sessions: Iterable[LiveSession | None]) -> None:
-        """Tell the leader the addresses that it has not been told."""
+        """Send the leader the client addresses of these sessions, except those already sent in this term."""
         backend = self._backend
         if not self._may_report:
             return
@@ -79,7 +79,7 @@ class ExpiryLog:
             backend.tell_leader(ADDRESSES + b"".join(entries))
 
     def expired(self, live: LiveSession, own_number: int) -> None:
-        """The expiry of a session was applied. `live.closing` marks the member that decided it."""
+        """Log an applied session expiry, if this server decided it (`live.closing`) or served the client."""
         member = attach_member(live.attach)
         has_address = bool(live.address) and live.address_attach == live.attach
         if not live.closing and (member != own_number or (member == AT_A_PROXY and not has_address)):
@@ -96,7 +96,7 @@ class ExpiryLog:
 
 
 def addresses_in(report: bytes) -> list[tuple[int, int, str]]:
-    """Session id, attach and address of each entry of a report that begins with `ADDRESSES`."""
+    """Decode an address report into tuples of session id, attach (ownership token) and client address."""
     entries = []
     at = len(ADDRESSES)
     while at + _ENTRY.size <= len(report):

@@ -1,19 +1,19 @@
-"""A connected client has a live session: the one rule by which members, proxies and workers keep their clients.
+"""Session leases: members, proxies and workers keep a client connected only while its session is known to be alive.
 
-Only the leader expires sessions, so every process reports to it which sessions it heard, and asks for a linearizable
-read behind each report. The back end delivers both in that order, and calls `report_again` before it repeats a read
-whose report may be lost. A confirmed read therefore proves three things about the time at which the report was sent:
-the leader has the report, no newer leader had been elected, and no session whose lease held has expired.
+Only the leader expires sessions, so every process reports its active sessions to the leader, and requests a
+linearizable read after each report. The back end delivers both in that order, and calls `report_again` before it
+retries a read whose report may be lost. A confirmed read therefore proves that the leader has the report and that, when
+it was sent, no newer leader had been elected and no session with a valid lease had expired.
 
-A client is kept for half of its session timeout from that time: its lease. The other half covers the silence before the
-report, so what a client sends after a longer silence is not answered until it is confirmed itself (see the pipeline),
-and a client that is silent for nearly all of its timeout is disconnected (see `SilenceTimer`).
+A client's lease lasts for half of its session timeout from that time. The other half covers the silence before the
+report, so a request after a longer silence is not answered until it is confirmed itself (see the pipeline).
 
-A standalone server is its own leader and quorum. Its leases never lapse, and `LiveSession.closing` tells it of an
-expiry that is being written.
+A client that is silent for nearly its whole timeout is disconnected (see `SilenceTimer`). Its packets may be lost while
+watch events still reach it, and clients take any frame as proof that their session is alive. Meanwhile another process
+may apply the expiry first, and grant the client's lock to someone else.
 
-Such a client's packets may be lost while watch events still reach it. Clients take any frame for a sign that their
-session lives, and this process may apply the expiry later than another one gives the lock away.
+A standalone server is its own leader and quorum. Its leases never lapse, and `LiveSession.closing` marks an expiry that
+is being written.
 """
 
 from __future__ import annotations
@@ -34,17 +34,17 @@ from znoded.server.connection import ClientConnection
 from znoded.server.sessions.live import LiveSession, SessionTracker
 from znoded.server.sessions.reports import END_OF_TIME_MS, MIN_REPORT_MS, report_of
 
-#: Sessions that fall silent within so long share a timer.
+#: Sessions whose silence deadlines fall in the same slot of this length share a timer.
 SLOT_MS = 50
 
 
 def silent_at_ms(live: LiveSession, standalone: bool = False) -> int:
-    """When its client is disconnected, unless it is heard. The last sixteenth is for late timers and slow clocks."""
+    """Return when to disconnect a silent client: 1/16 before its session timeout, for late timers and slow clocks."""
     return (live.silent_since_ms if standalone else live.heard_ms) + live.timeout_ms - live.timeout_ms // 16
 
 
 class SilenceTimer:
-    """A session is looked at once per timeout, and a request costs nothing here."""
+    """Disconnects clients that are silent for nearly their session timeout. It does no work per request."""
 
     def __init__(self, reactor: Reactor, clock_ms: Callable[[], int], backend: Backend) -> None:
         self._backend = backend
@@ -53,7 +53,7 @@ class SilenceTimer:
         self._slots: dict[int, tuple[list[LiveSession], Any]] = {}
 
     def watch(self, live: LiveSession) -> None:
-        """The session has a connection here."""
+        """Schedule the next silence check for a session that is connected to this process."""
         slot_ms = silent_at_ms(live, self._backend.standalone) // SLOT_MS * SLOT_MS + SLOT_MS
         if slot_ms == live.silence_slot_ms and slot_ms in self._slots:
             return
@@ -64,7 +64,7 @@ class SilenceTimer:
         self._slots[slot_ms][0].append(live)
 
     def stop(self) -> None:
-        """Watch none any more."""
+        """Cancel all scheduled silence checks."""
         slots, self._slots = self._slots, {}
         for _, timer in slots.values():
             timer.cancel()
@@ -82,11 +82,11 @@ class SilenceTimer:
                 self.watch(live)
 
 
-#: For timeouts so short that the regular reports could not renew half of them.
+#: The minimum lease. With a very short session timeout, regular reports could not renew half of it in time.
 MIN_LEASE_MS = 4 * MIN_REPORT_MS
-#: Leases that end so soon are ended together with one that has, which bounds the passes over all connections.
+#: When a lease lapses, those due within this time lapse with it. That bounds the number of scans of all connections.
 SLACK_MS = 25
-#: With so many confirmations outstanding, reports are still sent, but no further read is asked for.
+#: With this many confirmations in flight, reports are still sent, but no further confirmation is requested.
 MAX_OUTSTANDING = 64
 LOG_LINES_PER_MINUTE = 10
 _NEVER = sys.maxsize
@@ -95,12 +95,12 @@ log = Logger()
 
 
 def lease_ms(timeout_ms: int) -> int:
-    """How long a confirmed report lets a process keep a client with this session timeout."""
+    """Return the lease duration: how long a client may stay connected after the last confirmed session report."""
     return max(timeout_ms // 2, MIN_LEASE_MS)
 
 
 class Leases:
-    """Reports the sessions that one process hears, and closes the connections whose lease has lapsed."""
+    """Reports this process's active sessions to the leader, and closes the connections whose lease has lapsed."""
 
     def __init__(
         self,
@@ -111,7 +111,7 @@ class Leases:
         sessions: SessionTracker,
         connections: Iterable[ClientConnection],
     ) -> None:
-        """Each report empties `sessions.heard`. `connections` must allow closing while iterating."""
+        """Create the tracker. Reports empty `sessions.unreported`. `connections` must allow closing while iterating."""
         self._reactor = reactor
         self._clock_ms = clock_ms
         self._backend = backend
@@ -128,12 +128,12 @@ class Leases:
         #: How many connections were closed because their lease had lapsed.
         self.lapsed_count = 0
         self._round = self._outstanding = 0
-        #: Each session that was reported and not confirmed, with the first round that confirms it, and when.
+        #: By id, the reported but unconfirmed sessions: the first round that confirms each, and the report's time.
         self._unconfirmed: dict[int, tuple[int, int]] = {}
         self._waiting_since_ms: int | None = None
-        #: When the report was sent whose round trip is being timed. The first report after its confirmation is next.
+        #: The send time of the report whose round trip is being timed. Once it is confirmed, the next report is timed.
         self.timed_report_ms: int | None = None
-        #: The shortest lease of any connection, and a time before which none lapses. Both may be too low.
+        #: Lower bounds on the shortest lease of any connection, and on the time at which the first lease lapses.
         self._shortest_ms = self._first_lapse_ms = _NEVER
 
     def stop(self) -> None:
@@ -144,26 +144,26 @@ class Leases:
 
     @property
     def unconfirmed_ms(self) -> int:
-        """For how long confirmations have been asked for and none has come."""
+        """How long this process has been waiting for any confirmation from the leader; 0 if it is not waiting."""
         return 0 if self._waiting_since_ms is None else self._clock_ms() - self._waiting_since_ms
 
     # ---- reports
 
     def report(self) -> None:
-        """Tell the leader now which sessions were heard, so that it knows before it confirms the next read."""
+        """Send the leader the sessions active since the last report, so it has them before confirming the next read."""
         if self._heard and not self._backend.leads:
             self._tell(self._take_heard())
 
     def report_last(self) -> None:
-        """Give each client its whole timeout to move, and tell the leader that no later request is answered."""
+        """Send the final report at shutdown, after which nothing is answered. Clients get a full timeout to move."""
         self.report()
         self._backend.tell_leader(report_of((), self._id, END_OF_TIME_MS))
 
     def report_again(self) -> None:
-        """There is a new leader or a new connection to it, and earlier reports may be lost.
+        """Resend the unconfirmed session reports, which may be lost after a leader change or a reconnect.
 
-        One that is older than its session's timeout protects nobody. If it were repeated, a process that reconnects
-        again and again, and gets nothing confirmed, would keep the locks of its former clients for ever.
+        Reports older than their session's timeout are dropped, since they protect no client. Otherwise a process that
+        keeps reconnecting, and gets nothing confirmed, would keep its former clients' locks alive for ever.
         """
         self._take_heard()
         now_ms = self._clock_ms()
@@ -173,9 +173,9 @@ class Leases:
         self._tell(self._unconfirmed)
 
     def renew(self, is_regular: bool = False) -> None:
-        """Send a report, also an empty one, with a read that confirms it.
+        """Renew the leases: send a session report, even an empty one, and request a read that confirms it.
 
-        A regular one waits for the leader's heartbeat, while all leases are long and confirmations come in time.
+        A regular renewal is confirmed with the leader's next heartbeat, if all leases are long and none is overdue.
         """
         self._tell(self._take_heard())
         uplink = self._uplink
@@ -218,7 +218,7 @@ class Leases:
     # ---- connections
 
     def admit(self, connection: ClientConnection, live: LiveSession) -> bool:
-        """A connection is about to get its session. False if that took so long that it has no lease."""
+        """Start the lease of a connection whose handshake is completing. Return False if it has already lapsed."""
         self._silence.watch(live)
         live.reporter = None
         if self._backend.standalone:
@@ -228,11 +228,15 @@ class Leases:
         return is_kept
 
     def covers(self, timeout_ms: int) -> bool:
-        """Whether a client with this timeout would have a lease now. A new process has that long to get its first."""
+        """Return whether the leader's last confirmation is recent enough to serve a client with this session timeout.
+
+        A new process has one lease duration to get its first confirmation.
+        """
         age_ms = self._clock_ms() - self.confirmed_ms if self.confirmed_ms else self.unconfirmed_ms
         return self._backend.standalone or age_ms < lease_ms(timeout_ms)
 
     def _keep(self, connection: ClientConnection, timeout_ms: int, until_ms: int) -> bool:
+        """Return whether a connection's lease lasts beyond `until_ms`, and if so include it in the lower bounds."""
         lapse_ms = self.lapse_ms(connection, timeout_ms)
         if lapse_ms <= until_ms:
             return False
@@ -241,7 +245,7 @@ class Leases:
         return True
 
     def lapse_ms(self, connection: ClientConnection, timeout_ms: int) -> int:
-        """When its lease ends. The committed command that gave it its session counts as a confirmed report."""
+        """Return when a connection's lease ends. Its committed handshake counts as a confirmed session report."""
         return max(self.confirmed_ms, connection.accepted_ms) + lease_ms(timeout_ms)
 
     @property
@@ -249,9 +253,9 @@ class Leases:
         return max(self.confirmed_ms + self._shortest_ms, self._first_lapse_ms)
 
     def enforce(self) -> None:
-        """Close the connections whose lease has lapsed. It looks at none while reports are confirmed in time.
+        """Close the connections whose lease has lapsed. No connection is scanned while confirmations arrive in time.
 
-        To be called before each batch of requests too: a process that was paused reads its sockets before timers run.
+        Also call this before each batch of requests: a process that was paused reads its sockets before timers run.
         """
         if self._shortest_ms == _NEVER:
             return  # no connection has a lease, as on a standalone server
@@ -275,7 +279,7 @@ class Leases:
             )
 
     def _watch(self) -> None:
-        """Enforce now, and again when the next lease lapses."""
+        """Close the connections whose lease has lapsed, and set the timer for the next lapse."""
         self.enforce()
         if self._timer is not None and self._timer.active():
             self._timer.cancel()

@@ -1,7 +1,7 @@
-"""Live sessions: who was heard when, and whose time is up.
+"""Tracks the last contact with each session's client, and finds the sessions that have timed out.
 
-The tracker decides when a session has been silent too long. Ending it is a command like any other, so the decision
-takes effect only through the log.
+The tracker only decides that a session is due. The expiry is a command like any other, and takes effect through the
+log.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ from znoded.server.sessions.reports import read_report, report_interval_ms
 if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
 
-#: To a session, a stop of the clock is an outage if it takes longer than its timeout divided by this.
+#: A stop of the session clock counts as an outage for a session if it exceeds the session's timeout divided by this.
 TIMEOUT_DIVISOR = 4
-#: A silent session gets a new timeout after so many outages. A slow disk looks like one after another, without end.
+#: How many outages in a row may restart a silent session's timeout. A slow disk looks like an endless series of them.
 MAX_OUTAGES = 4
 
 
 @dataclass
 class Reporter:
-    """A member, proxy or worker: when its last report reached the leader, and what its own clock showed."""
+    """A process that reports sessions to the leader: when its last report arrived, and was sent by its own clock."""
 
     arrived_ms: int
     sent_ms: int = 0
 
 
 class LiveSession:
-    """What a member knows of a session beyond the replicated state."""
+    """The local, unreplicated state of a session: its connection, its last contact and its expiry bookkeeping."""
 
     __slots__ = (
         "address", "address_attach", "address_term", "attach", "attach_asked", "bucket_ms", "closing", "connection",
@@ -43,53 +43,53 @@ class LiveSession:
         self.session_id = session_id
         self.timeout_ms = timeout_ms
         self.heard_ms = heard_ms
-        self.late_ms = 0  # a sign of life that becomes `heard_ms` when the leader has confirmed it
+        self.late_ms = 0  # a contact after a long silence; becomes `contact_ms` once the leader confirms
         self.restarted_ms = self.outages = 0  # see `restart_clock`
-        self.reporter: Reporter | None = None  # at the leader: the other process that last heard it
-        self.reporter_offset_ms = 0  # from that one's clock to the leader's
-        self.is_resuming = False  # a resume here counted as a sign of life, and no attach was applied since
+        self.reporter: Reporter | None = None  # at the leader: the process that last reported this session
+        self.reporter_offset_ms = 0  # the leader's clock minus the reporter's
+        self.is_resuming = False  # a resume here counted as contact, and its attach is not applied yet
         self.attach = attach
-        self.attach_asked = attach  # the greatest that a connection here asked for
+        self.attach_asked = attach  # the highest attach (ownership token) proposed by this process
         self.connection: ClientConnection | None = None
-        self.former: ClientConnection | None = None  # one that reads on, although another member has the session
+        self.former: ClientConnection | None = None  # the old connection, still reading after a takeover elsewhere
         self.closing = False
-        self.bucket_ms = 0  # the one bucket whose entry for this session counts
-        self.silence_slot_ms = 0  # the same for the `SilenceTimer`
-        # For the log: its client's address as of an attach, and the term whose leader was told.
+        self.bucket_ms = 0  # the current expiry bucket; entries in other buckets are stale
+        self.silence_slot_ms = 0  # likewise, the current slot in the `SilenceTimer`
+        # For the expiry log: the client's address, the attach that it belongs to, and the term it was last reported in.
         self.address, self.address_attach, self.address_term = "", 0, 0
 
     @property
     def silent_since_ms(self) -> int:
-        """From when its timeout counts, if this process is the leader."""
+        """The time from which the leader counts this session's timeout: the last contact or clock restart."""
         return max(self.heard_ms, self.restarted_ms)
 
 
 class SessionTracker:
-    """Expires silent sessions. Times are milliseconds of a monotonic clock and come in as arguments.
+    """Tracks the live sessions, and finds those that have timed out. Callers pass monotonic times in ms.
 
-    A session is due at the first multiple of `step_ms` after its timeout. It is put into its next bucket when its old
-    one comes due, so a touch moves no bucket.
+    A session is due at the first multiple of `step_ms` after its timeout. It moves to a later expiry bucket only when
+    its old bucket comes due, so `touch` never updates the buckets.
     """
 
     def __init__(
         self, tick_ms: int, now_ms: int, leads: Callable[[], bool] = lambda: True, cut_off_ms: int = 0
     ) -> None:
-        """`cut_off_ms`: for so long a process keeps its clients when the leader confirms nothing."""
+        """Create an empty tracker. `cut_off_ms` is how long a server keeps its clients if the leader is silent."""
         self.step_ms = int(report_interval_ms(tick_ms))
-        self._cut_off_ms = cut_off_ms + 3 * self.step_ms  # to ask, to miss the answer, and to close
+        self._cut_off_ms = cut_off_ms + 3 * self.step_ms  # a step each to request, to time out and to close
         self._reporters: WeakValueDictionary[int, Reporter] = WeakValueDictionary()
         self._sessions: dict[int, LiveSession] = {}
-        #: The live session of an id, or None: the dictionary's own method, since every write looks one up.
+        #: Returns the session with an id, or None. It is the dict's own method for speed: every write calls it.
         self.get = self._sessions.get
-        #: The ids of those that this process heard and has not reported to the leader.
+        #: The ids of the sessions that were active here since the last report to the leader.
         self.heard: set[int] = set()
         self._buckets: dict[int, list[LiveSession]] = {}
         self._keeps_buckets = True
-        #: Whether this process is the leader, so that what it hears counts without a report.
+        #: Returns whether this process is the leader, where client contact counts without a report.
         self.leads = leads
         self._next_bucket_ms = self._boundary_after(now_ms)
         self._overdue: list[LiveSession] = []
-        #: How many ended because this member decided so.
+        #: The number of sessions that this member has expired.
         self.expired_count = 0
 
     def __len__(self) -> int:
@@ -99,17 +99,17 @@ class SessionTracker:
         return iter(self._sessions.values())
 
     def add(self, session_id: int, timeout_ms: int, now_ms: int, attach: int) -> LiveSession:
-        """Start to watch over a session, with its full timeout ahead of it."""
+        """Start tracking a session, with a full timeout from `now_ms`."""
         live = LiveSession(session_id, timeout_ms, now_ms, attach)
         self._sessions[session_id] = live
         self._put(live)
         return live
 
     def touch(self, live: LiveSession, now_ms: int) -> None:
-        """This process heard the session's client.
+        """Record contact with a session's client, which restarts its timeout.
 
-        A lease covers no silence of more than half the timeout. After one, a connection gains no time until the leader
-        has confirmed a request of it (see the pipeline): the leader may never get this report.
+        A lease covers a silence of at most half the timeout. After a longer one, the contact counts only once the
+        leader has confirmed a request of the connection (see the pipeline), since this report may never arrive.
         """
         self.heard.add(live.session_id)
         is_late = now_ms - live.heard_ms > live.timeout_ms >> 1
@@ -119,7 +119,7 @@ class SessionTracker:
             live.late_ms = now_ms
 
     def reported(self, report: bytes, now_ms: int) -> None:
-        """Take another process's report, at the leader."""
+        """At the leader, restart the timeouts of the sessions that another process reports as active."""
         session_ids, sender, sent_ms = read_report(report)
         reporter, offset_ms = self._reporters.setdefault(sender, Reporter(now_ms)), now_ms - sent_ms
         reporter.arrived_ms, reporter.sent_ms = now_ms, sent_ms
@@ -127,13 +127,13 @@ class SessionTracker:
             live.heard_ms, live.reporter, live.reporter_offset_ms = now_ms, reporter if sender else None, offset_ms
 
     def expect_reports(self, sessions: Iterable[LiveSession], confirmed_ms: int) -> None:
-        """An unknown process may serve these sessions, on a lease from that time."""
+        """Delay these sessions' expiry as if an unknown process served them on a lease that began at `confirmed_ms`."""
         unknown = Reporter(confirmed_ms)
         for live in sessions:
             live.reporter, live.reporter_offset_ms = unknown, 0
 
     def renew(self, live: LiveSession, timeout_ms: int, now_ms: int) -> None:
-        """A client came back for its session, with a timeout negotiated anew."""
+        """Restart the timeout of a resumed session, with the newly negotiated `timeout_ms`."""
         live.is_resuming = False
         if live.former is None:
             live.heard_ms = now_ms
@@ -144,18 +144,18 @@ class SessionTracker:
             self._put(live)  # its old bucket would be too late
 
     def remove(self, session_id: int) -> LiveSession | None:
-        """Forget a session that ended; its entry in a bucket is dropped when that comes due."""
+        """Stop tracking an ended session, and return it. Its bucket entry is dropped when the bucket comes due."""
         self.heard.discard(session_id)
         return self._sessions.pop(session_id, None)
 
     def forget_all(self) -> None:
-        """The state they belong to was replaced by another."""
+        """Drop all sessions, because the tree that they belong to was replaced."""
         self._sessions.clear()
         self._buckets.clear()
         self._overdue.clear()
 
     def due(self, now_ms: int, limit: int) -> list[LiveSession]:
-        """At most `limit` sessions whose time is up at `now_ms`. Each is marked closing and given out once."""
+        """Return up to `limit` sessions that have timed out at `now_ms`. Each is marked closing, and returned once."""
         ended: list[LiveSession] = []
         while len(ended) < limit and self.has_due(now_ms):
             live = self._overdue.pop()
@@ -164,7 +164,7 @@ class SessionTracker:
         return ended
 
     def has_due(self, now_ms: int) -> bool:
-        """Whether `due` would give out a session. That one is then the last of `_overdue`."""
+        """Return whether any session has timed out at `now_ms`. If so, the last entry of `_overdue` is one."""
         self._empty_buckets(now_ms)
         while self._overdue:
             live = self._overdue[-1]
@@ -176,7 +176,7 @@ class SessionTracker:
         return False
 
     def pass_over(self) -> None:
-        """Another process ends sessions. No buckets are kept until `due` is called, so sessions cost no time here."""
+        """Drop the expiry buckets to save time while another process expires sessions. `has_due` rebuilds them."""
         self._keeps_buckets = False
         self._buckets.clear()
         self._overdue.clear()
@@ -185,22 +185,23 @@ class SessionTracker:
         if not self._keeps_buckets:
             self._keeps_buckets = True
             self._next_bucket_ms = self._boundary_after(now_ms)
-            self._overdue = list(self._sessions.values())  # `due` puts those that have time left into buckets
+            self._overdue = list(self._sessions.values())  # `has_due` puts those with time left into buckets
         while self._next_bucket_ms <= now_ms:
             bucket_ms = self._next_bucket_ms
             self._overdue += [live for live in self._buckets.pop(bucket_ms, ()) if live.bucket_ms == bucket_ms]
             self._next_bucket_ms += self.step_ms
 
     def reopen(self, ended: Iterable[LiveSession]) -> None:
-        """The end of these sessions could not be proposed: they come due again."""
+        """Clear the `closing` mark of sessions whose expiry failed, so that they are checked for a timeout again."""
         for live in ended:
             live.closing = False
             self._overdue.append(live)
 
     def restart_clock(self, now_ms: int, stopped_ms: int | None = None) -> bool:
-        """Give a full timeout to all sessions, or to those for which a stop of `stopped_ms` is an outage.
+        """Give sessions a full timeout again after an outage, and return whether that saved an overdue session.
 
-        Returns whether that saved one. None counts as heard: another process may be counting its silence.
+        With `stopped_ms`, the outage's length, only sessions with a short enough timeout are restarted. A restart does
+        not count as contact, since another process may be timing the client's silence.
         """
         has_saved = False
         for live in self._sessions.values():
@@ -213,7 +214,7 @@ class SessionTracker:
         return has_saved
 
     def expiry_buckets(self) -> dict[int, list[int]]:
-        """Deadline in ms to the ids that end then, for the word `dump`."""
+        """Return the session ids grouped by expiry time in ms, for the four-letter word `dump`."""
         buckets: dict[int, list[int]] = {}
         for live in self._sessions.values():
             buckets.setdefault(self._earliest_ms(live), []).append(live.session_id)
@@ -226,10 +227,10 @@ class SessionTracker:
         return self._boundary_after(live.silent_since_ms + live.timeout_ms)
 
     def _deadline_ms(self, live: LiveSession) -> int:
-        """The timeout counts from the last request that a server may have answered.
+        """Return when a session may expire: one timeout after the last request that any server may have answered.
 
-        After a silence of half the timeout, a server answers nothing unreported. If its reports ended sooner, it may
-        have answered until its lease lapsed or it was cut off. Reports are relayed at once, so hops add nothing.
+        After a silence of half the timeout, a server reports before it answers. If its reports stopped sooner, it may
+        have answered until its lease lapsed or it was cut off. Reports are relayed at once, so hops add no time.
         """
         since_ms, reporter, half_ms = live.silent_since_ms, live.reporter, live.timeout_ms // 2
         if reporter and reporter.sent_ms + live.reporter_offset_ms <= live.heard_ms + half_ms:

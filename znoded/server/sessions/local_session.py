@@ -1,8 +1,8 @@
-"""A session of the member's own, without a socket, in which it writes for those who have no connection: the HTTP API.
+"""An internal session, without a socket, through which the server makes the HTTP API's writes.
 
-It is a connection like a client's, over a transport in memory. So everything that holds for clients holds for it, and
-nothing of it had to be written again: the handshake, the order of writes, the limits, the forwarding to the leader, the
-end when the member is cut off or its state replaced. The way of a socket's bytes does not know of it.
+It uses an ordinary client connection over an in-memory transport. So it shares the clients' code and rules: the
+handshake, write order, limits, forwarding to the leader, and disconnection when the member is cut off or its state is
+replaced. The code that handles sockets needs no special case for it.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
     from znoded.server.connection import ClientConnection
 
 
-#: Replies are parsed up to this size, which none of a TXN of a frame's size gets near.
+#: The maximum size of a reply frame, far above the reply to any TXN that fits in a request frame.
 REPLY_BYTES = 1 << 30
 
 
 class LocalTransport:
-    """The transport of a connection without a socket.
+    """An in-memory transport for the server's connection to itself.
 
-    What the member says is heard in the reactor's next turn, not in the midst of it.
+    The server's output is delivered in the next reactor iteration, never re-entrantly.
     """
 
     def __init__(
@@ -47,7 +47,7 @@ class LocalTransport:
         lost: Callable[[], None],
         resumed: Callable[[], None],
     ) -> None:
-        """`received` takes the payload of a frame; `lost` is called once, `resumed` when `is_taking` is true again."""
+        """Store the callbacks: `received` for each frame's payload, `lost` once at close, `resumed` after a pause."""
         self._reactor = reactor
         self._frame_received = received
         self._lost = lost
@@ -59,12 +59,12 @@ class LocalTransport:
         self.is_taking = True
 
     def connect(self, connection: ClientConnection) -> None:
-        """Be the transport of `connection`."""
+        """Attach `connection` to this transport."""
         self.connection = connection
         connection.makeConnection(self)  # type: ignore[no-untyped-call]
 
     def send(self, data: bytes) -> None:
-        """What the member receives, at once."""
+        """Pass `data` to the server synchronously, as if a client had sent it."""
         if self.connection is not None and not self._is_closing:
             self.connection.dataReceived(data)
 
@@ -79,20 +79,20 @@ class LocalTransport:
             connection.connectionLost()
             self._lost()
 
-    # ---- what a connection asks of its transport
+    # ---- Twisted's transport interface
 
     def getPeer(self) -> Any:
-        """It comes from nowhere: the connection takes this for the own machine."""
+        """Return None for the peer's address, which the connection treats as localhost."""
         return None
 
     def write(self, data: bytes) -> None:
-        """What the member says."""
+        """Buffer the server's output, for delivery in the next reactor iteration."""
         if not self._to_hear:
             self._reactor.callLater(0, self._hear)
         self._to_hear.append(data)
 
     def loseConnection(self) -> None:
-        """Close, behind what was written."""
+        """Close the connection after the buffered output is delivered."""
         if not self._is_closing:
             self._is_closing = True
             self._reactor.callLater(0, self._end)
@@ -100,41 +100,39 @@ class LocalTransport:
     abortConnection = loseConnection
 
     def pauseProducing(self) -> None:
-        """The member takes no more for now."""
         self.is_taking = False
 
     def resumeProducing(self) -> None:
-        """The member goes on."""
         self.is_taking = True
         self._reactor.callLater(0, self._resumed)
 
     def registerProducer(self, producer: Any, streaming: bool) -> None:
-        """Nothing written here ever has to wait."""
+        """Do nothing: this transport never blocks, so it never pauses a producer."""
 
     def unregisterProducer(self) -> None:
-        """The same."""
+        """Do nothing, since producers are never registered."""
 
 
 TICK_S = 0.5
-#: What waits to be written for all together, at most; of the rest each is told to come back later.
+#: Limits on the queue of unsent writes. Further writes raise `Busy`.
 WAITING_WRITES = 10_000
 WAITING_BYTES = 64 * 1024 * 1024
 
 
 class Busy(Exception):
-    """More is waiting to be written than may be."""
+    """The queue of unsent writes is full."""
 
 
 class OutcomeUnknown(Exception):
-    """The write may have taken effect, or may yet, or never will."""
+    """The write was sent but got no reply, so it may or may not take effect."""
 
 
 class NotWritten(Exception):
-    """The write did not take effect, since there is no leader."""
+    """The write timed out before it was sent, as when there is no leader. It will not take effect."""
 
 
 class Written(NamedTuple):
-    """A reply: the error code, the record if there is none, and the zxid of the write."""
+    """The result of a write: its error code, its reply record on success, and its zxid."""
 
     error: int
     body: bytes
@@ -150,7 +148,7 @@ class _Write(NamedTuple):
 
 
 class LocalConnection(ClientConnection):
-    """A connection of the member to itself. It alone may send TXN."""
+    """The server's in-memory connection to itself. Only this connection may send TXN, the HTTP API's transaction."""
 
     __slots__ = ()
     is_own = True
@@ -161,12 +159,12 @@ class LocalConnection(ClientConnection):
 
 
 class LocalSession:
-    """Writes in one session after another, each as long as the member keeps it open."""
+    """Submits writes through an internal session, and opens a new session whenever the server closes the connection."""
 
     def __init__(
         self, state: ServerState, availability: Availability, server: Host, reactor: Reactor, patience_ms: int
     ) -> None:
-        """`patience_ms`: how long a write may take before whoever asked for it is told that nobody knows."""
+        """Create an unconnected session. A write fails if it has no reply within `timeout_ms`."""
         self._state = state
         self._availability = availability
         self._server = server
@@ -180,19 +178,19 @@ class LocalSession:
         self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
-        """Open a session as soon as the member lets clients in."""
+        """Start the timer that opens a session as soon as the server accepts clients."""
         self._timer.start(TICK_S)
 
     def stop(self) -> None:
-        """Write nothing any more."""
+        """Stop the timer, and close the connection."""
         self._timer.stop()
         if self._transport is not None:
             self._transport.loseConnection()
 
     def write(self, record: bytes, identities: bytes, op: int = TXN) -> Deferred[Written]:
-        """Have a TXN, or another write, applied for who has these identities, encoded.
+        """Submit a write, by default a transaction, on behalf of a client with these encoded identities.
 
-        Raises Busy; fails with NotWritten or OutcomeUnknown.
+        Raises Busy if the queue is full. The Deferred can fail with NotWritten or OutcomeUnknown.
         """
         if len(self._waiting) >= WAITING_WRITES or self._waiting_bytes + len(record) > WAITING_BYTES:
             raise Busy(f"{len(self._waiting)} writes of {self._waiting_bytes} bytes are already pending")
@@ -206,7 +204,7 @@ class LocalSession:
     # ---- the connection
 
     def _tick(self) -> None:
-        """Open it again if it is closed, keep it alive if not, and let nobody wait for too long."""
+        """Reconnect if the connection is closed, ping if it is open, and fail the writes that have timed out."""
         if self._transport is None:
             self._connect()
         elif self._is_open:
@@ -256,7 +254,7 @@ class LocalSession:
         return write
 
     def _send(self) -> None:
-        """Send what waits, while the connection takes it. Each is served at once, with its own identities."""
+        """Send queued writes until the connection pauses. Each is parsed synchronously, under its own identities."""
         while self._waiting and self._is_open and self._transport is not None and self._transport.is_taking:
             write = self._take()
             self._sent.append(write)

@@ -14,9 +14,9 @@ from znoded.server.limiter import Limiter
 from znoded.server.state import ServerState
 from znoded.tree.proposals import new_session
 
-#: New sessions that may be on their way through the log. An attach waits behind no more than these.
+#: The maximum number of new sessions in flight in the log, which bounds how long they can delay a resume.
 MAX_PROPOSED = 1024
-#: During a reconnect storm, so many are opened.
+#: The rate at which new sessions are opened during a reconnect storm.
 STORM_SESSIONS_PER_SECOND = 250
 STEP_S = 0.02
 
@@ -24,7 +24,7 @@ STEP_S = 0.02
 def propose_session(
     state: ServerState, backend: Backend, attach: int, timeout_ms: int, assigned: Callable[[int], None]
 ) -> bool:
-    """With its first two arguments, the `OpenSession` of a member."""
+    """Propose a new session, pass its id to `assigned`, and return whether it was accepted. See `OpenSession`."""
     if len(state.sessions) >= state.limits.sessions:
         return False
     session_id = state.next_session_id()
@@ -35,7 +35,7 @@ def propose_session(
 
 
 class NewSessions:
-    """Opens sessions in the order of their requests."""
+    """Queues requests for new sessions, and opens them in arrival order at a limited pace."""
 
     def __init__(
         self,
@@ -45,14 +45,14 @@ class NewSessions:
         reactor: Reactor,
         propose: Callable[[ClientConnection, int], None],
     ) -> None:
-        """`propose(connection, timeout_ms)` hands a session to the log, or closes the connection."""
+        """Create an empty queue. `propose(connection, timeout_ms)` proposes a session, or closes the connection."""
         self._state = state
         self._availability = availability
         self._limiter = limiter
         self._reactor = reactor
         self._propose = propose
-        self._waiting: OrderedDict[ClientConnection, int] = OrderedDict()  # with the timeout in ms
-        #: The connections whose sessions are on their way through the log.
+        self._waiting: OrderedDict[ClientConnection, int] = OrderedDict()  # the values are session timeouts in ms
+        #: The connections whose new sessions are proposed but not applied yet.
         self.proposed: set[ClientConnection] = set()
         self._is_stepping = False
         self.delayed_count = 0
@@ -61,7 +61,7 @@ class NewSessions:
         return len(self._waiting)
 
     def ask(self, connection: ClientConnection, timeout_ms: int) -> None:
-        """Open a session for this connection, now or when its turn comes."""
+        """Open a new session for a connection now, or queue the request. Close the connection if the queue is full."""
         if not (self._waiting or self._availability.has_storm or len(self.proposed) >= MAX_PROPOSED):
             self._open(connection, timeout_ms)
         elif len(self._waiting) >= self._state.limits.new_sessions_waiting:
@@ -74,12 +74,12 @@ class NewSessions:
             self._step_later()
 
     def forget(self, connection: ClientConnection) -> None:
-        """The connection has its session, or is closed."""
+        """Stop tracking a connection that has got its session or is closed."""
         self.proposed.discard(connection)
         self._waiting.pop(connection, None)
 
     def displace(self) -> ClientConnection | None:
-        """Close the connection that came last, to make room for one that may resume a session; None if none waits."""
+        """Close and return the newest queued connection, if any, to free a slot for a client that may be resuming."""
         if not self._waiting:
             return None
         connection, _ = self._waiting.popitem()

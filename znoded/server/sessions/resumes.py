@@ -1,7 +1,7 @@
-"""Clients that come back for their sessions: when they count as heard, and when they are a storm.
+"""Keeps sessions alive while their clients reconnect, and detects reconnect storms.
 
-During a reconnect storm new sessions and pipelined writes are held back, so that little stands before an attach in the
-log. Every process applies every attach, so those that get no clients themselves notice the storm and hold back too.
+During a storm, new sessions and pipelined writes are delayed, so that attaches (the commands that resume sessions)
+commit quickly. Every process applies every attach, so even those without reconnecting clients notice and slow down.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from znoded.server.sessions.live import LiveSession
 from znoded.server.sessions.reports import report_interval_ms
 from znoded.server.state import ServerState
 
-#: A storm is so many resumes that wait here, or so many sessions attached in the cluster within `STORM_WINDOW_S`.
+#: A storm starts when this many resumes wait here, or this many sessions resume cluster-wide within `STORM_WINDOW_S`.
 STORM_WAITING = 100
 STORM_ATTACHES = 500
-#: It is over when neither was the case for so long.
+#: A storm ends when neither threshold has been reached for this long.
 STORM_WINDOW_S = 1.0
 
 Then = Callable[[bool], None]
@@ -31,18 +31,18 @@ log = Logger()
 
 
 class Resumes:
-    """The resumes of one front end. Keeps `Availability.has_storm` up to date."""
+    """Tracks the clients that are waiting to resume a session, and updates `Availability.has_storm`."""
 
     def __init__(self, state: ServerState, availability: Availability, leases: Leases, reactor: Reactor) -> None:
         self._state = state
         self._availability = availability
         self._leases = leases
         self._reactor = reactor
-        #: Those that showed their session's password and have no connect response yet.
+        #: The connections that sent the right session password and have no connect response yet.
         self._waiting: dict[ClientConnection, LiveSession] = {}
         self._unconfirmed: dict[Callable[[Then], None], list[Then]] = {}
         self._is_sending = False
-        self._heard_ms = 0  # when a resume last counted as a sign of life
+        self._heard_ms = 0  # when a resume last restarted a session's timeout
         self._window_ends_s = self._storm_ends_s = 0.0
         self._window_sessions: set[int] = set()
         self.storm_count = 0
@@ -51,9 +51,9 @@ class Resumes:
         return len(self._waiting)
 
     def admit(self, connection: ClientConnection, live: LiveSession, timeout_ms: int, is_writable: bool) -> bool:
-        """Let a client wait that showed its session's password. False if this process is too far behind to keep it.
+        """Register an authenticated request to resume a session. Return False if this process has no lease for it.
 
-        The leader is told at once, or the expiry could overtake the attach. Retries do not count: they may all fail.
+        The leader is notified at once, or an expiry could overtake the resume. Retries are not reported: all may fail.
         """
         has_lease = self._leases.covers(timeout_ms)
         if not has_lease and not self._storm_covers(live, self._state.monotonic_ms()):
@@ -69,22 +69,25 @@ class Resumes:
         return True
 
     def _storm_covers(self, live: LiveSession, now_ms: int) -> bool:
-        """Whether a storm excuses the delay. It does for one timeout after the last resume that counted."""
+        """Return whether a session may stay alive while its client waits to resume it in a reconnect storm.
+
+        This lasts for one session timeout after the last resume that counted as contact.
+        """
         return self._availability.has_storm and now_ms - self._heard_ms < live.timeout_ms
 
     def forget(self, connection: ClientConnection) -> None:
-        """The connection has its session, or is closed."""
+        """Stop tracking a connection that has got its session or is closed."""
         self._waiting.pop(connection, None)
 
     def confirm(self, confirm: Callable[[Then], None], then: Then) -> None:
-        """As `confirm(then)`, with one call for all connect requests of a reactor iteration."""
+        """Request a read confirmation for the callback `then`. One `confirm` call serves a whole reactor iteration."""
         self._unconfirmed.setdefault(confirm, []).append(then)
         self._send_soon()
 
     def attached(self, session_id: int) -> None:
-        """An attach was applied, wherever its client is. One client that reconnects in a loop is no storm."""
+        """Count an applied session resume from any server, to detect storms. A session counts once per window."""
         if not self._availability.serving:
-            return  # the log is replayed
+            return  # the log is being replayed
         now_s = self._reactor.seconds()
         if now_s >= self._window_ends_s:
             self._window_ends_s, self._window_sessions = now_s + STORM_WINDOW_S, set()
@@ -119,7 +122,7 @@ class Resumes:
         self._reactor.callLater(min(STORM_WINDOW_S, report_interval_ms(self._state.config.tick_ms) / 1000), self._look)
 
     def _look(self) -> None:
-        """Keep the sessions that wait in a storm, and notice its end."""
+        """During a reconnect storm, keep the waiting clients' sessions alive, and detect the end of the storm."""
         now_ms = self._state.monotonic_ms()
         for connection, live in self._waiting.items():
             if not connection.has_ended and self._storm_covers(live, now_ms):

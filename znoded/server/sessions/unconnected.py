@@ -1,4 +1,4 @@
-"""Sessions that have no connection: those of the HTTP API, which each request keeps alive."""
+"""The HTTP API's sessions, which have no connection and are kept alive by HTTP requests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from znoded.server.state import ServerState
 
 
 class UnconnectedSessions:
-    """Opens them, and reports them to the leader."""
+    """Opens the HTTP API's sessions, and reports their activity to the leader."""
 
     def __init__(self, state: ServerState, handshake: Handshake, leases: Leases, expiry_log: ExpiryLog) -> None:
         self._state = state
@@ -21,7 +21,7 @@ class UnconnectedSessions:
         self._expiry_log = expiry_log
 
     def opened(self, session_id: int, address: str) -> None:
-        """Its client has this address, which the log of an expiry shows."""
+        """Record the first contact with a new session, and its client's address for the expiry log."""
         if (live := self._state.sessions.get(session_id)) is not None:
             live.reporter = None
             self._expiry_log.connected(live, address)
@@ -29,7 +29,7 @@ class UnconnectedSessions:
             self.heard(live)
 
     def heard(self, *sessions: LiveSession) -> None:
-        """A request has kept them alive."""
+        """Restart the timeouts of these sessions, and report them to the leader."""
         now_ms = self._state.monotonic_ms()
         for live in sessions:
             self._state.sessions.touch(live, now_ms)
