@@ -111,6 +111,7 @@ def test_the_commands_for_znodes_and_for_history_share_only_what_is_below_both()
     assert not findings([path for path in SOURCES if path.parent in folders], sideways_imports)
 
 
+@cache
 def modules_imported_by(path: Path) -> set[Path]:
     """Our files that this one imports."""
     names = [name.split(".") for name in imports_of(path) if name.startswith("znoded.")]
@@ -118,18 +119,38 @@ def modules_imported_by(path: Path) -> set[Path]:
     return candidates.intersection(SOURCES)
 
 
+def import_chains(path: Path) -> dict[Path, str]:
+    """For each file that this one imports, directly or not, a shortest chain of imports that leads to it."""
+    chains: dict[Path, str] = {}
+    to_visit = [path]
+    for importer in to_visit:
+        for imported in modules_imported_by(importer).difference(chains):
+            chains[imported] = f"{chains.get(importer, path.stem)} -> {imported.stem}"
+            to_visit.append(imported)
+    return chains
+
+
 def test_no_import_cycle_leads_through_the_shared_state() -> None:
     """Imports for the type checker count too: a part is given what it uses, not whoever owns it."""
     for path in (PACKAGE / "server" / f"{name}.py" for name in ("state", "limiter", "connections")):
-        chains = {path: [path.stem]}
-        to_visit = [path]
-        for importer in to_visit:
-            for imported in modules_imported_by(importer):
-                assert imported != path, " -> ".join([*chains[importer], path.stem])
-                if imported not in chains:
-                    chains[imported] = [*chains[importer], imported.stem]
-                    to_visit.append(imported)
-        assert len(chains) > 10
+        chains = import_chains(path)
+        assert path not in chains, chains[path]
+        assert len(chains) >= 10
+
+
+def test_no_module_of_the_api_is_in_an_import_cycle() -> None:
+    assert PACKAGE / "api" / "watches" / "hits.py" in import_chains(PACKAGE / "api" / "transport" / "site.py")
+    assert not [cycle for path in SOURCES if package_of(path) == "api" and (cycle := import_chains(path).get(path))]
+
+
+def test_a_folder_of_the_api_imports_only_the_folders_below_it() -> None:
+    lowest_first = [PACKAGE / "api" / name for name in (".", "keys", "locks", "watches", "transport")]
+
+    def upward_imports(path):
+        above = lowest_first[lowest_first.index(path.parent) + 1 :]
+        return [module.name for module in modules_imported_by(path) if module.parent in above]
+
+    assert not findings([path for path in SOURCES if package_of(path) == "api"], upward_imports)
 
 
 def test_only_daemon_takes_a_whole_front_end() -> None:

@@ -156,7 +156,7 @@ def test_a_call_counts_as_4_kib_and_twice_its_request(api):
 @pytest.mark.parametrize(("path", "field"), [("lock/acquire", "lock"), ("election/campaign", "election")])
 def test_a_waiter_takes_a_reservation_and_its_connection_is_not_moved(api, path, field):
     fields = {field: "/l", "session": api.session()}
-    api.site.reservations = Reservations(8000)
+    api.site.api._reservations = Reservations(8000)
     _holder, waiter, refused = (start(api, path, fields) for _ in range(3))
     assert (result(waiter), result(refused), api.site.bodies_bytes) == (None, "busy", 0)
     assert api.refused("watch?key=/a") == api.refused("election/observe?election=/a") == "busy"

@@ -10,7 +10,7 @@ from tests.api.streams import ONLY_CREATOR, block_after_each_write, ending, even
 from tests.jute import factory as wire
 from tests.server.harness import create
 from znoded.api import errors
-from znoded.api.watches import feed, groups, hits, replay
+from znoded.api.watches import feed, hits, replay, streams
 from znoded.common.path_index import PathIndex
 from znoded.jute.ops import Op
 from znoded.tree.history import history
@@ -224,7 +224,7 @@ def test_streams_are_written_in_turns_when_time_is_short(api, monkeypatch):
 
 
 def test_queued_and_past_lines_are_sent_in_bounded_pieces_that_streams_share(api, monkeypatch):
-    monkeypatch.setattr(groups, "SLICE_BYTES", 5000)
+    monkeypatch.setattr(streams, "SLICE_BYTES", 5000)
     monkeypatch.setattr(replay, "PORTION_BYTES", 5000)
     live = [writes_to(watch(api, "key=/a")) for _ in range(2)]
     first, *_ = write_together(api, *[[put("/a", "x" * 1000)]] * 7)

@@ -189,7 +189,7 @@ def test_a_stall_ends_the_connection_before_a_pending_call_starts(api, connectio
 
 
 def test_an_internal_error_ends_the_connection(api, connection, logged, monkeypatch):
-    monkeypatch.setattr(api.site.api, "serve", broken)
+    monkeypatch.setattr(api.site.api, "_route", broken)
     connection.send("get?key=/")
     assert (connection.frames(), connection.is_closed, failures(logged)) == ([], True, [ZeroDivisionError])
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.api.calls import delete, failures, put, send, target, write_together
 from tests.api.model import Model
-from znoded.api.watches import feed, groups, hits, replay
+from znoded.api.watches import feed, hits, replay, streams
 from znoded.tree.acl import digest_id
 from znoded.tree.history import history
 
@@ -25,7 +25,7 @@ WATCHED = [{"prefix": "/"}, {"prefix": "/a"}, {"prefix": "/a"}, {"prefix": "/a/b
 LIMITS = [
     (feed, "TURN_S", -1, 1e9),
     (feed, "CHANGES", 2, 500),
-    (groups, "SLICE_BYTES", 300, 100_000),
+    (streams, "SLICE_BYTES", 300, 100_000),
     (hits, "REVISION_BYTES", 700, 100_000),
     (hits, "SMALL_BYTES", 0, 200),
     (replay, "CHANGES", 2, 500),

@@ -31,13 +31,15 @@ from tests.simulation.simulation import Simulation
 from tests.simulation.world import Process
 from tests.zab_raft.core.history import require
 from znoded.api.allowance import Allowance
+from znoded.api.backend import Backend
+from znoded.api.calls import Form
 from znoded.api.errors import ApiError
 from znoded.api.items import item_of
 from znoded.api.keys.operations import Operations
 from znoded.api.transport.dispatch import Api
+from znoded.api.watches.changes import WatchStream
 from znoded.api.watches.feed import Feed
-from znoded.api.watches.lines import EVENTS, Form
-from znoded.api.watches.streams import WatchStream
+from znoded.api.watches.lines import EVENTS
 from znoded.config import Config
 from znoded.config.schema import HistoryConfig
 from znoded.net.http.backpressure import Unread
@@ -135,21 +137,21 @@ class Watcher:
                 self._ask(self._read_the_past if kind < 0.35 else self._watch_the_future)
         self.world.at(LOOK_S, self.name, self._look)
 
-    def _ask(self, question: Callable[[Feed], Coroutine[Any, Any, None]]) -> None:
+    def _ask(self, question: Callable[[Backend, Feed], Coroutine[Any, Any, None]]) -> None:
         """Ask something of any member, beside the stream."""
         machine = self.chance.choice(self.simulation.servers)
         if machine.serves and machine.has_entered and machine.process:
-            feed = self.simulation.feeds[machine.number]
-            machine.process.run(lambda: Deferred.fromCoroutine(question(feed)).addErrback(self._failed, None))
+            backend, feed = self.simulation.apis[machine.number]
+            machine.process.run(lambda: Deferred.fromCoroutine(question(backend, feed)).addErrback(self._failed, None))
 
-    async def _read_the_past(self, feed: Feed) -> None:
+    async def _read_the_past(self, backend: Backend, feed: Feed) -> None:
         """All that was there at a revision that it was told of; or a refusal, but not as one of the future."""
         if not self.told:
             return
         revision, _ = self.chance.choice(self.told)
         asked = {"prefix": "/", "revision": revision, "limit": 10_000, "keys_only": False}
         try:
-            answer = await Operations(feed.backend).range(asked, (SUPER,), Allowance(lambda: inf))
+            answer = await Operations(backend).range(asked, (SUPER,), Allowance(lambda: inf))
         except ApiError as error:
             require(
                 error.code != "future_revision",
@@ -165,8 +167,16 @@ class Watcher:
         )
         self.simulation.reached["past read"] += 1
 
-    async def _watch_the_future(self, feed: Feed) -> None:
-        api = Api(Mock(backend=feed.backend, feed=feed))
+    async def _watch_the_future(self, backend: Backend, feed: Feed) -> None:
+        api = Api(
+            backend=backend,
+            feed=feed,
+            locks=Mock(),
+            large_calls=Mock(),
+            reservations=Mock(),
+            requests=Mock(),
+            answering={},
+        )
         try:
             await api._watch(Mock(getHeader=lambda _name: None), {"prefix": "/", "after": FUTURE}, (SUPER,))
             code = "a stream"
@@ -189,23 +199,23 @@ class Watcher:
             return
         assert machine.process is not None
         self.connection = Connection(self, machine.process)
-        machine.process.run(partial(self._begin, self.simulation.feeds[machine.number], self.connection))
+        machine.process.run(partial(self._begin, *self.simulation.apis[machine.number], self.connection))
 
-    def _begin(self, feed: Feed, connection: Connection) -> None:
-        opening: Deferred[Any] = Deferred.fromCoroutine(self._open(feed, connection))
+    def _begin(self, backend: Backend, feed: Feed, connection: Connection) -> None:
+        opening: Deferred[Any] = Deferred.fromCoroutine(self._open(backend, feed, connection))
         opening.addErrback(self._failed, connection)
 
-    async def _open(self, feed: Feed, connection: Connection) -> None:
+    async def _open(self, backend: Backend, feed: Feed, connection: Connection) -> None:
         after = self.after
-        await feed.backend.fresh()
+        await backend.fresh()
         if self.connection is not connection or connection.is_broken:
             return
         require(
-            after <= feed.backend.revision,
+            after <= backend.revision,
             "revisions stay",
-            f"{self.name} saw {after}, and {feed.backend.revision} is newest",
+            f"{self.name} saw {after}, and {backend.revision} is newest",
         )
-        oldest = feed.backend.history.oldest
+        oldest = backend.history.oldest
         if after < oldest:
             # A short history, or a wall clock that was set on.
             self.simulation.reached["compacted"] += 1
@@ -262,7 +272,7 @@ class StreamSimulation(Simulation):
         super().__init__(seed, directory, show)
         self.watchers = [Watcher(self, number) for number in range(WATCHERS)]
         #: By the number of the member or proxy, of its last process.
-        self.feeds: dict[int, Feed] = {}
+        self.apis: dict[int, tuple[Backend, Feed]] = {}
         self.features.api.are_wanted |= bool(self.proxies.hosts)
 
     def serve_api(self, server: Server) -> None:
@@ -270,9 +280,18 @@ class StreamSimulation(Simulation):
         member = server.member
         server.tree.history.log.block_changes = BLOCK_CHANGES
         backend = self.features.api.routes_of(server).backend
-        feed = Feed(backend, Unread(member.reactor, member.state.limits.api_unread_bytes, lambda _count: None))
+        feed = Feed(
+            state=backend.state,
+            availability=backend.availability,
+            limiter=backend.limiter,
+            reactor=backend.reactor,
+            reads=backend.reads,
+            waiting=backend.waiting,
+            explain=backend.tenants.explained,
+            unread=Unread(member.reactor, member.state.limits.api_unread_bytes, lambda _count: None),
+        )
         feed.start()
-        self.feeds[server.number] = feed
+        self.apis[server.number] = backend, feed
 
     proxy_began = serve_api
 

@@ -22,8 +22,8 @@ import pytest
 from tests.simulation.search import unreached
 from tests.simulation.streams import run
 from tests.zab_raft.core.history import Violation
-from znoded.api.watches.groups import Group
-from znoded.api.watches.streams import WatchStream
+from znoded.api.watches.changes import WatchStream
+from znoded.api.watches.streams import Group
 
 SEEDS = int(os.environ.get("ZNODED_STREAM_SEEDS", "12"))
 #: So many more are searched for a situation that none of those reaches.

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from twisted.internet.defer import Deferred
 
 from znoded.api import errors
+from znoded.api.calls import Call
 from znoded.api.errors import named_errors
 from znoded.api.items import Fields, text_of
 from znoded.api.waiting import PATIENCE_S, Waiting
@@ -29,11 +30,9 @@ from znoded.tree.history.history import History
 from znoded.tree.tenants.writes import explain
 from znoded.tree.txn_records import NONE_FAILED, TxnReply, TxnRequest
 
-if TYPE_CHECKING:
-    from znoded.api.calls import Call
-
 #: A transaction has these bytes, and the identities, beside its record.
 COMMAND_BYTES = 64
+LINEARIZABLE = "linearizable"
 
 
 class Committed(NamedTuple):
@@ -178,3 +177,8 @@ class Backend:
                 raise errors.refused_value(why, key, reply.failed)
             raise errors.of_refusal(reply.err, key, reply.failed, dict(self.tree.txn_refusals).get(written.zxid, ()))
         return Committed(reply, written.zxid)
+
+
+def after_barrier(backend: Backend) -> Fields:
+    """The revision and the consistency of an answer that comes after a write, or after the read barrier."""
+    return {"revision": backend.revision, "consistency": LINEARIZABLE}

@@ -143,6 +143,7 @@ def api_backend(server: Server[Any]) -> ApiBackend:
     """The back end of the HTTP API. It reads at once, and writes after its `start`."""
     front_end = server.front_end
     state, availability, reactor = front_end.state, front_end.availability, front_end.reactor
+    waiting = Waiting(state.tree, front_end.observers, reactor)
     return ApiBackend(
         state=state,
         availability=availability,
@@ -152,6 +153,6 @@ def api_backend(server: Server[Any]) -> ApiBackend:
         reads=reads_of(front_end),
         session=LocalSession(state, availability, front_end.connections, reactor, int(PATIENCE_S * 1000)),
         sessions=front_end.unconnected,
-        waiting=Waiting(state.tree, front_end.observers, reactor),
-        tenants=ApiRules(state.tree, server.tenancy),
+        waiting=waiting,
+        tenants=ApiRules(state.tree, server.tenancy, waiting),
     )

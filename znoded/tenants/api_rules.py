@@ -14,6 +14,7 @@ from znoded.api.calls import CALL_BYTES, Call
 from znoded.api.items import Fields, text_of
 from znoded.api.schema import PATH_FIELDS, WAITS, WRITES
 from znoded.api.transport.multiplexer import ACTIVE_BYTES
+from znoded.api.waiting import Waiting
 from znoded.tenants.tenancy import Costs, Tenancy
 from znoded.tree.acl import READ, WRITE, Identities
 from znoded.tree.moves.state import Phase
@@ -30,9 +31,10 @@ SMALL_BYTES = 2 * CALL_BYTES
 class ApiRules:
     """The `TenantRules` of one front end."""
 
-    def __init__(self, tree: Tree, tenancy: Tenancy) -> None:
+    def __init__(self, tree: Tree, tenancy: Tenancy, waiting: Waiting) -> None:
         self._tree = tree
         self._tenancy = tenancy
+        self._waiting = waiting
 
     async def charge(self, call: Call, operation: str, asked: Fields, identities: Identities) -> None:
         """Wait until the rates of the tenants that a call names allow it, or raise rate_limited.
@@ -91,7 +93,7 @@ class ApiRules:
             for claim in claims:
                 claim.bucket.withdraw(claim)
         with channel.delayed():  # it goes on outside the refill, and before the later calls of its connection
-            await channel.site.backend.waiting.sleep(0)
+            await self._waiting.sleep(0)
         return reactor.seconds() - began_s
 
     def count_stream(self, path: bytes, on_end: Callable[[Callable[[], object]], None]) -> None:

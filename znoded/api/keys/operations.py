@@ -8,7 +8,7 @@ from twisted.internet.defer import CancelledError
 
 from znoded.api import errors
 from znoded.api.allowance import ITEM_BYTES, Allowance
-from znoded.api.backend import Backend
+from znoded.api.backend import LINEARIZABLE, Backend, after_barrier
 from znoded.api.errors import named, named_errors
 from znoded.api.items import Fields, acl_of, bytes_of, item_of, session_id_of, text_of
 from znoded.api.keys.subtree_delete import delete_subtree
@@ -27,7 +27,6 @@ from znoded.tree.znode import owner_of, parsed_stat, stat_of
 
 #: The scheduler's lane in which a keep-alive waits behind neither reads nor lock waiters.
 KEEP_ALIVE_LANE = "API keep-alives"
-LINEARIZABLE = "linearizable"
 PAST = "past"
 SLICE_KEYS = 200
 #: A page ends when its keys and values reach this size. It shrinks with the memory.
@@ -188,11 +187,6 @@ class Operations:
         key, timeout_s = asked["key"].encode(), asked["timeout_ms"] / 1000
         deleted, more = await delete_subtree(self._backend, key, timeout_s, identities)
         return {"deleted": deleted, "more": more, **after_barrier(self._backend)}
-
-
-def after_barrier(backend: Backend) -> Fields:
-    """The revision and the consistency of an answer that comes after a write, or after the read barrier."""
-    return {"revision": backend.revision, "consistency": LINEARIZABLE}
 
 
 class _Page:

@@ -6,9 +6,8 @@ from itertools import islice
 from operator import attrgetter
 
 from znoded.api.allowance import ITEM_BYTES, Allowance
-from znoded.api.backend import Backend
+from znoded.api.backend import LINEARIZABLE, Backend, after_barrier
 from znoded.api.items import Fields, acl_of, bytes_of, contender_fields, text_of
-from znoded.api.keys.operations import LINEARIZABLE, after_barrier
 from znoded.api.locks.attempts import OnWait, Wish, new_contender
 from znoded.api.locks.locks import Locks
 from znoded.api.sessions import Sessions

@@ -45,7 +45,7 @@ class Locks:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self.queues = Queues(backend)
+        self.queues = Queues(backend.state, backend.reads, backend.waiting)
         #: How many wait for their turn.
         self.waiting_count = 0
         self._withdrawn_count = 0

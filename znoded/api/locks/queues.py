@@ -12,13 +12,14 @@ from contextlib import suppress
 from functools import partial
 
 from znoded.api import errors
-from znoded.api.backend import Backend
+from znoded.api.waiting import Waiting
 from znoded.common.lock_queue import Contender, LockQueue, parse
+from znoded.http.reads import Reads
+from znoded.server.state import ServerState
 from znoded.tree.history.block import ChangeKind
 from znoded.tree.history.history import Change, Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
-from znoded.tree.tree import Tree
 from znoded.tree.znode import czxid_of, pzxid_of
 
 #: A lock with so many children is looked through for each question.
@@ -83,18 +84,21 @@ class Queue(LockQueue):
 class Queues:
     """The lines of one member's locks."""
 
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+    def __init__(self, state: ServerState, reads: Reads, waiting: Waiting) -> None:
+        self._state = state
+        self._tree = state.tree
+        self._reads = reads
+        self._waiting = waiting
         self._kept: OrderedDict[bytes, Queue] = OrderedDict()
-        self._divergences = backend.state.divergences
+        self._divergences = state.divergences
 
     async def of(self, lock: bytes) -> Queue:
         """The line as it is at the revision that is reached when this returns. Raises busy."""
         queue = self.now(lock)
         if queue is not None:
             return queue
-        async with self._backend.reads.turns.of("lock queues"):  # one at a time, for the sake of everybody else
-            await self._backend.waiting.sleep(0)
+        async with self._reads.turns.of("lock queues"):  # one at a time, for the sake of everybody else
+            await self._waiting.sleep(0)
             while (queue := self.now(lock)) is None:
                 await self._bring_up(lock)
             return queue
@@ -105,9 +109,9 @@ class Queues:
 
     def now(self, lock: bytes) -> Queue | None:
         """The line, if it is known without a long look."""
-        tree: Tree = self._backend.tree
-        if self._divergences != self._backend.state.divergences:  # a repair changes the tree without a revision
-            self._divergences = self._backend.state.divergences
+        tree = self._tree
+        if self._divergences != self._state.divergences:  # a repair changes the tree without a revision
+            self._divergences = self._state.divergences
             self._kept.clear()
         children = tree.children.get(lock, {})
         queue = self._kept.get(lock) if len(children) > SHORT else None
@@ -123,7 +127,7 @@ class Queues:
 
     def _catch_up(self, queue: Queue) -> bool:
         """Bring a kept line up to date if it is only a little behind: whether it is up to date."""
-        tree: Tree = self._backend.tree
+        tree = self._tree
         changed = pzxid_of(tree.nodes[queue.lock])
         if queue.revision < changed <= queue.revision + CHANGES:
             with suppress(Unreadable):
@@ -132,12 +136,12 @@ class Queues:
 
     def _changes(self, queue: Queue) -> list[Change]:
         """The next changes for a kept line; none if a new look is needed, or is less work. Raises Unreadable."""
-        tree: Tree = self._backend.tree
+        tree = self._tree
         is_in_history = queue.revision >= tree.moves.oldest_revision(queue.lock)
         if not is_in_history or tree.zxid - queue.revision > len(tree.children.get(queue.lock, ())):
             return []
         try:
-            return self._backend.history.changes(queue.revision, tree.zxid, CHANGES)
+            return tree.history.changes(queue.revision, tree.zxid, CHANGES)
         except (Compacted, LargeRevision):
             return []
 
@@ -155,12 +159,12 @@ class Queues:
         if queue is None and (kept := self._kept.get(lock)) is not None and kept.revision >= kept.whole_from:
             queue = kept
         first = None if queue is None else next(queue.holders(), None)
-        node = None if first is None else self._backend.tree.nodes.get(first.path)
+        node = None if first is None else self._tree.nodes.get(first.path)
         return first if first is not None and node is not None and czxid_of(node) == first.token else None
 
     async def _bring_up(self, lock: bytes) -> None:
         """Go on with the kept line towards what there is now, or look anew if that is less to do."""
-        tree: Tree = self._backend.tree
+        tree = self._tree
         queue = self._kept.get(lock)
         if queue is not None:
             try:
@@ -169,17 +173,17 @@ class Queues:
                 raise errors.busy() from None
             if changes:
                 queue.apply(changes)
-                await self._backend.waiting.sleep(0)
+                await self._waiting.sleep(0)
                 return
         revision = tree.zxid
         contenders = partial(self._contenders, revision=revision)
-        found = await self._backend.reads.sorted_in_slices(tuple(tree.children.get(lock, ())), contenders)
+        found = await self._reads.sorted_in_slices(tuple(tree.children.get(lock, ())), contenders)
         whole_from = pzxid_of(tree.nodes[lock]) if lock in tree.nodes else tree.zxid
         self._keep(Queue(lock, revision, whole_from, found))
 
     def _contenders(self, paths: Iterable[bytes], revision: int) -> list[Contender]:
         """Those of the paths that stand in line, but for what came after the revision."""
-        nodes = self._backend.tree.nodes
+        nodes = self._tree.nodes
         found = [contender_of(path, node) for path in paths if (node := nodes.get(path)) is not None]
         return [contender for contender in found if contender is not None and contender.token <= revision]
 

@@ -4,37 +4,40 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from twisted.internet.defer import Deferred
 
-from znoded.api.calls import call_bytes
-from znoded.api.transport.multiplexer import Multiplexer
+from znoded.api.calls import Form, Source, call_bytes
 from znoded.api.transport.sink import StreamSink
-from znoded.api.watches.lines import Form
-from znoded.api.watches.streams import Stream
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedChannel, LimitedRequest, Refusal
 
-if TYPE_CHECKING:
-    from znoded.api.transport.site import ApiSite
+
+class FrameReceiver(Protocol):
+    """Takes over the input of a connection after an upgrade. `Multiplexer` implements it."""
+
+    def received(self, data: bytes) -> None: ...
+
+    def advance(self) -> None: ...
+
+    def drain(self) -> None: ...
 
 
 class ApiChannel(LimitedChannel):
     """One connection."""
 
-    site: ApiSite
     #: How many of its calls wait for a turn.
     delayed_count = 0
     #: What those count for that wait for a tenant's rate.
     throttled_bytes = 0
     _drained: Deferred[None] | None = None
     _is_draining = False
-    _multiplexer: Multiplexer | None = None
+    _multiplexer: FrameReceiver | None = None
 
-    def multiplex(self, request: ApiRequest) -> None:
-        """Answer `request` with the upgrade. All further input is frames."""
-        self._multiplexer = Multiplexer(request)
+    def multiplex(self, multiplexer: FrameReceiver) -> None:
+        """Pass all further input to `multiplexer`."""
+        self._multiplexer = multiplexer
 
     def _advance(self, at_once: bool = False) -> None:
         if self._multiplexer is None:
@@ -134,7 +137,7 @@ class ApiRequest(LimitedRequest):
         self.write(body)
         self.finish()
 
-    def begin(self, form: Form, stream: Stream, unread: Unread) -> None:
+    def begin(self, form: Form, stream: Source, unread: Unread) -> None:
         self._set_stream_headers(form)
         stream.open(StreamSink(self, stream, unread))
 

@@ -6,9 +6,10 @@ Paths, methods and the fields of requests are those of the OpenAPI document: wha
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
@@ -17,24 +18,28 @@ from twisted.web.server import NOT_DONE_YET
 
 from znoded.access.tls import certificate_identities
 from znoded.api import errors
-from znoded.api.calls import Call
+from znoded.api.backend import Backend
+from znoded.api.calls import Call, Channel, Form
 from znoded.api.items import Fields, with_text
 from znoded.api.keys.operations import Operations
 from znoded.api.load import Caller, observe, observe_range
 from znoded.api.locks.lock_operations import LockOperations
+from znoded.api.locks.locks import Locks
 from znoded.api.schema import DOCUMENT, DOCUMENT_BYTES, STREAMS, WAITS, Schema
 from znoded.api.transport.connections import ApiRequest
-from znoded.api.transport.large_calls import MAY_BE_LARGE
+from znoded.api.transport.large_calls import MAY_BE_LARGE, LargeCalls
+from znoded.api.transport.multiplexer import Multiplexer
 from znoded.api.transport.request import asked_of, form_of, hosts_of, identities_of, last_event_id
-from znoded.api.watches.lines import Form, line
+from znoded.api.transport.reservations import Reservations
+from znoded.api.watches.changes import WatchStream
+from znoded.api.watches.feed import Feed
+from znoded.api.watches.lines import line
 from znoded.api.watches.observers import LeaderStream
-from znoded.api.watches.streams import Stream, WatchStream
+from znoded.api.watches.streams import Stream
 from znoded.common import multiplex
+from znoded.net.http.channel import LimitedSite
 from znoded.net.http.hosts import is_known
 from znoded.tree.acl import Identities
-
-if TYPE_CHECKING:
-    from znoded.api.transport.site import ApiSite
 
 log = Logger(namespace="znoded.api.dispatch")  # operators filter their logs by this name
 
@@ -49,14 +54,33 @@ class Api(Resource):
 
     isLeaf = True
 
-    def __init__(self, site: ApiSite) -> None:
+    def __init__(
+        self,
+        *,
+        backend: Backend,
+        feed: Feed,
+        locks: Locks,
+        large_calls: LargeCalls,
+        reservations: Reservations,
+        requests: Counter[tuple[str, str]],
+        answering: dict[Deferred[Any], Channel | None],
+    ) -> None:
+        """It counts finished calls in `requests`, and keeps those in flight in `answering`."""
         super().__init__()  # type: ignore[no-untyped-call]
-        self._site = site
-        self._backend = site.backend
-        self._feed = site.feed
-        self._locks = site.locks
+        self._backend = backend
+        self._feed = feed
+        self._locks = locks
+        self._large_calls = large_calls
+        self._reservations = reservations
+        self._requests = requests
+        self._answering = answering
         operations, lock_operations = Operations(self._backend), LockOperations(self._backend, self._locks)
-        by_id = {"openapi": _openapi, "multiplex": _multiplex, "watch": self._watch, "election_observe": self._observe}
+        by_id = {
+            "openapi": _openapi,
+            "multiplex": self._multiplex,
+            "watch": self._watch,
+            "election_observe": self._observe,
+        }
         self._routes: dict[str, dict[str, Schema]] = {}
         self._acts: dict[str, Any] = {}
         for path, methods in DOCUMENT["paths"].items():
@@ -90,25 +114,26 @@ class Api(Resource):
                 return
             asked = asked_of(request, described)
             if operation in WAITS or operation in STREAMS:
-                self._site.reservations.take(request)
+                self._reservations.take(request)
         except errors.ApiError as error:
             self._count(operation, error.code)
             _reply_error(request, error)
             return
+        site = request.channel.site
         answering: Deferred[None] = Deferred.fromCoroutine(self.answer(request, operation, asked, identities))
         if answering.called:
             return
-        self._site.answering[answering] = request.channel if operation in WAITS else None
+        self._answering[answering] = request.channel if operation in WAITS else None
         size_bytes = 0 if operation in WAITS else request.size_bytes
-        self._site.bodies_bytes += size_bytes
-        answering.addCallback(lambda _none: self._answered(answering, size_bytes))
+        site.bodies_bytes += size_bytes
+        answering.addCallback(lambda _none: self._answered(answering, site, size_bytes))
         if operation in WAITS:
             request.interrupt = answering.cancel
         request.on_gone(answering.cancel)
 
-    def _answered(self, answering: Deferred[None], size_bytes: int) -> None:
-        del self._site.answering[answering]
-        self._site.bodies_bytes -= size_bytes
+    def _answered(self, answering: Deferred[None], site: LimitedSite, size_bytes: int) -> None:
+        del self._answering[answering]
+        site.bodies_bytes -= size_bytes
 
     def identities(self, request: Call) -> Identities:
         """Who sent a request. Raises auth_failed."""
@@ -122,7 +147,7 @@ class Api(Resource):
             raise
 
     def _count(self, operation: str, result: str) -> None:
-        self._site.requests[operation, result] += 1
+        self._requests[operation, result] += 1
 
     def _route(self, request: Call) -> Schema:
         path = request.path.decode(errors="replace")
@@ -147,7 +172,7 @@ class Api(Resource):
             if operation in STREAMS:
                 await act(request, asked, identities)
             else:
-                run = partial(_run, request, operation, asked, partial(act, asked, identities))
+                run = partial(self._run, request, operation, asked, partial(act, asked, identities))
                 answer = await run()
                 if operation == "range" and asked["prefix"] == "/" and self._backend.tree.tenants is not None:
                     paid = self._backend.tenants.charge_root_range(request, answer["items"], identities)
@@ -181,6 +206,29 @@ class Api(Resource):
         else:
             _reply_error(request, error)
 
+    def count_refusal(self, channel: Channel, error: errors.ApiError) -> None:
+        """A request reached no handler."""
+        self._requests[NO_OPERATION, error.code] += 1
+        channel.log_refusal(error.status, error.code)
+
+    def _run(
+        self, request: Call, operation: str, asked: Fields, act: Callable[..., Awaitable[Fields]]
+    ) -> Awaitable[Fields]:
+        """Call the handler of an operation that is no stream, with the further argument that its kind takes."""
+        if operation in MAY_BE_LARGE:
+            return self._large_calls.run(request, operation, asked, act)
+        return act(request.park) if operation in WAITS else act()
+
+    def _multiplex(self, request: Call) -> None:
+        """Switch the connection to frames. A page in a browser cannot send this header."""
+        if not isinstance(request, ApiRequest) or request.getHeader(b"upgrade") != multiplex.PROTOCOL.encode():
+            raise errors.bad_request(
+                f"the header Upgrade must be {multiplex.PROTOCOL}; a proxy has to pass it on", "Upgrade"
+            )
+        request.channel.multiplex(
+            Multiplexer(request, self.serve, self.count_refusal, self._backend.state.monotonic_ms)
+        )
+
     # ---- streams
 
     async def _watch(self, request: Call, asked: Fields, identities: Identities) -> None:
@@ -212,7 +260,16 @@ class Api(Resource):
         self._locks.require_readable(election, identities)
         form = form_of(request, asked)
         self._backend.tenants.count_stream(election, request.on_end)
-        self._begin(request, identities, form, LeaderStream(self._feed, self._locks, form, election, identities))
+        stream = LeaderStream(
+            feed=self._feed,
+            locks=self._locks,
+            tree=self._backend.tree,
+            waiting=self._backend.waiting,
+            form=form,
+            path=election,
+            identities=identities,
+        )
+        self._begin(request, identities, form, stream)
 
     def _begin(self, request: Call, identities: Identities, form: Form, stream: Stream) -> None:
         stream.caller = Caller(request.channel.host, identities)
@@ -221,25 +278,9 @@ class Api(Resource):
         request.begin(form, stream, self._feed.unread)
 
 
-def _run(request: Call, operation: str, asked: Fields, act: Callable[..., Awaitable[Fields]]) -> Awaitable[Fields]:
-    """Call the handler of an operation that is no stream, with the further argument that its kind takes."""
-    if operation in MAY_BE_LARGE:
-        return request.channel.site.large_calls.run(request, operation, asked, act)
-    return act(request.park) if operation in WAITS else act()
-
-
 def _openapi(request: Call) -> None:
     """The document, whoever asks for it."""
     request.reply(200, DOCUMENT_BYTES)
-
-
-def _multiplex(request: Call) -> None:
-    """Switch the connection to frames. A page in a browser cannot send this header."""
-    if not isinstance(request, ApiRequest) or request.getHeader(b"upgrade") != multiplex.PROTOCOL.encode():
-        raise errors.bad_request(
-            f"the header Upgrade must be {multiplex.PROTOCOL}; a proxy has to pass it on", "Upgrade"
-        )
-    request.channel.multiplex(request)
 
 
 def _is_browser_to_retry(request: Call, asked: Fields, error: errors.ApiError) -> bool:

@@ -4,22 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AsyncExitStack, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import Deferred, TimeoutError
 
 from znoded.api import errors
 from znoded.api.allowance import Allowance, LargeCall
-from znoded.api.backend import Backend
-from znoded.api.calls import Call
+from znoded.api.calls import Call, Channel
 from znoded.api.items import Fields
 from znoded.api.schema import WRITES
-from znoded.api.waiting import PATIENCE_S, RETRY_S
+from znoded.api.waiting import PATIENCE_S, RETRY_S, Waiting
+from znoded.config import Config
 from znoded.config.memory import buffer_bytes
+from znoded.http.turns import Turns
+from znoded.net.reactor.interface import Reactor
 from znoded.tree.txn import READ_BYTES
-
-if TYPE_CHECKING:
-    from znoded.api.transport.connections import ApiChannel
 
 #: The operations that take an `Allowance`.
 MAY_BE_LARGE = frozenset(("get", "list", "range", "txn", "delete", "lock_info"))
@@ -37,12 +36,14 @@ LARGE_LANE = "API large calls"
 class LargeCalls:
     """A turn lasts until the answer is complete. From then on, the answer counts as unread output."""
 
-    def __init__(self, backend: Backend) -> None:
-        self._reactor = backend.reactor
-        self._waiting = backend.waiting
-        self._turns = backend.reads.turns
-        self._room_bytes = max(buffer_bytes(backend.state.config, RETURNED_BYTES), 2 * READ_BYTES)
-        self._value_bytes = backend.value_limit_bytes
+    def __init__(
+        self, config: Config, reactor: Reactor, waiting: Waiting, turns: Turns, value_limit_bytes: int
+    ) -> None:
+        self._reactor = reactor
+        self._waiting = waiting
+        self._turns = turns
+        self._room_bytes = max(buffer_bytes(config, RETURNED_BYTES), 2 * READ_BYTES)
+        self._value_bytes = value_limit_bytes
         self._room_deadline_s = 0.0
 
     async def run(
@@ -65,7 +66,7 @@ class LargeCalls:
             await self._wait(channel, self._take(turns, channel, kind, cost_bytes))
             return await act(Allowance())
 
-    async def _take(self, turns: AsyncExitStack, channel: ApiChannel, kind: str, cost_bytes: int) -> None:
+    async def _take(self, turns: AsyncExitStack, channel: Channel, kind: str, cost_bytes: int) -> None:
         """Take the turns of a large call. A client that does not read holds none that others need."""
         await turns.enter_async_context(self._turns.of(channel))
         await channel.drained()
@@ -77,7 +78,7 @@ class LargeCalls:
             await self._waiting.sleep(RETRY_S, LARGE_LANE)
         self._room_deadline_s = self._reactor.seconds() + ROOM_TIMEOUT_S
 
-    async def _wait(self, channel: ApiChannel, taking: Coroutine[Any, Any, None]) -> None:
+    async def _wait(self, channel: Channel, taking: Coroutine[Any, Any, None]) -> None:
         """Wait for a turn. The connection starts no other call meanwhile, so its writes keep their order."""
         taken = Deferred.fromCoroutine(taking)
         if taken.called:

@@ -8,22 +8,18 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import parse_qs
 
 from twisted.logger import Logger
 
 from znoded.api import errors
-from znoded.api.calls import call_bytes
-from znoded.api.watches.lines import Form
-from znoded.api.watches.streams import Stream
+from znoded.api.calls import Call, Channel, Form, Source, call_bytes
+from znoded.api.transport.connections import ApiRequest
 from znoded.common import multiplex
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
 from znoded.net.reactor.scheduler import scheduler_of
-
-if TYPE_CHECKING:
-    from znoded.api.transport.connections import ApiRequest
 
 MIB = 1024 * 1024
 #: No call of a connection is started while its active ones count for so much.
@@ -46,7 +42,16 @@ log = Logger(namespace="znoded.api.multiplexer")  # operators filter their logs 
 class Multiplexer:
     """Takes over the connection of `request`, whose credentials hold for all calls."""
 
-    def __init__(self, request: ApiRequest) -> None:
+    def __init__(
+        self,
+        request: ApiRequest,
+        serve: Callable[[Call], None],
+        count_refusal: Callable[[Channel, errors.ApiError], None],
+        monotonic_ms: Callable[[], int],
+    ) -> None:
+        self._serve = serve
+        self._count_refusal = count_refusal
+        self._monotonic_ms = monotonic_ms
         self.request = request
         self.channel = request.channel
         self.site = self.channel.site
@@ -161,7 +166,7 @@ class Multiplexer:
         self._active[call] = None
         self._active_bytes += call.size_bytes
         try:
-            self.site.api.serve(call)
+            self._serve(call)
         except Exception:
             log.failure("internal error in an API request; closing its connection")
             self._abort()
@@ -177,7 +182,7 @@ class Multiplexer:
             self.channel.written(len(data))
 
     def _refuse(self, call: int, error: errors.ApiError) -> None:
-        self.site.count_refusal(self.channel, error)
+        self._count_refusal(self.channel, error)
         self.send(call, error.status, error.encoded)
 
     def deactivate(self, call: MultiplexedCall) -> None:
@@ -196,7 +201,7 @@ class Multiplexer:
     # ---- the connection
 
     def _now_s(self) -> float:
-        return self.site.backend.state.monotonic_ms() / 1000
+        return self._monotonic_ms() / 1000
 
     def _tick(self) -> None:
         if self._abort_if_stalled():
@@ -310,7 +315,7 @@ class MultiplexedCall:
         for act in on_end:
             act()
 
-    def begin(self, form: Form, stream: Stream, unread: Unread) -> None:
+    def begin(self, form: Form, stream: Source, unread: Unread) -> None:
         self.park()
         self.sink = MultiplexedSink(self._multiplexer, self, stream, unread)
         stream.open(self.sink)
@@ -329,7 +334,7 @@ class MultiplexedCall:
 class MultiplexedSink:
     """The `Sink` of a stream. It has a window of its own, so one that is not read does not block the others."""
 
-    def __init__(self, multiplexer: Multiplexer, call: MultiplexedCall, stream: Stream, unread: Unread) -> None:
+    def __init__(self, multiplexer: Multiplexer, call: MultiplexedCall, stream: Source, unread: Unread) -> None:
         self._multiplexer = multiplexer
         self._call = call
         self._stream = stream

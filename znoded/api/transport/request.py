@@ -13,10 +13,9 @@ from typing import Any
 
 from znoded.access import auth, logins
 from znoded.api import errors
-from znoded.api.calls import Call
+from znoded.api.calls import SSE_TYPE, Call, Form
 from znoded.api.items import Fields
 from znoded.api.schema import Schema, check, resolved
-from znoded.api.watches.lines import SSE_TYPE, Form
 from znoded.common.login_schemes import DIGEST, SASL
 from znoded.config import Config
 from znoded.jute.records import AuthRequest

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from znoded.api.watches.streams import Stream
+from znoded.api.calls import Source
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.sender import sender_for
@@ -19,7 +19,7 @@ LINGER_S = 5.0
 class StreamSink:
     """Sends bytes that it shares with other sinks: it keeps no copy of what its client has not read yet."""
 
-    def __init__(self, request: LimitedRequest, stream: Stream, unread: Unread) -> None:
+    def __init__(self, request: LimitedRequest, stream: Source, unread: Unread) -> None:
         request.write(b"")
         self._stream = stream
         self._unread = unread

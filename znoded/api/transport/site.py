@@ -11,9 +11,10 @@ from twisted.internet.defer import Deferred
 from znoded.access.tls import secured
 from znoded.api import errors
 from znoded.api.backend import Backend
+from znoded.api.calls import Channel
 from znoded.api.locks.locks import Locks
 from znoded.api.transport.connections import ApiChannel, ApiRequest
-from znoded.api.transport.dispatch import NO_OPERATION, Api
+from znoded.api.transport.dispatch import Api
 from znoded.api.transport.large_calls import LargeCalls
 from znoded.api.transport.reservations import Reservations
 from znoded.api.watches.feed import Feed
@@ -21,7 +22,7 @@ from znoded.config.memory import client_bytes
 from znoded.metrics.metric import PARENT, Metric, counter, gauge
 from znoded.net.balancers import Balancers
 from znoded.net.http.backpressure import Unread
-from znoded.net.http.channel import LimitedChannel, LimitedSite, Refusal
+from znoded.net.http.channel import LimitedSite, Refusal
 from znoded.net.listen import Listener, listen
 
 #: Requests may be this many times as large as the command that they become: base64, escapes, names of fields.
@@ -38,24 +39,43 @@ class ApiSite(LimitedSite):
     protocol = ApiChannel  # type: ignore[assignment]
     open_channels: set[ApiChannel]  # type: ignore[assignment]
 
-    def __init__(self, backend: Backend, unread: Unread | None = None) -> None:
-        """`unread` is that of the site that has the connections, if this one has none of its own."""
+    def __init__(self, backend: Backend, unread: Unread | None = None, large_calls: LargeCalls | None = None) -> None:
+        """`unread` and `large_calls` are those of the site that has the connections, if this one has none."""
         self.backend = backend
         reactor = backend.reactor
         self.unread = unread or Unread(reactor, backend.state.limits.api_unread_bytes, self._were_cut)
-        self.feed = Feed(self.backend, self.unread)
+        self.feed = Feed(
+            state=backend.state,
+            availability=backend.availability,
+            limiter=backend.limiter,
+            reactor=reactor,
+            reads=backend.reads,
+            waiting=backend.waiting,
+            explain=backend.tenants.explained,
+            unread=self.unread,
+        )
         self.value_limit_bytes = self.backend.value_limit_bytes
         self._connections: dict[str, int] = {}
         self.connections_count = 0
         room_bytes = client_bytes(backend.state.config) // 2  # for calls that stay open, and as much for the others
         self.reservations = Reservations(room_bytes)
-        self.large_calls = LargeCalls(backend)
+        self.large_calls = large_calls or LargeCalls(
+            backend.state.config, reactor, backend.waiting, backend.reads.turns, self.value_limit_bytes
+        )
         #: How many were answered, by the operation (`none` if there is none for them) and what came of it.
         self.requests: Counter[tuple[str, str]] = Counter()
         #: The requests under way, with the connection of each that waits for a lock or an election.
-        self.answering: dict[Deferred[Any], LimitedChannel | None] = {}
+        self.answering: dict[Deferred[Any], Channel | None] = {}
         self.locks = Locks(self.backend)
-        self.api = Api(self)
+        self.api = Api(
+            backend=self.backend,
+            feed=self.feed,
+            locks=self.locks,
+            large_calls=self.large_calls,
+            reservations=self.reservations,
+            requests=self.requests,
+            answering=self.answering,
+        )
         super().__init__(self.api, ApiRequest, reactor, BODY_FACTOR * backend.state.limits.frame_bytes)
         self.bodies_limit_bytes = min(self.bodies_limit_bytes, max(room_bytes, self.body_limit_bytes))
 
@@ -121,13 +141,8 @@ class ApiSite(LimitedSite):
             error = errors.busy() if refusal is Refusal.BUSY else errors.value_too_large(self.value_limit_bytes)
         if refusal is Refusal.BODY_TOO_LARGE:
             self.backend.limiter.hit("frame_bytes", channel.host, "an API request is refused")
-        self.count_refusal(channel, error)
+        self.api.count_refusal(channel, error)
         return error.status, error.code, error.encoded
-
-    def count_refusal(self, channel: ApiChannel, error: errors.ApiError) -> None:
-        """A request reached no handler."""
-        self.requests[NO_OPERATION, error.code] += 1
-        channel.log_refusal(error.status, error.code)
 
     def metrics(self) -> Iterator[Metric]:
         """For /metrics. docs/reference/metrics.md names each with its unit."""

@@ -16,29 +16,28 @@ from collections import deque
 from collections.abc import Callable
 from itertools import groupby
 from operator import attrgetter
-from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
 from znoded.access.logins import has_removed_user
 from znoded.api import errors
-from znoded.api.backend import Backend
 from znoded.api.items import text_of
-from znoded.api.waiting import RETRY_S
-from znoded.api.watches.groups import Group
+from znoded.api.waiting import RETRY_S, Waiting
 from znoded.api.watches.hits import HIT_BYTES, Hits, Watched
 from znoded.api.watches.lines import EncodedRevision
 from znoded.api.watches.replay import Past
+from znoded.api.watches.streams import Explain, Group, QueueLimits, Stream
 from znoded.common.path_index import PathIndex
+from znoded.http.reads import Reads
 from znoded.net.http.backpressure import Unread
-from znoded.net.reactor.interface import wall_ms
+from znoded.net.reactor.interface import Reactor, wall_ms
 from znoded.net.reactor.periodic import Periodic
 from znoded.net.reactor.scheduler import scheduler_of
+from znoded.server.availability import Availability
+from znoded.server.limiter import Limiter
+from znoded.server.state import ServerState
 from znoded.tree.history.history import Compacted, LargeRevision
 from znoded.tree.history.segment import Unreadable
-
-if TYPE_CHECKING:
-    from znoded.api.watches.streams import Stream
 
 log = Logger(namespace="znoded.api.feed")  # operators filter their logs by this name
 
@@ -54,10 +53,27 @@ PROGRESS_TICKS = 10
 class Feed:
     """Drives the streams of one member."""
 
-    def __init__(self, backend: Backend, unread: Unread) -> None:
-        self.backend = backend
+    def __init__(
+        self,
+        *,
+        state: ServerState,
+        availability: Availability,
+        limiter: Limiter,
+        reactor: Reactor,
+        reads: Reads,
+        waiting: Waiting,
+        explain: Explain,
+        unread: Unread,
+    ) -> None:
+        self._state = state
+        self._tree = state.tree
+        self._availability = availability
+        self._waiting = waiting
+        self.reactor = reactor
+        self.explain = explain
         self.unread = unread
-        self.past = Past(backend, unread)
+        self.queue_limits = QueueLimits(state, limiter, unread)
+        self.past = Past(state, reads, unread)
         #: Up to this revision, all changes are in the queues of the groups.
         self.position = 0
         #: Up to this revision, the streams that a tenant's move concerns are ended.
@@ -77,14 +93,14 @@ class Feed:
         self._is_held_up = False
         self._is_advancing_later = False
         self._ticks = 0
-        self._access_changes = backend.state.access_changes
-        self._divergences = backend.state.divergences
-        self._timer = Periodic(backend.reactor, self._tick)
+        self._access_changes = state.access_changes
+        self._divergences = state.divergences
+        self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
         """Begin with what is applied from now on."""
-        self.position = self.backend.revision
-        self.backend.waiting.woken.append(self.advance)
+        self.position = self._tree.zxid
+        self._waiting.woken.append(self.advance)
         self._timer.start(TICK_S, now=False)
 
     def stop(self) -> None:
@@ -99,7 +115,7 @@ class Feed:
     def lag(self) -> int:
         """How many revisions the stream that is furthest behind has yet to be told of."""
         positions = (stream.reached for group in self._groups.values() for stream in group.streams)
-        return self.backend.revision - min(positions, default=self.backend.revision)
+        return self._tree.zxid - min(positions, default=self._tree.zxid)
 
     # ---- streams and their groups
 
@@ -148,6 +164,13 @@ class Feed:
             self._ready.append(stream)
             self._run_later()
 
+    def count_events(self, group: Group, paths: list[bytes]) -> None:
+        """Count events that each stream of a group is sent, for the delay metric and `znoded top`."""
+        self.time_events(group, len(paths))
+        load = self._state.load
+        if load.recording.slices:
+            load.events(paths, [stream.caller for stream in group.streams])
+
     def time_events(self, group: Group, count: int) -> None:
         """Measure the delay of a group's new events, until the streams that wait for a turn now have had it.
 
@@ -162,7 +185,7 @@ class Feed:
             self._schedule(0, self._run)
 
     def _schedule(self, delay_s: float, step: Callable[[], None]) -> None:
-        reactor = self.backend.reactor
+        reactor = self.reactor
         reactor.callLater(delay_s, scheduler_of(reactor).run, step, self)
 
     def _run(self) -> None:
@@ -182,7 +205,7 @@ class Feed:
                 break
         while self._unsent and self._unsent[0][0] <= self._turns:
             _, time_ms, count = self._unsent.popleft()
-            self.backend.state.stats.watch_delays.observe(max(0, wall_ms() - time_ms) / 1000, count)
+            self._state.stats.watch_delays.observe(max(0, wall_ms() - time_ms) / 1000, count)
         if self._ready:
             self._run_later()
         else:
@@ -195,24 +218,24 @@ class Feed:
 
     def advance(self) -> None:
         """Put what was applied into the queues; the rest in the next turn, if it is much."""
-        if self._access_changes != self.backend.state.access_changes:
-            self._access_changes = self.backend.state.access_changes
+        if self._access_changes != self._state.access_changes:
+            self._access_changes = self._state.access_changes
             self._end_all(errors.access_changed())
         self._follow_moves()
         if not self._groups:
-            self.position = self.backend.revision
+            self.position = self._tree.zxid
             return
         if self._is_held_up:
             return
         end_s = time.monotonic() + TURN_S
         touched: dict[Group, None] = {}
         wait_s = 0.0
-        while self.position < self.backend.revision:
+        while self.position < self._tree.zxid:
             try:
                 self.position = self._queue_next(touched, end_s)
             except Compacted:
                 # A snapshot has replaced the state, or a revision was larger than the history.
-                self.position = self.backend.revision
+                self.position = self._tree.zxid
                 for group in list(self._groups.values()):  # some of whose streams may end
                     group.changed_ms = None
                     group.catch_up()
@@ -224,13 +247,13 @@ class Feed:
                 break
         for group in touched:
             group.changed(self.position)
-        if self.position < self.backend.revision and not (self._is_held_up or self._is_advancing_later):
+        if self.position < self._tree.zxid and not (self._is_held_up or self._is_advancing_later):
             self._is_advancing_later = True
             self._schedule(wait_s, self._go_on)
 
     def _follow_moves(self) -> None:
         """A tenant's znodes go and come without changes in the history, so their streams cannot go on."""
-        tree = self.backend.tree
+        tree = self._tree
         seen, self._moves_seen = self._moves_seen, tree.zxid
         if tree.tenants is None or tree.tenants.changed_zxid <= seen or not tree.moves.by_name:
             return
@@ -248,17 +271,17 @@ class Feed:
 
     def _queue_next(self, touched: dict[Group, None], end_s: float) -> int:
         """Queue the next revisions, as long as there is time. Returns the last one. Raises Compacted, Unreadable."""
-        history, revision = self.backend.history, self.backend.revision
+        history, revision = self._tree.history, self._tree.zxid
         try:
             changes = history.changes(self.position, revision, CHANGES)
         except LargeRevision as large:
-            hits = Hits(self.backend.tree, self._by_path, self._prefixes)
+            hits = Hits(self._tree, self._by_path, self._prefixes)
             for step in history.changes_of(large.revision, b"/", hits.wants):
                 hits.add(step)
             self._queue(large.revision, hits, touched)
             return large.revision
         for revision, of_revision in groupby(changes, attrgetter("revision")):
-            hits = Hits(self.backend.tree, self._by_path, self._prefixes)
+            hits = Hits(self._tree, self._by_path, self._prefixes)
             hits.add(reversed(list(of_revision)))
             self._queue(revision, hits, touched)
             if self._is_held_up or time.monotonic() > end_s:
@@ -283,11 +306,11 @@ class Feed:
     # ---- the clock
 
     def _tick(self) -> None:
-        state = self.backend.state
+        state = self._state
         if self._divergences != state.divergences:  # the one error after which a client lists again
             self._divergences = state.divergences
-            self._end_all(errors.compacted(self.backend.revision))
-        if self.backend.availability.turns_clients_away:
+            self._end_all(errors.compacted(self._tree.zxid))
+        if self._availability.turns_clients_away:
             self._end_all(errors.not_leader())
             return
         self.advance()

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
-from typing import NamedTuple
 
+from znoded.api.calls import Form
 from znoded.api.items import Fields, text_of, value_of, with_text
 from znoded.common.login_schemes import IP
 from znoded.tree.acl import Acls, Identities
@@ -15,32 +15,12 @@ from znoded.tree.history.history import Change
 from znoded.tree.tree import Tree
 from znoded.tree.znode import czxid_of, parsed_stat
 
-SSE_TYPE = b"text/event-stream"
 #: The kinds of changes that are told; a change of an ACL is none.
 EVENTS: dict[int, str] = {
     ChangeKind.CREATED: "created",
     ChangeKind.DATA_CHANGED: "changed",
     ChangeKind.DELETED: "deleted",
 }
-
-
-class Form(NamedTuple):
-    """How a stream's client wants its lines."""
-
-    is_sse: bool = False
-    with_text: bool = False
-    #: HTTP/1.0 has no chunks: the stream ends when the connection closes.
-    is_chunked: bool = True
-
-    @property
-    def content_type(self) -> bytes:
-        """The Content-Type of the stream."""
-        return SSE_TYPE if self.is_sse else b"application/x-ndjson"
-
-    @property
-    def end(self) -> bytes:
-        """What follows the last line."""
-        return b"0\r\n\r\n" if self.is_chunked else b""
 
 
 @lru_cache(maxsize=8)

@@ -3,26 +3,33 @@
 from __future__ import annotations
 
 from znoded.api import errors
+from znoded.api.calls import Form
 from znoded.api.items import contender_fields
 from znoded.api.locks.locks import Locks
-from znoded.api.waiting import RETRY_S
+from znoded.api.waiting import RETRY_S, Waiting
 from znoded.api.watches.feed import Feed
-from znoded.api.watches.groups import Group
 from znoded.api.watches.hits import SMALL_BYTES
-from znoded.api.watches.lines import EncodedChange, EncodedRevision, Form, line
+from znoded.api.watches.lines import EncodedChange, EncodedRevision, line
 from znoded.api.watches.replay import Portion
-from znoded.api.watches.streams import Stream
+from znoded.api.watches.streams import Group, Stream
 from znoded.common.lock_queue import Contender
 from znoded.http.reads import has_same_value
 from znoded.tree.acl import Identities
+from znoded.tree.tree import Tree
 
 
 class LeaderGroup(Group):
     """Watches who leads an election."""
 
-    def __init__(self, feed: Feed, locks: Locks, path: bytes, form: Form, identities: Identities) -> None:
-        super().__init__(feed, path, True, form, identities)
+    _feed: Feed
+
+    def __init__(
+        self, *, feed: Feed, locks: Locks, tree: Tree, waiting: Waiting, path: bytes, form: Form, identities: Identities
+    ) -> None:
+        super().__init__(feed, feed.queue_limits, path, True, form, identities)
         self._locks = locks
+        self._tree = tree
+        self._waiting = waiting
         #: The leader and whether its value may be read, its znode, and since when. The tree has the same bytes.
         self._leader: tuple[Contender, bool] | None = None
         self._node = b""
@@ -46,14 +53,14 @@ class LeaderGroup(Group):
             self._tell(first, position)
         elif not self._is_looking:
             self._is_looking = True
-            self._feed.backend.waiting.spawn(self._look())
+            self._waiting.spawn(self._look())
 
     async def _look(self) -> None:
         while self.streams:
             try:
                 first = await self._locks.queues.holder(self.path)
             except errors.ApiError:
-                await self._feed.backend.waiting.sleep(RETRY_S)
+                await self._waiting.sleep(RETRY_S)
                 continue
             self._tell(first, self._feed.position)
             break
@@ -65,7 +72,7 @@ class LeaderGroup(Group):
 
     def _tell(self, first: Contender | None, position: int) -> None:
         """Queue a line if the leader has changed. A long one is left to the streams, each in its own turn."""
-        tree, leader, node = self._feed.backend.tree, None, b""
+        tree, leader, node = self._tree, None, b""
         if first is not None:
             leader = first, tree.may_read(first.path, tree.acls.get(first.path), self.identities)
             node = tree.nodes[first.path]
@@ -80,7 +87,7 @@ class LeaderGroup(Group):
             for stream in self.streams:
                 stream.fall_behind()
         if self.streams:
-            self.count_events([self.path])
+            self._feed.count_events(self, [self.path])
 
     def current(self) -> bytes:
         """The line that names the present leader. Groups that are told the same share it."""
@@ -94,10 +101,18 @@ class LeaderGroup(Group):
 class LeaderStream(Stream):
     """Watches who leads an election."""
 
-    def __init__(self, feed: Feed, locks: Locks, form: Form, path: bytes, identities: Identities) -> None:
-        super().__init__(feed, form)
+    def __init__(
+        self, *, feed: Feed, locks: Locks, tree: Tree, waiting: Waiting, form: Form, path: bytes, identities: Identities
+    ) -> None:
+        super().__init__(feed, form, feed.explain)
         self._key = ("leader", path, form, identities)
-        self._group = feed.join(self, self._key, lambda: LeaderGroup(feed, locks, path, form, identities))
+        self._group = feed.join(
+            self,
+            self._key,
+            lambda: LeaderGroup(
+                feed=feed, locks=locks, tree=tree, waiting=waiting, path=path, form=form, identities=identities
+            ),
+        )
         self.is_live = False
 
     def _catch_up(self, group: Group) -> None:

@@ -9,13 +9,13 @@ from operator import attrgetter
 from typing import NamedTuple, cast
 
 from znoded.api import errors
-from znoded.api.backend import Backend
 from znoded.api.errors import named_errors
-from znoded.api.watches.groups import Group
 from znoded.api.watches.lines import EVENTS, EncodedChange, events_line
+from znoded.api.watches.streams import Group
 from znoded.config.memory import buffer_bytes
-from znoded.http.reads import SLICE
+from znoded.http.reads import SLICE, Reads
 from znoded.net.http.backpressure import Unread
+from znoded.server.state import ServerState
 from znoded.tree.acl import Identities
 from znoded.tree.history.history import Change, LargeRevision
 from znoded.tree.history.rights import PastRights
@@ -47,10 +47,10 @@ Made = tuple[Portion, bool]
 class Past:
     """What has happened, as those watch it who were not there."""
 
-    def __init__(self, backend: Backend, unread: Unread) -> None:
-        self._tree = backend.tree
-        self._reads = backend.reads
-        self._line_limit_bytes = buffer_bytes(backend.state.config, LINE_BYTES)
+    def __init__(self, state: ServerState, reads: Reads, unread: Unread) -> None:
+        self._tree = state.tree
+        self._reads = reads
+        self._line_limit_bytes = buffer_bytes(state.config, LINE_BYTES)
         #: Whether a portion is being made in steps. There is memory for one at a time.
         self._is_busy = False
         self._unread = unread

@@ -1,44 +1,59 @@
-"""A stream: one client that is told of changes for as long as it likes and reads."""
+"""Streams, and groups of those that watch the same: one queue of encoded lines, and a place in it for each stream."""
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import Any, Protocol
+from collections import deque
+from collections.abc import Callable
+from itertools import islice
+from typing import Any, NamedTuple, Protocol
 
 from znoded.api import errors
+from znoded.api.calls import Form, Sink
 from znoded.api.load import Caller
-from znoded.api.waiting import RETRY_S
-from znoded.api.watches.feed import PROGRESS_TICKS, Feed
-from znoded.api.watches.groups import ChangeGroup, Group
-from znoded.api.watches.lines import Form, line
-from znoded.api.watches.replay import Portion
-from znoded.common.login_schemes import IP
+from znoded.api.watches.lines import EncodedChange, EncodedRevision, line
+from znoded.net.http.backpressure import Unread
+from znoded.server.limiter import Limiter
+from znoded.server.state import ServerState
 from znoded.tree.acl import Identities
 
+#: What is written to a stream at a time, but for a longer line, which is sent alone: so it is not copied.
+SLICE_BYTES = 128 * 1024
+#: A stream that reads nothing for so many ticks of the feed is cut; there is something to read every ten of them.
+STALLED_TICKS = 60
+_NOTHING = (0, 0, 0, 0, b"")
 
-class Sink(Protocol):
-    """Where a stream's bytes go."""
+#: Adds what the tenant rules know to an error, given the operation and the caller's identities.
+Explain = Callable[[errors.ApiError, str, Identities], errors.ApiError]
 
-    @property
-    def blocked(self) -> bool:
-        """Whether the client has not read what was sent before."""
 
-    def send(self, data: bytes) -> None:
-        """Write, at once if that is possible."""
+class StreamScheduler(Protocol):
+    """The part of the feed that gives streams their turns to write."""
 
-    def finish(self) -> None:
-        """Close when all that was sent is read, or after a while."""
+    #: All changes up to this revision are queued.
+    position: int
+    #: The groups with lines in their queues.
+    unwritten: dict[Group, None]
 
-    def abort(self) -> None:
-        """Close, whatever was not read."""
+    def write_later(self, stream: Stream) -> None: ...
+
+    def leave(self, stream: Stream, key: object) -> None: ...
+
+
+class QueueLimits(NamedTuple):
+    """Bounds the groups' queues: `state` has the limit for one, `limiter` counts its hits, and `unread` bounds all."""
+
+    state: ServerState
+    limiter: Limiter
+    unread: Unread
 
 
 class Stream:
     """Tells one client of the changes after a revision."""
 
-    def __init__(self, feed: Feed, form: Form) -> None:
+    def __init__(self, feed: StreamScheduler, form: Form, explain: Explain) -> None:
         self._feed = feed
         self._form = form
+        self._explain = explain
         self._sink: Any = None
         self._group: Group | None = None
         self._key: object = None
@@ -109,7 +124,7 @@ class Stream:
         self._has_ended = True
         self._feed.leave(self, self._key)
         if error is not None and self._sink is not None:
-            error = self._feed.backend.tenants.explained(error, "watch", self.caller.identities)
+            error = self._explain(error, "watch", self.caller.identities)
             self._sink.send(line(self._form, "error", {"error": error.body}) + self._form.end)
             self._sink.finish()
 
@@ -134,78 +149,136 @@ class Stream:
         raise NotImplementedError
 
 
-class WatchStream(Stream):
-    """Watches a key or a prefix."""
+class Group:
+    """A queue, bounded in bytes: a stream that is so far behind that its next line is gone is cut."""
 
     def __init__(
-        self, feed: Feed, form: Form, path: bytes, is_prefix: bool, after: int | None, identities: Identities
+        self,
+        feed: StreamScheduler,
+        limits: QueueLimits,
+        path: bytes,
+        is_prefix: bool,
+        form: Form,
+        identities: Identities,
     ) -> None:
-        super().__init__(feed, form)
-        self._identities = identities
-        # With its address, each host would be a group of its own.
-        shared = tuple(identity for identity in identities if identity[0] != IP.name)
-        self._key = ("watch", path, is_prefix, form, shared)
-        feed.advance()
-        group = feed.join(self, self._key, lambda: ChangeGroup(feed, path, is_prefix, form, shared))
-        self._group = group
-        self.position = feed.position if after is None else after
-        self.next_line = group.end
-        self.is_live = False
-        self._making: Generator[None, None, Portion] | None = None
-        self._silent_ticks = 0
+        self.path = path
+        self.is_prefix = is_prefix
+        self._below = path.rstrip(b"/") + b"/"
+        self.form = form
+        self.identities = identities
+        self.streams: dict[Stream, None] = {}
+        #: The timestamp of the last watched change, if it is known.
+        self.changed_ms: int | None = None
+        self._feed = feed
+        self._unread = limits.unread
+        self._limiter = limits.limiter
+        self._limit_bytes = limits.state.limits.queued_bytes_per_connection
+        #: Each with the revision up to which all is told with it.
+        self._lines: deque[tuple[int, bytes]] = deque()
+        self._lines_bytes = 0
+        self._first = 0  # the number of the first line in the queue
+        self._joined = _NOTHING
+
+    @property
+    def watched(self) -> tuple[bytes, bool, Form]:
+        """What its streams watch, and how they want it told: without who they are."""
+        return self.path, self.is_prefix, self.form
+
+    def watches(self, path: bytes) -> bool:
+        """Whether a change of this path is one of those that are watched."""
+        return path == self.path or (self.is_prefix and path.startswith(self._below))
+
+    @property
+    def is_half_full(self) -> bool:
+        """Whether streams that have not had their turn should have it before more is queued."""
+        return self._lines_bytes > self._limit_bytes // 2
+
+    @property
+    def end(self) -> int:
+        """The number of the line that comes next."""
+        return self._first + len(self._lines)
+
+    def lines_from(self, number: int) -> tuple[bytes, int, int] | None:
+        """The lines from this one on, at most a slice of them, the number of the next and the revision of the last.
+
+        None if they are gone. Streams are mostly at the same place, and share the bytes.
+        """
+        if number < self._first:
+            return None
+        begin, following, end, revision, joined = self._joined
+        if (begin, end) != (number, self.end):
+            lines: list[bytes] = []
+            size_bytes = revision = 0
+            for reached, encoded in islice(self._lines, number - self._first, None):
+                size_bytes += len(encoded)
+                if lines and size_bytes > SLICE_BYTES:
+                    break
+                lines.append(encoded)
+                revision = reached
+            joined, following = b"".join(lines), number + len(lines)
+            self._joined = (number, following, self.end, revision, joined)
+        return joined, following, revision
+
+    def append(self, revision: int, encoded: bytes) -> None:
+        """Queue a line, with which all is told up to this revision, and have it written to all."""
+        if not any(stream.is_live for stream in self.streams):
+            return  # they read it in the history
+        self._unread.hold(encoded)
+        self._lines.append((revision, encoded))
+        self._lines_bytes += len(encoded)
+        while self._lines_bytes > self._limit_bytes and len(self._lines) > 1:
+            self._drop_first()
+        self._feed.unwritten[self] = None
+        write_later = self._feed.write_later
+        for stream in self.streams:
+            if not stream.is_blocked:
+                write_later(stream)
+
+    def _drop_first(self) -> None:
+        _, encoded = self._lines.popleft()
+        self._unread.release(encoded)
+        self._lines_bytes -= len(encoded)
+        self._first += 1
+
+    def forget_written(self) -> bool:
+        """Drop the lines that all streams have: whether none is left."""
+        least = min((stream.next_line for stream in self.streams if stream.is_live), default=self.end)
+        while self._lines and self._first < least:
+            self._drop_first()
+        self._joined = _NOTHING
+        return not self._lines
+
+    def waiting(self, number: int) -> list[Stream]:
+        """The streams whose clients do not read, and that keep the lines from this one on, or earlier ones, waiting."""
+        blocked = [stream for stream in self.streams if stream.is_live and stream.is_blocked]
+        return [stream for stream in blocked if stream.next_line <= number]
 
     def tick(self) -> None:
-        """Report progress during a long search of the history too, or the client would give up and start over."""
-        super().tick()
-        self._silent_ticks = 0 if self.is_live or self.is_blocked else self._silent_ticks + 1
-        if self._silent_ticks >= PROGRESS_TICKS:
-            self._send_progress()
+        """End the streams whose next line is gone, and those that have not read anything for long."""
+        for stream in list(self.streams):
+            stream.tick()
+            is_behind = stream.is_live and stream.next_line < self._first
+            if is_behind or stream.stalled_ticks > STALLED_TICKS:
+                stream.end(self.too_slow(stream))
 
-    def write(self) -> None:
-        """Send what there is. A portion that is begun is finished even for a blocked client: others wait for it."""
-        if self._making is None:
-            super().write()
-        else:
-            self._step(self._making)
+    def too_slow(self, stream: Stream) -> errors.ApiError:
+        """Why such a stream ends. The hit of the limit is counted."""
+        self._limiter.hit("queued_bytes_per_connection", "an API client", "its stream is ended")
+        return errors.slow_reader(stream.position, self._limit_bytes)
 
-    def end(self, error: errors.ApiError | None = None) -> None:
-        making, self._making = self._making, None
-        if making is not None:
-            making.close()
-        super().end(error)
+    def progress(self, revision: int) -> None:
+        """Say that all up to this revision was told."""
+        self.append(revision, line(self.form, "progress", {"revision": revision}))
 
-    def _step(self, making: Generator[None, None, Portion]) -> None:
-        """Go on with a portion of the history, and send it if it is complete."""
-        self._making = None
-        try:
-            next(making)
-            self._making = making
-        except StopIteration as made:
-            data, self.position = made.value
-            if data:
-                self._send(data)
-            if self.position == self._feed.position:
-                super().write()  # join the group now: under load, the feed has moved on by the next turn
-        except errors.ApiError as error:
-            self.end(error)
-        self._feed.write_later(self)
+    # ---- what is different between them
 
-    def _catch_up(self, group: Group) -> None:
-        """Read on in the history, up to where the feed is; there, go on with the others."""
-        feed = self._feed
-        if self.position < feed.position:
-            self._step(feed.past.portion(group, self._identities, self.position, feed.position))
-            return
-        if self.position > feed.position:  # which is on its way there
-            feed.backend.reactor.callLater(RETRY_S, feed.write_later, self)
-            return
-        self.is_live = True
-        self.next_line = group.end
-        self._send_progress()
+    def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
+        """Those of the changes of one revision that are on paths that the group watches."""
+        raise NotImplementedError
 
-    def _send_progress(self) -> None:
-        self._send(line(self._form, "progress", {"revision": self.position}))
+    def changed(self, position: int) -> None:
+        """All changes up to this one were queued, and there were some."""
 
-    def _send(self, data: bytes) -> None:
-        self._silent_ticks = 0
-        self._sink.send(data)
+    def catch_up(self) -> None:
+        """Changes were left out."""
+        raise NotImplementedError

@@ -52,7 +52,7 @@ class SharedSite(ApiSite):
 
     def add(self, cell: Cell) -> None:
         """The cell has begun to serve."""
-        site = self.sites[cell] = ApiSite(self._make_backend(cell), self.unread)
+        site = self.sites[cell] = ApiSite(self._make_backend(cell), self.unread, self.large_calls)
         site.start()
         self.body_limit_bytes = max(each.body_limit_bytes for each in self.sites.values())
         self.value_limit_bytes = max(each.value_limit_bytes for each in self.sites.values())
@@ -87,7 +87,15 @@ class SharedSite(ApiSite):
 
 class _RoutingApi(Api):
     def __init__(self, site: SharedSite) -> None:
-        super().__init__(site)
+        super().__init__(
+            backend=site.backend,
+            feed=site.feed,
+            locks=site.locks,
+            large_calls=site.large_calls,
+            reservations=site.reservations,
+            requests=site.requests,
+            answering=site.answering,
+        )
         self._shared = site
 
     def identities(self, request: Call) -> Identities:
