@@ -9,13 +9,13 @@
 #include <unistd.h>
 
 enum {
-    SERVERS_MOST = 16,
-    PREFIX_BYTES_MOST = 200,
+    MAX_SERVERS = 16,
+    MAX_PREFIX_BYTES = 200,
     SPARE_FILES = 200, /* beside the connections */
 };
 
 struct servers {
-    struct sockaddr_in addresses[SERVERS_MOST];
+    struct sockaddr_in addresses[MAX_SERVERS];
     int count;
 };
 
@@ -31,7 +31,7 @@ static inline void parse_addresses(const char *text, struct servers *servers) {
     char host[64];
     int port, length;
     for (int i = 0;; i++) {
-        if (i == SERVERS_MOST) usage("too many addresses");
+        if (i == MAX_SERVERS) usage("too many addresses");
         if (sscanf(text, "%63[0-9.]:%d%n", host, &port, &length) != 2) usage("an address has to be IPV4:PORT");
         servers->addresses[i] = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons((uint16_t)port)};
         if (inet_pton(AF_INET, host, &servers->addresses[i].sin_addr) != 1) usage("an address has to be IPV4:PORT");
@@ -52,7 +52,7 @@ static inline void parse_pairs(int count, char **words, const struct number *num
         }
         if (!strcmp(words[i], "--prefix")) {
             *prefix = words[i + 1];
-            if (**prefix != '/' || strlen(*prefix) > PREFIX_BYTES_MOST) usage("--prefix has to be a path of at most 200 bytes");
+            if (**prefix != '/' || strlen(*prefix) > MAX_PREFIX_BYTES) usage("--prefix has to be a path of at most 200 bytes");
             continue;
         }
         size_t k = 0;

@@ -50,9 +50,9 @@ enum {
     EVENTS = 512,
     TICK_MS = 100,
     SILENCE_LIMIT_S = 60,
-    CYCLE_REQUESTS_MOST = 3,
+    MAX_CYCLE_REQUESTS = 3,
     MULTI_CREATES = 8,
-    PATH_BYTES_MOST = PREFIX_BYTES_MOST + 100,
+    MAX_PATH_BYTES = MAX_PREFIX_BYTES + 100,
     PATH_AT = 16, /* in a request frame: behind its length, xid, op and the path's length */
 };
 
@@ -79,7 +79,7 @@ struct connection {
     uint64_t *sent_ns;
     uint64_t pinged_ns;
     int awaited_auths;
-    struct buffer cycle[CYCLE_REQUESTS_MOST]; /* the requests that it repeats, in the modes that have such */
+    struct buffer cycle[MAX_CYCLE_REQUESTS]; /* the requests that it repeats, in the modes that have such */
     int cycle_length, cycle_at;
     uint32_t created; /* znodes that create made and that are still there */
     struct buffer rest, out; /* the start of a frame whose end has not come; what the socket did not take */
@@ -143,7 +143,7 @@ static void make_frames(void) {
 }
 
 static void put_keyed_operation(struct buffer *b, int32_t op, uint32_t key) {
-    char path[PATH_BYTES_MOST];
+    char path[MAX_PATH_BYTES];
     snprintf(path, sizeof path, "%s/d%04u/k%07u", options.prefix, key / KEYS_PER_DIRECTORY, key);
     put_operation(b, op, path);
 }
@@ -155,7 +155,7 @@ static void make_multis(struct connection *c) {
     put_operation(adding, OP_CHECK, options.prefix);
     put_int(adding, ANY_VERSION);
     for (int i = 0; i < MULTI_CREATES; i++) {
-        char path[PATH_BYTES_MOST];
+        char path[MAX_PATH_BYTES];
         snprintf(path, sizeof path, "%s/m%d-%d-%d", options.prefix, getpid(), c->number, i);
         put_operation(adding, OP_CREATE, path);
         put_creation(adding, value, PERSISTENT, false);
@@ -180,7 +180,7 @@ static void make_multi_read(struct connection *c) {
 }
 
 static void make_listing(struct connection *c) {
-    char list[PATH_BYTES_MOST], own[PATH_BYTES_MOST];
+    char list[MAX_PATH_BYTES], own[MAX_PATH_BYTES];
     snprintf(list, sizeof list, "%s/list", options.prefix);
     snprintf(own, sizeof own, "%s/list/e%d-%d", options.prefix, getpid(), c->number);
     if (options.mode == REGISTER) make_create(&c->cycle[c->cycle_length++], own, "", EPHEMERAL);
@@ -730,7 +730,7 @@ _Noreturn static void usage(const char *why) {
 static void parse_options(int argc, char **argv) {
     const struct number numbers[] = {
         {"--connections", &options.connections, 1, 99999},  {"--depth", &options.depth, 1, 100000},
-        {"--size", &options.size, 0, SCRATCH_BYTES / 2},     {"--keys", &options.keys, 1, MOST_KEYS},
+        {"--size", &options.size, 0, SCRATCH_BYTES / 2},     {"--keys", &options.keys, 1, MAX_KEYS},
         {"--seconds", &options.seconds, 0.1, 86400},         {"--warm-up", &options.warm_up, 0, 86400},
         {"--threads", &options.threads, 1, 64},              {"--reads", &options.reads, 0, 1},
         {"--session-timeout-ms", &options.session_timeout_ms, 1, INT32_MAX},

@@ -28,7 +28,7 @@ from znoded.cli.migrate.client import MigrationClient
 WRITES_PER_S_GOAL, PAUSE_MS_GOAL = 5_000, 500
 CONNECTIONS, DEPTH = 30, 16
 FIRST_OLD_ID = 11
-SAMPLE_S, CATCH_UP_S_MOST = 0.1, 120.0
+SAMPLE_S, MAX_CATCH_UP_S = 0.1, 120.0
 
 
 class FollowingMember(ZnodedMember):
@@ -68,8 +68,8 @@ def follow(old: Cluster, new: Cluster, seconds: float) -> tuple[float, str]:
         time.sleep(SAMPLE_S)
     result, ended_s, last_zxid = writing.finish(), time.monotonic(), max(map(zxid_at, old.ports))
     while min(map(zxid_at, new.ports)) < last_zxid:
-        if time.monotonic() - ended_s > CATCH_UP_S_MOST:
-            raise ServerError(f"the cell has not caught up after {CATCH_UP_S_MOST:.0f} s")
+        if time.monotonic() - ended_s > MAX_CATCH_UP_S:
+            raise ServerError(f"the cell has not caught up after {MAX_CATCH_UP_S:.0f} s")
         time.sleep(SAMPLE_S / 10)
     caught_up_s = time.monotonic()
     rate = (last_zxid - first_zxid) / (caught_up_s - began_s)

@@ -17,7 +17,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { MOST_CONNECTIONS = 1 << 16, EVENTS = 512, WATCH_EVENT_BYTES = 64 };
+enum { MAX_CONNECTIONS = 1 << 16, EVENTS = 512, WATCH_EVENT_BYTES = 64 };
 
 struct client {
     bool has_session, watches;
@@ -25,8 +25,8 @@ struct client {
     struct buffer rest, out;
 };
 
-static struct client *clients[MOST_CONNECTIONS]; /* by file descriptor */
-static int watchers[MOST_CONNECTIONS], watcher_count; /* file descriptors */
+static struct client *clients[MAX_CONNECTIONS]; /* by file descriptor */
+static int watchers[MAX_CONNECTIONS], watcher_count; /* file descriptors */
 static int epoll_fd;
 static struct buffer get_reply, stat_reply, empty_reply, session_reply, watch_event;
 static uint8_t scratch[SCRATCH_BYTES];
@@ -80,7 +80,7 @@ static void notify_watchers(void) {
 }
 
 static void watch(int fd) {
-    if (clients[fd]->watches || watcher_count == MOST_CONNECTIONS) return;
+    if (clients[fd]->watches || watcher_count == MAX_CONNECTIONS) return;
     clients[fd]->watches = true;
     watchers[watcher_count++] = fd;
 }
@@ -134,7 +134,7 @@ static void on_readable(int fd) {
 
 static void accept_all(int listener) {
     for (int fd; (fd = accept4(listener, NULL, NULL, SOCK_NONBLOCK)) >= 0;) {
-        if (fd >= MOST_CONNECTIONS) die("null_server: too many connections");
+        if (fd >= MAX_CONNECTIONS) die("null_server: too many connections");
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
         clients[fd] = calloc(1, sizeof *clients[fd]);
         clients[fd]->armed = EPOLLIN;

@@ -14,7 +14,7 @@ enum {
     PASSWORD_BYTES = 16,
     ERROR_NODE_EXISTS = -110,
     KEYS_PER_DIRECTORY = 1000, /* key N is PREFIX/dDDDD/kNNNNNNN */
-    MOST_KEYS = 10000000,
+    MAX_KEYS = 10000000,
     SESSIONS_OPENING = 40, /* below the 50 pending connections that ZooKeeper's listener holds */
 };
 

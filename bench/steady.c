@@ -279,13 +279,13 @@ _Noreturn static void usage(const char *why) {
 static void parse_options(int argc, char **argv) {
     const struct number numbers[] = {
         {"--sessions", &options.sessions, 1, 1e7},         {"--sessions-per-process", &options.sessions_per_process, 1, 25000},
-        {"--watches", &options.watches, 0, WATCHES_MOST},  {"--hot-interval", &options.hot_interval, 0, SECONDS_MOST},
+        {"--watches", &options.watches, 0, MAX_WATCHES},   {"--hot-interval", &options.hot_interval, 0, MAX_SECONDS},
         {"--reads", &options.reads, 0, 1e7},               {"--writes", &options.writes, 0, 1e7},
-        {"--keys", &options.keys, 1, MOST_KEYS},           {"--size", &options.size, 0, SCRATCH_BYTES / 2},
-        {"--seconds", &options.seconds, 0.1, SECONDS_MOST}, {"--warm-up", &options.warm_up, 0, SECONDS_MOST},
-        {"--drain", &options.drain, 0.1, SECONDS_MOST},    {"--session-timeout-ms", &options.session_timeout_ms, 1, INT32_MAX},
+        {"--keys", &options.keys, 1, MAX_KEYS},            {"--size", &options.size, 0, SCRATCH_BYTES / 2},
+        {"--seconds", &options.seconds, 0.1, MAX_SECONDS}, {"--warm-up", &options.warm_up, 0, MAX_SECONDS},
+        {"--drain", &options.drain, 0.1, MAX_SECONDS},     {"--session-timeout-ms", &options.session_timeout_ms, 1, INT32_MAX},
         {"--serializable", &options.serializable, 0, 1},   {"--reconnect", &options.reconnect, 0, 1},
-        {"--rewatch-delay", &options.rewatch_delay, 0, SECONDS_MOST},
+        {"--rewatch-delay", &options.rewatch_delay, 0, MAX_SECONDS},
     };
     if (argc < 2 || argc % 2) usage("an address and pairs of option and value");
     parse_addresses(argv[1], &options.servers);
@@ -293,7 +293,7 @@ static void parse_options(int argc, char **argv) {
     options.sessions = floor(options.sessions), options.watches = floor(options.watches);
     if (options.hot_interval && (!options.watches || options.hot_interval < 0.1)) usage("--hot-interval takes a watch, and 0.1 at least");
     workers = (int)ceil(options.sessions / options.sessions_per_process);
-    if (workers > PROCESSES_MOST) usage("more than 200 processes");
+    if (workers > MAX_PROCESSES) usage("more than 200 processes");
 }
 
 int main(int argc, char **argv) {

@@ -21,14 +21,14 @@ enum {
     TICK_MS = 10,
     TICKS_PER_SWEEP = 10, /* each tick looks at the timers of this part of the sessions */
     GROUPS = 100,
-    WATCHES_MOST = 30,
-    PROCESSES_MOST = 200,
-    SECONDS_MOST = 3600,
-    HOT_CHANGES_MOST = 10 * SECONDS_MOST,
+    MAX_WATCHES = 30,
+    MAX_PROCESSES = 200,
+    MAX_SECONDS = 3600,
+    MAX_HOT_CHANGES = 10 * MAX_SECONDS,
     HOT = 0, /* the number of the watch on the hot key */
     ERROR_BAD_VERSION = -103,
     STAT_VERSION_AT = 32,
-    PATH_BYTES = PREFIX_BYTES_MOST + 32,
+    PATH_BYTES = MAX_PREFIX_BYTES + 32,
 };
 
 enum phase { OPENING, LOADING, DRAINING, CLOSING };
@@ -69,7 +69,7 @@ struct request {
 struct session {
     int fd, number, attempts;
     transport transport;
-    uint8_t servers[SERVERS_MOST]; /* the order in which it tries them */
+    uint8_t servers[MAX_SERVERS]; /* the order in which it tries them */
     enum state state;
     bool is_ready, is_missing_hot;
     uint32_t armed;           /* epoll events asked for */
@@ -84,7 +84,7 @@ struct session {
 /* Written by one process each. */
 struct tally {
     struct histogram latencies[LATENCIES];
-    uint64_t counts[COUNTS], worst_write_ns[SECONDS_MOST + 1];
+    uint64_t counts[COUNTS], worst_write_ns[MAX_SECONDS + 1];
     atomic_int ready_sessions, first_error;
     atomic_bool is_drained;
 };
@@ -93,7 +93,7 @@ static struct {
     _Atomic enum phase phase;
     uint64_t load_from_ns, measure_from_ns, load_until_ns, drain_until_ns;
     atomic_int hot_changes;
-    struct { _Atomic uint64_t sent_ns; _Atomic int64_t zxid; } hot[HOT_CHANGES_MOST + 2]; /* by the version that a change makes */
+    struct { _Atomic uint64_t sent_ns; _Atomic int64_t zxid; } hot[MAX_HOT_CHANGES + 2]; /* by the version that a change makes */
     struct tally tallies[];
 } *shared;
 

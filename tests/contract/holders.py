@@ -23,7 +23,7 @@ from znoded.common.tenure import Standing, Tenure
 from znoded.recipes import FencedElection, FencedLock, FencedReadLock
 
 #: Calls of the HTTP clients give up this soon, so that the cleanup in the background is tested.
-PATIENCE_S = 1.0
+REQUEST_TIMEOUT_S = 1.0
 
 
 class Holder:
@@ -135,7 +135,7 @@ class Asyncio(Holder):
 
     async def _open(self):
         self.session = await self.client.session(1000 * self.timeout_s, **self.options)
-        self.client.patience_s = PATIENCE_S
+        self.client.patience_s = REQUEST_TIMEOUT_S
 
     async def _acquire(self):
         self.held = await self.client.lock(self.session, self.path, timeout_s=600, shared=self.is_shared)

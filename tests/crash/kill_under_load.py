@@ -25,7 +25,7 @@ WRITERS = 6
 IN_FLIGHT = 32
 WRITER_TIMEOUT_MS = 10_000
 LOST_TIMEOUT_MS = 1_000
-ACKNOWLEDGED_MOST = 4_000
+MAX_ACKNOWLEDGED = 4_000
 
 
 class Writer:
@@ -156,7 +156,7 @@ def run(directory: Path, rounds: int, seed: int) -> int:
     with ServerProcess(directory, TOML) as server:
         for number in range(rounds):
             try:
-                total += kill_once(server, writers, b"/round-%d" % number, chance.randint(1, ACKNOWLEDGED_MOST))
+                total += kill_once(server, writers, b"/round-%d" % number, chance.randint(1, MAX_ACKNOWLEDGED))
             except BaseException as error:
                 error.add_note(f"round {number} of {rounds}, seed {seed}, server log {server.log_path}")
                 raise

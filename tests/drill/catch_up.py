@@ -35,7 +35,7 @@ DATA = b"x" * 100
 CREATES_A_MULTI = 500
 IN_FLIGHT = 256
 MULTIS_IN_FLIGHT = 8
-CAUGHT_UP_PATIENCE_S = 120.0
+CAUGHT_UP_TIMEOUT_S = 120.0
 WIPED_WITHIN_S = 30.0
 READ_WITHIN_S = 0.1
 BACKGROUND_WRITES_PER_S = 200
@@ -113,8 +113,8 @@ async def _measured(
 
 async def _caught_up(cell: DrillCell, member: Member) -> None:
     """All vote, and `member` answers a linearizable read: it has all that was written before."""
-    await settled(cell, cell.members.values(), CAUGHT_UP_PATIENCE_S)
-    reader = Client("reader", [member.port], patience_s=CAUGHT_UP_PATIENCE_S)
+    await settled(cell, cell.members.values(), CAUGHT_UP_TIMEOUT_S)
+    reader = Client("reader", [member.port], patience_s=CAUGHT_UP_TIMEOUT_S)
     await reader.start()
     await reader.insist(GET_DATA, path_body(COUNTER))
     await reader.stop()

@@ -13,7 +13,7 @@ from tests.support.server_process import ServerProcess
 from znoded.testing.network import Network
 from znoded.testing.ports import HOST
 
-LEADER_PATIENCE_S = 30.0
+LEADER_TIMEOUT_S = 30.0
 SUPER_CREDENTIAL = b"super:test"
 TOML = """tick_ms = 500
 [auth]
@@ -167,7 +167,7 @@ class DrillCell:
 
     async def leader(self) -> Member:
         """The member that leads, once there is one and nobody else thinks so."""
-        async with asyncio.timeout(LEADER_PATIENCE_S):
+        async with asyncio.timeout(LEADER_TIMEOUT_S):
             while True:
                 modes = {member: await asyncio.to_thread(member.mode) for member in self.running}
                 leaders = [member for member, mode in modes.items() if mode in ("leader", "standalone")]

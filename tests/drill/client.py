@@ -10,8 +10,8 @@ from tests.support.asyncio_client import Connection
 from tests.support.codec import AUTH, CLOSE, PING, Event, Reply, Session, auth_body
 
 TIMEOUT_MS = 10_000
-PATIENCE_S = 1.5
-CONNECT_PATIENCE_S = 3.0
+REQUEST_TIMEOUT_S = 1.5
+CONNECT_TIMEOUT_S = 3.0
 PING_INTERVAL_S = 0.5
 WATCH_INTERVAL_S = 0.05
 PAUSE_BETWEEN_MEMBERS_S = 0.03
@@ -29,7 +29,12 @@ class Client:
     """
 
     def __init__(
-        self, name: str, ports: Sequence[int], first: int = 0, patience_s: float = PATIENCE_S, host: str = "127.0.0.1"
+        self,
+        name: str,
+        ports: Sequence[int],
+        first: int = 0,
+        patience_s: float = REQUEST_TIMEOUT_S,
+        host: str = "127.0.0.1",
     ) -> None:
         self.name = name
         self.session = ALL_SEEN
@@ -56,7 +61,7 @@ class Client:
         connection = self._connection
         if close_session and connection is not None and not self._keeper.done():
             try:
-                await asyncio.wait_for(connection.request(CLOSE), PATIENCE_S)
+                await asyncio.wait_for(connection.request(CLOSE), REQUEST_TIMEOUT_S)
             except (OSError, TimeoutError):
                 pass
         self._keeper.cancel()
@@ -118,7 +123,7 @@ class Client:
         port, self._port = self._port, random.choice(self._ports)
         try:
             connection = await Connection.open(
-                port, self.session, self.timeout_ms, lambda event: self.on_event(event), CONNECT_PATIENCE_S, self._host
+                port, self.session, self.timeout_ms, lambda event: self.on_event(event), CONNECT_TIMEOUT_S, self._host
             )
         except (OSError, TimeoutError):
             return None

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from tests.drill.cell import DrillCell
-from tests.drill.client import PATIENCE_S, Client
+from tests.drill.client import REQUEST_TIMEOUT_S, Client
 from tests.drill.contents import contents, delete_all
 from tests.drill.gaps import Acknowledgements
 from tests.drill.pipelines import Pipeline
@@ -32,10 +32,10 @@ WATCHERS = 2
 IDLE = 3
 PATIENT_S = 7.0
 LOST_TIMEOUT_MS = 1_000
-LOST_PATIENCE_S = 10.0
+LOST_WAIT_TIMEOUT_S = 10.0
 WARM_UP_S = 0.3
 COOL_DOWN_S = 1.0
-END_PATIENCE_S = 60.0
+END_TIMEOUT_S = 60.0
 THINK_S = 0.002
 WANDERERS_DIVISOR = 3
 
@@ -190,7 +190,7 @@ class Load:
             await (await client.connection()).request(PING)
             reply = await self._janitor.insist(EXISTS, path_body(_alive(client)))
             assert reply.error == 0, f"{client.name} pings, and its ephemeral znode is gone"
-        deadline_s = time.monotonic() + LOST_PATIENCE_S
+        deadline_s = time.monotonic() + LOST_WAIT_TIMEOUT_S
         while (await self._janitor.insist(EXISTS, path_body(_lost(folder)))).error != NO_NODE:
             assert time.monotonic() < deadline_s, "a session whose client went away does not expire"
             await asyncio.sleep(0.1)
@@ -214,7 +214,7 @@ class Load:
 
     def _client(self, name: str) -> Client:
         number = len(self._clients)
-        client = Client(name, self._ports, number, PATIENCE_S if number % 3 else PATIENT_S)
+        client = Client(name, self._ports, number, REQUEST_TIMEOUT_S if number % 3 else PATIENT_S)
         self._clients.append(client)
         return client
 
@@ -255,5 +255,5 @@ async def _unless_they_fail(trouble: Awaitable[str], tasks: list[asyncio.Task[No
 
 
 async def _finish(tasks: list[asyncio.Task[None]]) -> None:
-    async with asyncio.timeout(END_PATIENCE_S):
+    async with asyncio.timeout(END_TIMEOUT_S):
         await asyncio.gather(*tasks)

@@ -12,7 +12,7 @@ from tests.drill.cell import SUPER_CREDENTIAL, DrillCell, Member
 from tests.drill.client import Client, authenticate
 from tests.support.codec import RECONFIG, reconfig_body
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 RETRY_S = 0.1
 RECONFIG_IN_PROGRESS, NEW_CONFIG_NO_QUORUM = -14, -13
 
@@ -34,14 +34,14 @@ class Operator:
         """Have members join and leave in one change; asked again while another one is not finished."""
         lines = b",".join(member.server_line for member in joining)
         numbers = b",".join(b"%d" % member.number for member in leaving)
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while error := (await self._client.insist(RECONFIG, reconfig_body(lines, numbers))).error:
                 if error not in (RECONFIG_IN_PROGRESS, NEW_CONFIG_NO_QUORUM):
                     raise AssertionError(f"reconfig -add {lines!r} -remove {numbers!r} was refused with {error}")
                 await asyncio.sleep(RETRY_S)
 
 
-async def settled(cell: DrillCell, members: Iterable[Member], patience_s: float = PATIENCE_S) -> dict[int, Any]:
+async def settled(cell: DrillCell, members: Iterable[Member], patience_s: float = TIMEOUT_S) -> dict[int, Any]:
     """Wait until exactly these are members, all vote, and nothing is missing. Returns the leader's row for each."""
     wanted = sorted(member.number for member in members)
     told: Any = None

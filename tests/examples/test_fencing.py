@@ -17,7 +17,7 @@ from tests.support.server_process import ROOT
 from znoded.testing import Server
 
 WORKER = ROOT / "examples" / "fencing" / "worker.py"
-PATIENCE_S = 30
+TIMEOUT_S = 30
 
 
 class Worker:
@@ -75,7 +75,7 @@ def test_the_write_of_a_worker_that_was_paused_is_rejected(worker: Callable[[str
     first.process.send_signal(signal.SIGCONT)
     first.press_enter()
     assert first.says() == f"first: rejected, token {old} for 'accounts/1' is stale: token {new} was already seen"
-    assert first.process.wait(PATIENCE_S) == 1
-    assert second.process.wait(PATIENCE_S) == 0
+    assert first.process.wait(TIMEOUT_S) == 1
+    assert second.process.wait(TIMEOUT_S) == 0
     with closing(sqlite3.connect(tmp_path / "accounts")) as database:
         assert database.execute("SELECT balance FROM account").fetchall() == [(10,)]

@@ -24,7 +24,7 @@ from tests.support.waiting import asyncio_until
 
 KINDS = ("fenced", "plain")
 WORKERS_OF_A_KIND = 3
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 #: How many writes of others a paused worker sleeps through.
 SLEPT_THROUGH = 2
 CALM_WRITES = 2
@@ -57,7 +57,7 @@ class Worker:
             return psutil.Process(self._process.pid).status() == psutil.STATUS_STOPPED
 
         self.signal(signal.SIGUSR1)
-        await asyncio_until(is_stopped, "a holder stops", timeout_s=PATIENCE_S)
+        await asyncio_until(is_stopped, "a holder stops", timeout_s=TIMEOUT_S)
 
     async def kill(self) -> None:
         with contextlib.suppress(ProcessLookupError):
@@ -68,7 +68,7 @@ class Worker:
     async def says(self, word: str, times: int = 1) -> None:
         """Return once it has said this so many times more."""
         wanted = self.said[word] + times
-        async with asyncio.timeout(PATIENCE_S), self.changed:
+        async with asyncio.timeout(TIMEOUT_S), self.changed:
             await self.changed.wait_for(lambda: self.said[word] >= wanted)
 
     async def _listen(self) -> None:
@@ -172,7 +172,7 @@ class Drill:
         return waiting[first]
 
     def _check(self) -> Counter[str]:
-        with closing(sqlite3.connect(self._database, timeout=PATIENCE_S)) as database, database:
+        with closing(sqlite3.connect(self._database, timeout=TIMEOUT_S)) as database, database:
             database.execute("BEGIN IMMEDIATE")
             values = dict(database.execute("SELECT kind, value FROM number"))
             writes = dict(database.execute("SELECT kind, count(*) FROM accepted GROUP BY kind"))

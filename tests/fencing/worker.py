@@ -21,7 +21,7 @@ from znoded.recipes import FencedLock
 
 SESSION_TIMEOUT_S = 1.0
 THINKS_S = (0.02, 0.1)
-DATABASE_PATIENCE_S = 60.0
+DATABASE_TIMEOUT_S = 60.0
 RETRY = {"max_tries": -1, "delay": 0.05, "backoff": 1, "max_delay": 0.2}
 NUMBER = "SELECT value FROM number WHERE kind = ?"
 WRITE = "UPDATE number SET value = ? WHERE kind = ?"
@@ -83,9 +83,9 @@ def say(word: str) -> None:
 def main(servers: str, database_path: str, name: str, kind: str) -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
     client = KazooClient(servers, timeout=SESSION_TIMEOUT_S, connection_retry=RETRY, command_retry=RETRY)
-    client.start(timeout=DATABASE_PATIENCE_S)
+    client.start(timeout=DATABASE_TIMEOUT_S)
     work = {"fenced": work_fenced, "plain": work_plain}[kind]
-    with closing(sqlite3.connect(database_path, timeout=DATABASE_PATIENCE_S)) as database:
+    with closing(sqlite3.connect(database_path, timeout=DATABASE_TIMEOUT_S)) as database:
         work(client, database, name)
 
 

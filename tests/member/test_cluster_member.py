@@ -28,7 +28,7 @@ from znoded.tree.proposals import new_term
 from znoded.tree.sessions import session_password
 from znoded.tree.tree import Tree
 
-PATIENCE_MS = 3_000
+TIMEOUT_MS = 3_000
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ def test_a_member_that_hears_a_leader_and_does_not_reach_it_sends_its_clients_aw
 ) -> None:
     server.replica.reaches_leader = False
     server.pass_time(0)
-    server.pass_time(PATIENCE_MS)
+    server.pass_time(TIMEOUT_MS)
     assert not client.transport.aborted
     server.pass_time(1)
     assert client.transport.aborted
@@ -65,7 +65,7 @@ def read_only_client(server: FollowerHarness, session_id: int = 0, password: byt
     """One that comes, with the read-only flag, when the member is cut off."""
     server.replica.reaches_leader, server.replica.confirms = False, None
     server.pass_time(0)
-    server.pass_time(PATIENCE_MS + 1)
+    server.pass_time(TIMEOUT_MS + 1)
     client = server.connect()
     client.send(frame(ConnectRequest(0, 0, 10_000, session_id, password, True).encode()))
     if not client.transport.aborted:
@@ -123,7 +123,7 @@ def test_all_watches_fire_that_were_set_before_a_majority_was_lost(server: Follo
 def test_it_takes_clients_again_when_it_reaches_the_same_leader(server: FollowerHarness) -> None:
     server.replica.reaches_leader = False
     server.pass_time(0)
-    server.pass_time(PATIENCE_MS + 1)
+    server.pass_time(TIMEOUT_MS + 1)
     server.replica.reaches_leader = True
     server.pass_time(0)
     server.client()
@@ -246,7 +246,7 @@ def test_a_member_that_cannot_reach_its_leader_is_not_ready(server: FollowerHarn
 def test_a_member_that_sends_its_clients_away_is_not_ready(server: FollowerHarness) -> None:
     server.replica.reaches_leader = False
     server.pass_time(0)
-    server.pass_time(PATIENCE_MS + 1)
+    server.pass_time(TIMEOUT_MS + 1)
     server.replica.asked.clear()
     assert readiness(server) == ["the leader, member 2, is unreachable, so reads and writes are blocked"]
     assert server.replica.asked == []

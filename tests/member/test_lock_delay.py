@@ -24,7 +24,7 @@ from znoded.zab_raft.replica.loop.throttle import Throttle
 TOML = "tick_ms = 100\n"
 TIMEOUT_MS = 500
 DELAY_MS = 2_000
-PATIENCE_S = 20.0
+WAIT_TIMEOUT_S = 20.0
 EPHEMERAL_SEQUENTIAL = 3
 RETRY = {"max_tries": -1, "delay": 0.05, "backoff": 1, "max_delay": 0.1}
 
@@ -56,7 +56,7 @@ def fall_silent_with_the_lock(client: KazooClient, port: int) -> float:
 
 def expect_delay(client: KazooClient, silent_s: float) -> None:
     """A plain Kazoo lock is not to be had before both the session's timeout and the delay are over."""
-    assert client.Lock("/lock").acquire(timeout=PATIENCE_S)
+    assert client.Lock("/lock").acquire(timeout=WAIT_TIMEOUT_S)
     assert time.monotonic() - silent_s > (TIMEOUT_MS + DELAY_MS) / 1000
 
 

@@ -27,7 +27,7 @@ from znoded.testing.certificates import (
 MEMBERS = 3
 SERVERS = MEMBERS + 1
 PEER_PORT, ADMIN_PORT = 2888, 8080
-ANSWER_PATIENCE_S = 5.0
+ANSWER_TIMEOUT_S = 5.0
 
 
 class Server:
@@ -71,7 +71,7 @@ class Server:
 
     async def _ask(self, port: int, request: bytes) -> str:
         try:
-            async with asyncio.timeout(ANSWER_PATIENCE_S):
+            async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 reader, writer = await asyncio.open_connection(self.host.ip, port)
                 try:
                     writer.write(request)

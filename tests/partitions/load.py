@@ -34,7 +34,7 @@ LARGE_VALUE = bytes(4_000)
 HOLDERS_PER_SERVER = 3
 HOLDER_TIMEOUT_MS, OTHER_TIMEOUT_MS = 4_000, 30_000
 #: A holder waits for its server to close the connection.
-HOLDER_PATIENCE_S = 600.0
+HOLDER_REQUEST_TIMEOUT_S = 600.0
 PAUSE_S = 0.1
 
 
@@ -106,7 +106,7 @@ class Load:
         """Tries again if the session is lost before it has the lock."""
         while True:
             lock = Lock(b"%d" % next(self._numbers), server)
-            client = _client("holder", server, HOLDER_TIMEOUT_MS, HOLDER_PATIENCE_S)
+            client = _client("holder", server, HOLDER_TIMEOUT_MS, HOLDER_REQUEST_TIMEOUT_S)
             await client.start()
             with suppress(Expired):
                 await client.insist(CREATE, create_body(b"/locks/" + lock.name, b"", EPHEMERAL))

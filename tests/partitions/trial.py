@@ -14,7 +14,7 @@ from tests.partitions.scenarios import ROLES, Scenario
 from tests.support.waiting import asyncio_until
 
 #: Longer than it takes the servers to give up a connection and make a new one.
-LEAST_FAULT_S = 10.0
+MIN_FAULT_S = 10.0
 WRITES_DURING_FAULT = 20
 #: Only so that a hung run ends; each step takes a few seconds.
 GIVE_UP_S = 180.0
@@ -58,7 +58,7 @@ class Trial:
             return all(lock.taken_s for lock in load.locks if lock.server is roles.get(scenario.stranded))
 
         await asyncio.gather(
-            asyncio.sleep(LEAST_FAULT_S),
+            asyncio.sleep(MIN_FAULT_S),
             self._writes_go_on(load),
             asyncio_until(
                 locks_are_free,

@@ -43,7 +43,7 @@ IDENTITIES = (SUPER, (b"ip", b"127.0.0.1"))
 LATENCY_S = 0.002
 WAIT_MS = 500
 #: A request that has no answer after this time is given up.
-PATIENCE_S = 1.5
+REQUEST_TIMEOUT_S = 1.5
 
 #: Called with the answer, or with the code of the error.
 Then = Callable[[Fields | str], None]
@@ -126,7 +126,7 @@ class Holder:
         server = simulation.some_server(self._chance, lambda each: each.is_listening and each.has_entered)
         if server is not None and server.process is not None:
             world.at(LATENCY_S, self._name, partial(server.process.run, partial(serve, server)))
-        world.at(PATIENCE_S, self._name, partial(answer, "no answer"))
+        world.at(REQUEST_TIMEOUT_S, self._name, partial(answer, "no answer"))
 
     @staticmethod
     def _code_of(failure: Failure) -> str:

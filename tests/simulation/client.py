@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from tests.simulation.proxies import Server
     from tests.simulation.simulation import Simulation
 
-HANDSHAKE_PATIENCE_S = 1.0
+HANDSHAKE_TIMEOUT_S = 1.0
 BURST_WRITES = 20
 BURST_VALUE_BYTES = 3000
 REGISTERS = (b"/r0", b"/r1")
@@ -111,7 +111,7 @@ class Client:
         self.line = line
         self._is_open = False
         line.send(connect_request(self.timeout_ms, Session(self.session_id, self._password, self._last_zxid)))
-        self.world.at(HANDSHAKE_PATIENCE_S, "handshake", partial(self._look_at_handshake, line))
+        self.world.at(HANDSHAKE_TIMEOUT_S, "handshake", partial(self._look_at_handshake, line))
 
     def _look_at_handshake(self, line: Line) -> None:
         if self.line is line and not self._is_open:

@@ -39,9 +39,9 @@ STANDALONE_ODDS = 0.25
 #: Machines have numbers up to this.
 MACHINES = 5
 #: So long a member or proxy gets to come back by itself in a calm cluster.
-PATIENCE_S = 1.0
+TIMEOUT_S = 1.0
 #: The same for a leader.
-LEADER_PATIENCE_S = 2.5
+LEADER_TIMEOUT_S = 2.5
 #: Edited files are reported and compared within this time.
 FILES_S = 1.3
 
@@ -272,7 +272,7 @@ class Operator:
         elif leader is not None and not leader.replica.configuration.joint:
             self._led_s = now_s
             self._tidy_members(leader)
-        elif now_s - self._led_s > LEADER_PATIENCE_S:
+        elif now_s - self._led_s > LEADER_TIMEOUT_S:
             self._led_s = now_s
             self.follow(self.disasters.get_over_lost_quorum)
         if not self.is_busy:
@@ -319,7 +319,7 @@ class Operator:
     def replace_moved(self) -> None:
         """Replace a member without data whose new address the membership lacks, where the leader does not do that."""
         leader, addresses = self._simulation.leader(), self._simulation.features.addresses
-        if leader is None or self._world.now_s - self._replaced_s < PATIENCE_S:
+        if leader is None or self._world.now_s - self._replaced_s < TIMEOUT_S:
             return
         self._replaced_s = self._world.now_s
         for number, role in self.members().items():
@@ -340,7 +340,7 @@ class Operator:
 
     def _is_overdue(self, number: int, is_in: bool) -> bool:
         now_s = self._world.now_s
-        is_overdue = not is_in and now_s - self._missing_s.setdefault(number, now_s) > PATIENCE_S
+        is_overdue = not is_in and now_s - self._missing_s.setdefault(number, now_s) > TIMEOUT_S
         if is_in or is_overdue:
             self._missing_s.pop(number, None)
         return is_overdue

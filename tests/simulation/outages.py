@@ -32,7 +32,7 @@ SLOW_WRITE_S = 0.35
 #: Between two outages: too short for a session to time out.
 RESPITE_S = 0.8
 #: A dead client's session may outlive so many outages.
-OUTAGES_MOST = 8
+MAX_OUTAGES = 8
 #: Above the numbers of all other clients.
 FIRST_HOLDER = 20
 
@@ -109,9 +109,9 @@ class Outages:
         while count < 3 or not self._has_expired(dead):
             count += 1
             require(
-                count <= OUTAGES_MOST,
+                count <= MAX_OUTAGES,
                 "dead sessions expire",
-                f"a dead client's session has outlived {OUTAGES_MOST} outages",
+                f"a dead client's session has outlived {MAX_OUTAGES} outages",
             )
             machines = self._machines(scope)
             term = simulation.leader().replica.term

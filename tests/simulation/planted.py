@@ -46,7 +46,7 @@ from znoded.zab_raft.replica.loop.ready_loop import ReadyLoop
 from znoded.zab_raft.storage.directory import DataDirectory
 from znoded.zab_raft.storage.recovery import Recovery
 
-SEEDS_MOST = 200
+MAX_SEEDS = 200
 
 
 def _reads_without_the_gate() -> list[Plant]:
@@ -305,7 +305,7 @@ def main() -> None:
     for name in arguments.names or PLANTED:
         found: list[tuple[int, str]] = []
         with planted(name):
-            for seed in seeds_for(name, arguments.seeds or SEEDS_MOST):
+            for seed in seeds_for(name, arguments.seeds or MAX_SEEDS):
                 if fault := finds(name, seed):
                     found.append((seed, fault))
                     if not arguments.seeds:

@@ -18,16 +18,16 @@ QUICK = [
     "a-proxy-reads-without-confirmation", "a-proxy-resumes-one-batch-late",
 ]  # fmt: skip
 QUICK += [name for name, plant in PLANTED.items() if plant in IN_OPERATIONS]
-SEEDS_MOST = 40
+MAX_SEEDS = 40
 
 
 @pytest.mark.parametrize("name", QUICK)
 def test_planted_bug_is_found(name: str) -> None:
     with planted(name):
-        assert any_seed(name, partial(finds, name), seeds_for(name, SEEDS_MOST))
+        assert any_seed(name, partial(finds, name), seeds_for(name, MAX_SEEDS))
 
 
 @pytest.mark.parametrize("name", sorted(PLANTED.keys() - set(QUICK)))
 def test_rarer_planted_bug_is_found(name: str) -> None:
     with planted(name):
-        assert any_seed(name, partial(finds, name), seeds_for(name, 10 * SEEDS_MOST))
+        assert any_seed(name, partial(finds, name), seeds_for(name, 10 * MAX_SEEDS))

@@ -20,7 +20,7 @@ EPOCH_S = 1_700_000_000.0
 TRACE_LINES_SHOWN = 40
 #: Ends a run that loops. Five members and three proxies that renew their leases make about 4,000 events a second.
 EVENTS_LIMIT = 400_000
-LEAST_S = 1e-6
+MIN_DELAY_S = 1e-6
 
 
 class Event:
@@ -148,7 +148,7 @@ class Process:
     def at(self, delay_s: float, call: Callable[[], object], label: str) -> Event:
         """Have the process do something when its clock has gone so far."""
         # Never so little later that adding it to the time changes nothing.
-        return self.world.at(delay_s and max(delay_s / self._rate, LEAST_S), label, partial(self.run, call))
+        return self.world.at(delay_s and max(delay_s / self._rate, MIN_DELAY_S), label, partial(self.run, call))
 
 
 class Timer:

@@ -10,7 +10,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 
 SESSION_TIMEOUT_S = 10
 PACE_S = 0.1
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 class Bystander:
@@ -19,8 +19,8 @@ class Bystander:
     def __init__(self, port):
         self._path = f"/bystander-{port}"
         self._client = KazooClient(f"127.0.0.1:{port}", SESSION_TIMEOUT_S)
-        self._client.start(PATIENCE_S)
-        self._client.create_async(self._path, ephemeral=True).get(timeout=PATIENCE_S)
+        self._client.start(TIMEOUT_S)
+        self._client.create_async(self._path, ephemeral=True).get(timeout=TIMEOUT_S)
         self._session_id = self._client.client_id[0]
         self._states = []
         self._client.add_listener(self._states.append)
@@ -33,10 +33,10 @@ class Bystander:
         return self._states.count(KazooState.SUSPENDED)
 
     def has_its_session(self):
-        deadline_s = time.monotonic() + PATIENCE_S
+        deadline_s = time.monotonic() + TIMEOUT_S
         while time.monotonic() < deadline_s:
             with suppress(KazooException, KazooTimeoutError):
-                stat = self._client.exists_async(self._path).get(timeout=PATIENCE_S)
+                stat = self._client.exists_async(self._path).get(timeout=TIMEOUT_S)
                 return stat is not None and stat.ephemeralOwner == self._session_id
             time.sleep(PACE_S)
         return False
@@ -53,5 +53,5 @@ class Bystander:
             for kind, call in calls.items():
                 began_s = time.monotonic()
                 with suppress(KazooException, KazooTimeoutError):
-                    call().get(timeout=PATIENCE_S)
+                    call().get(timeout=TIMEOUT_S)
                 self.latencies_s[kind].append(time.monotonic() - began_s)

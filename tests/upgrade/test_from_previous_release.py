@@ -19,7 +19,7 @@ from tests.support.waiting import wait_until
 from tests.upgrade import page
 from tests.upgrade.conftest import RECENT, Release, toml
 from tests.upgrade.members import restart
-from tests.upgrade.workload import PATIENCE_S, Stored, Writer, check_session_goes_on, connected, dump, levels, post
+from tests.upgrade.workload import TIMEOUT_S, Stored, Writer, check_session_goes_on, connected, dump, levels, post
 from znoded.common.feature_level import CURRENT, Level
 from znoded.zab_raft.storage.directory import read_meta
 
@@ -117,7 +117,7 @@ def test_a_release_of_the_same_level_opens_this_versions_directory_and_archive(
         check_session_goes_on(client, stored)
     old_server.stop()
     shutil.rmtree(old_server.data_dir)
-    subprocess.run([old_command, "restore", archive, "--data-dir", old_server.data_dir], check=True, timeout=PATIENCE_S)
+    subprocess.run([old_command, "restore", archive, "--data-dir", old_server.data_dir], check=True, timeout=TIMEOUT_S)
     old_server.start()
     stored.check(old_server.address, api_port)
 
@@ -136,7 +136,7 @@ def test_archive_restores_whole(old_server: ServerProcess, release: Release, api
     ]
     with connected(old_server.address) as client:
         stored = Stored(client)
-        subprocess.run(backup, check=True, timeout=PATIENCE_S)
+        subprocess.run(backup, check=True, timeout=TIMEOUT_S)
         old_server.kill()
     shutil.rmtree(old_server.data_dir)
     Znoded().ok("restore", archive, "--data-dir", old_server.data_dir)
@@ -224,7 +224,7 @@ def test_rolling_upgrade_under_writes(
 
 def check_incarnations_are_recorded(cluster: CellProcesses) -> None:
     def recorded(member: ServerProcess) -> list[str]:
-        with urllib.request.urlopen(f"http://127.0.0.1:{member.admin_port}/members", timeout=PATIENCE_S) as response:
+        with urllib.request.urlopen(f"http://127.0.0.1:{member.admin_port}/members", timeout=TIMEOUT_S) as response:
             return [each["incarnation"] for each in json.load(response)["members"]]
 
     actual = [read_meta(str(member.data_dir)).incarnation for member in cluster]

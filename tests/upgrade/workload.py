@@ -20,14 +20,14 @@ from tests.support.cluster_processes import CellProcesses
 from tests.support.waiting import wait_until
 from znoded.zab_raft.storage.directory import read_meta
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 @contextmanager
 def connected(hosts: str) -> Iterator[KazooClient]:
     retry = KazooRetry(max_tries=-1, delay=0.05, max_delay=0.2)
     client = KazooClient(hosts, timeout=40, connection_retry=retry, auth_data=[("digest", "ann:secret")])
-    client.start(PATIENCE_S)
+    client.start(TIMEOUT_S)
     try:
         yield client
     finally:
@@ -38,7 +38,7 @@ def connected(hosts: str) -> Iterator[KazooClient]:
 def post(port: int, path: str, body: object = None) -> Any:
     data = b"" if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data, {"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=PATIENCE_S) as response:
+    with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
         return json.load(response)
 
 
@@ -116,7 +116,7 @@ class Writer(threading.Thread):
 
     def finish(self) -> None:
         self._is_done = True
-        self.join(PATIENCE_S)
+        self.join(TIMEOUT_S)
 
 
 def levels(cluster: CellProcesses) -> set[int]:

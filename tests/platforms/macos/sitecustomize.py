@@ -32,7 +32,7 @@ MISSING = {
 }
 NO_FOLDERS = ("/proc/", "/sys/", "/dev/shm/", "/run/")
 NO_FUNCTIONS = ("prctl", "mallopt", "malloc_trim")
-FIRST_FILES, MOST_FILES, SOCKET_PATH_BYTES = 256, 10_240, 103
+FIRST_FILES, MAX_FILES, SOCKET_PATH_BYTES = 256, 10_240, 103
 F_FULLFSYNC = 51
 
 
@@ -78,7 +78,7 @@ def getrlimit(which, real=resource.getrlimit):
 
 def setrlimit(which, limits, real=resource.setrlimit, hard=resource.getrlimit(resource.RLIMIT_NOFILE)[1]):
     if which == resource.RLIMIT_NOFILE:
-        if not 0 <= limits[0] <= MOST_FILES:
+        if not 0 <= limits[0] <= MAX_FILES:
             raise ValueError("current limit exceeds maximum limit")
         limits = (limits[0], hard)
     real(which, limits)

@@ -8,7 +8,7 @@ from functools import partial
 
 from greenlet import GreenletExit, getcurrent, greenlet
 
-from tests.simulation.world import LEAST_S
+from tests.simulation.world import MIN_DELAY_S
 
 #: Fails a test that would wait for ever.
 MAX_WAIT_S = 200.0
@@ -61,7 +61,7 @@ class Scheduler:
 
         for signal in signals:
             signal.waiters.append(wake)
-        timer = None if timeout_s is None else self.world.at(max(timeout_s, LEAST_S), "timeout", wake)
+        timer = None if timeout_s is None else self.world.at(max(timeout_s, MIN_DELAY_S), "timeout", wake)
         if thread:
             getcurrent().parent.switch()
         else:

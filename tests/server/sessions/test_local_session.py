@@ -18,7 +18,7 @@ from znoded.server.sessions.local_session import Busy, LocalSession, NotWritten,
 from znoded.tree.commands import encode_identities
 from znoded.tree.txn_records import Kind, TxnOp, TxnReply, TxnRequest
 
-PATIENCE_MS = 5_000
+TIMEOUT_MS = 5_000
 ANYONE = encode_identities(())
 
 
@@ -35,7 +35,7 @@ class LocalHarness(ServerHarness):
         self.now_ms = self.member.state.monotonic_ms()
         self.member.state.monotonic_ms = lambda: self.now_ms  # type: ignore[method-assign]
         self.session = LocalSession(
-            self.member.state, self.member.availability, self.member.connections, self.clock, PATIENCE_MS
+            self.member.state, self.member.availability, self.member.connections, self.clock, TIMEOUT_MS
         )
 
     def open(self) -> None:
@@ -96,7 +96,7 @@ def test_what_was_not_sent_in_time_was_not_written() -> None:
     server.member.availability.serving = False
     server.session.start()
     outcome = server.write(put(b"/a"))
-    for _ in range(PATIENCE_MS // 500):
+    for _ in range(TIMEOUT_MS // 500):
         assert outcome == []
         server.pass_time(500)
     assert outcome == [NotWritten]
@@ -104,7 +104,7 @@ def test_what_was_not_sent_in_time_was_not_written() -> None:
 
 def test_what_was_sent_and_not_answered_in_time_is_unknown(server: LocalHarness) -> None:
     outcome = server.write(put(b"/a"))
-    for _ in range(PATIENCE_MS // 500):
+    for _ in range(TIMEOUT_MS // 500):
         assert outcome == []
         server.pass_time(500)
     assert outcome == [OutcomeUnknown]
@@ -193,7 +193,7 @@ def test_the_bytes_that_wait_are_limited_and_freed_by_each_timeout(monkeypatch):
     outcomes.append(server.write(bytes(65)))
     with pytest.raises(Busy, match=r"\b3 .* 95 "):
         server.write(bytes(6))
-    server.pass_time(PATIENCE_MS - 500)
+    server.pass_time(TIMEOUT_MS - 500)
     assert outcomes == [[NotWritten], [NotWritten], []]
     server.write(bytes(35))
     with pytest.raises(Busy):
@@ -220,7 +220,7 @@ def test_it_connects_when_clients_may_and_asks_for_the_longest_timeout():
     server.replica.stall = ""
     server.pass_time(500)
     outcome = server.write(put(b"/a"))
-    for _ in range(PATIENCE_MS // 500):  # the session is not committed
+    for _ in range(TIMEOUT_MS // 500):  # the session is not committed
         server.pass_time(500)
     server.replica.commit()
     assert (outcome, server.replica.collected) == ([NotWritten], [])
@@ -231,7 +231,7 @@ def test_a_lost_session_fails_only_the_writes_that_were_sent_and_are_still_await
     server = LocalHarness(**{"limits.outstanding_per_connection": 3})
     server.open()
     overdue = server.write(put(b"/a"))
-    server.pass_time(PATIENCE_MS)
+    server.pass_time(TIMEOUT_MS)
     assert overdue == [OutcomeUnknown]
     outcomes = [server.write(put(b"/b%d" % number)) for number in range(6)]
     (connection,) = server.member.admission

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from tests.simulation import calls
 from tests.simulation.calls import Call, WatchKind
-from tests.simulation.client import HANDSHAKE_PATIENCE_S, REGISTERS, Client
+from tests.simulation.client import HANDSHAKE_TIMEOUT_S, REGISTERS, Client
 from tests.simulation.line import Line
 from tests.simulation.migration.ensemble import NUMBERS
 from tests.simulation.migration.ports import ClientPort
@@ -77,7 +77,7 @@ class MovingClient(Client):
         port = ClientPort(ensemble, self.world.chance.choice(ensemble.open_ports or NUMBERS))
         self.line = line = Line(self.world, ensemble.process, port, 0, 0, self._frame, self._lost)
         line.send(connect_request(self.timeout_ms, Session(self.session_id, self._password, self._last_zxid)))
-        self.world.at(HANDSHAKE_PATIENCE_S, "handshake", partial(self._look_at_handshake, line))
+        self.world.at(HANDSHAKE_TIMEOUT_S, "handshake", partial(self._look_at_handshake, line))
 
     def _end_session(self) -> None:
         self.token = 0

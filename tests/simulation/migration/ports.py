@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 HARMLESS_TRUNC_ODDS = 0.1
 #: A snapshot begins up to so many txns before its end.
 FUZZY_TXNS = 8
-TIMEOUT_MS_MOST = 20 * TICK_MS
+MAX_TIMEOUT_MS = 20 * TICK_MS
 NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
 _TOUCH = struct.Struct(">qi")
 
@@ -194,7 +194,7 @@ class ClientPort:
     def _handshake(self, reader: Reader) -> None:
         ensemble = self.ensemble
         _, seen_zxid, timeout_ms, session = reader.int(), reader.long(), reader.int(), reader.long()
-        timeout_ms = min(timeout_ms, TIMEOUT_MS_MOST)
+        timeout_ms = min(timeout_ms, MAX_TIMEOUT_MS)
         if seen_zxid > ensemble.zxid:
             self.close()
         elif not session:

@@ -32,7 +32,7 @@ OUTAGE_S = 6.0
 #: Most sessions would expire in this time, if the cell did not report them.
 OUTLASTS_SESSIONS_S = 5.0
 #: How long a step is tried under trouble.
-PATIENCE_S = 3.0
+TIMEOUT_S = 3.0
 #: With these, a cutover finds an open port.
 SEE_PORTS = {Check.PORTS_CLOSED, Check.MEMBERS, Check.LINK}
 #: Nobody else writes below it, so that no later write covers the loss of its child.
@@ -230,7 +230,7 @@ class Operator:
         began_s = world.now_s
         while not is_done() or self._is_busy():
             require(world.now_s - began_s < RECOVERY_S, "liveness", f"the step '{name}' does not succeed")
-            if world.now_s - began_s > PATIENCE_S:
+            if world.now_s - began_s > TIMEOUT_S:
                 simulation.calm_down()
                 simulation._tidy()
             if command is not None and not is_done() and not self._is_busy():

@@ -16,7 +16,7 @@ from znoded.zab_raft.peers.wire import DigestRequest, Forward, FrameKind, Requir
 
 BEAT = Heartbeat(1, 2, 1, 0, 0)
 FORWARD = Forward(1, [b"command"])
-PATIENCE_CHECKS = 5
+TIMEOUT_CHECKS = 5
 
 
 @pytest.mark.parametrize(
@@ -44,24 +44,24 @@ def checked(overtaking, count):
 
 
 def test_an_idle_or_slow_link_is_not_stuck():
-    overtaking = Overtaking(PATIENCE_CHECKS * CHECK_S)
+    overtaking = Overtaking(TIMEOUT_CHECKS * CHECK_S)
     assert checked(overtaking, 100)
     overtaking.sent_bytes = 1 << 20
     for arrived_bytes in range(1, 100):
-        assert checked(overtaking, PATIENCE_CHECKS - 1)
+        assert checked(overtaking, TIMEOUT_CHECKS - 1)
         overtaking.arrived(arrived_bytes)
 
 
 def test_a_new_connection_does_not_clear_a_stuck_link_until_it_has_worked_for_a_while():
-    overtaking = Overtaking(PATIENCE_CHECKS * CHECK_S)
+    overtaking = Overtaking(TIMEOUT_CHECKS * CHECK_S)
     overtaking.sent_bytes = 5000
-    assert not checked(overtaking, PATIENCE_CHECKS)
+    assert not checked(overtaking, TIMEOUT_CHECKS)
     overtaking.reconnected()
     overtaking.sent_bytes = 5000
     overtaking.arrived(10)
     assert not any(checked(overtaking, 1) for _ in range(50))
     overtaking.reconnected()
-    assert not checked(overtaking, 2 * PATIENCE_CHECKS - 1)
+    assert not checked(overtaking, 2 * TIMEOUT_CHECKS - 1)
     assert checked(overtaking, 1)
     overtaking.reconnected()
     assert overtaking.is_allowed

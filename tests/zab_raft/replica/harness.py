@@ -30,7 +30,7 @@ from znoded.zab_raft.storage.options import StorageOptions
 from znoded.zab_raft.storage.sync_note import SyncNote
 
 STEP_S = 0.001
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 NEVER_MS = 10**9
 
 
@@ -280,7 +280,7 @@ class Cell:
         for _ in range(round(seconds / STEP_S)):
             self._step()
 
-    def run_until(self, condition: Callable[[], bool], seconds: float = PATIENCE_S) -> None:
+    def run_until(self, condition: Callable[[], bool], seconds: float = TIMEOUT_S) -> None:
         """Let time pass until the condition holds."""
         for _ in range(round(seconds / STEP_S)):
             if condition():
