@@ -10,8 +10,10 @@ import math
 import socket
 from collections import Counter
 from contextlib import closing, suppress
+from functools import partial
 from typing import Any
 
+from znoded.common.dialer import Dialer
 from znoded.recipes.connection import per_client
 from znoded.recipes.session import connect
 
@@ -26,17 +28,15 @@ log = logging.getLogger("znoded.recipes")
 Address = tuple[str, int]
 
 
-class Dialer:
+class FailoverHandler:
     """Takes the place of the handler in the client's connection, to bound the time that one server can cost."""
 
     def __init__(self, client: Any) -> None:
-        #: For opening a connection. It doubles with each timeout of that address, up to the second.
-        self.limit_s = self.max_limit_s = math.inf
+        self.dialer = Dialer()
         self._client = client
         self._handler = client.handler
         #: The address of the last attempt, if that timed out. Kazoo shuffles each round, so it may come again at once.
         self._timed_out: Address | None = None
-        self._timeouts: Counter[Address] = Counter()
         self._skips: Counter[Address] = Counter()
         client._connection.handler = self
 
@@ -49,7 +49,7 @@ class Dialer:
 
     def forget(self) -> None:
         """Treat all addresses alike again."""
-        self._timeouts, self._skips = Counter(), Counter()
+        self.dialer.timeouts, self._skips = Counter(), Counter()
 
     def create_connection(self, address: Address, timeout: float, **options: Any) -> Any:
         """On Kazoo's connection thread."""
@@ -57,11 +57,10 @@ class Dialer:
         if self._skips[address] > 0 or (address == timed_out and len(self._client.hosts) > 1):
             self._skips[address] -= 1
             raise ConnectionAbortedError(0, "skipping a server that was silent")
-        limit_s = max(self.limit_s, min(self.limit_s * 2 ** min(self._timeouts[address], 16), self.max_limit_s))
+        create = partial(self._handler.create_connection, address=address, **options)
         try:
-            return self._handler.create_connection(address=address, timeout=min(timeout, limit_s), **options)
+            return self.dialer.dial(address, timeout, lambda timeout_s: create(timeout=timeout_s))
         except TimeoutError:
-            self._timeouts[address] += 1
             self._timed_out = address
             raise
 
@@ -75,7 +74,8 @@ class Failover:
 
     def __init__(self, client: Any) -> None:
         self._client = client
-        self._dialer = per_client(client, Dialer)
+        self._handler = per_client(client, FailoverHandler)
+        self._dialer = self._handler.dialer
         #: By whether the client was connected.
         self._drops: Counter[bool] = Counter()
         self._usual_silence_s = self._longest_silence_s = 0.0
@@ -88,28 +88,28 @@ class Failover:
         """A confirmation was answered."""
         self._usual_silence_s, self._longest_silence_s = self._longest_silence_s, 0.0
         self._drops.clear()
-        self._dialer.forget()
+        self._handler.forget()
 
     def rest(self) -> None:
         """There are no more leases."""
-        self._dialer.limit_s, self._position = math.inf, None
+        self._dialer.first_timeout_s, self._position = math.inf, None
         self._drops.clear()
-        self._dialer.forget()
+        self._handler.forget()
 
     def check(self, now_s: float, timeout_s: float, is_waiting: bool) -> float:
         """`is_waiting`: for a reply or a connection. Returns when to check again."""
         client = self._client
         is_connected, stream = client.connected, client._connection._socket
         usual_s = timeout_s * PATIENCE * (1 if len(client.hosts) > 1 else 2)
-        self._dialer.limit_s = max(PATIENCE_MIN_S, usual_s / 2)
+        self._dialer.first_timeout_s = connect_s = max(PATIENCE_MIN_S, usual_s / 2)
         # After an outage, the session has one timeout to get past the hosts that are still dead.
-        self._dialer.max_limit_s = max(2 * PATIENCE_MIN_S, timeout_s / 2 / len(client.hosts))
+        self._dialer.max_timeout_s = max(2 * PATIENCE_MIN_S, timeout_s / 2 / len(client.hosts))
         if not is_waiting:
             self._position, self._look_s = None, -math.inf
             return math.inf
         if now_s < self._look_s:
             return self._look_s
-        patience_s = max(PATIENCE_MIN_S, usual_s, 2 * self._usual_silence_s) if is_connected else self._dialer.limit_s
+        patience_s = max(PATIENCE_MIN_S, usual_s, 2 * self._usual_silence_s) if is_connected else connect_s
         patience_s *= 2 ** self._drops[is_connected]
         self._look_s = now_s + patience_s / LOOKS
         position = stream, is_connected, self._oldest_request()
@@ -138,7 +138,7 @@ class Failover:
         log.info("%s:%d does not answer; changing to another server", *address)
         self._drops[is_connected] += 1
         self._position, self._longest_silence_s = None, 0.0
-        self._dialer.skip(address, len(self._client.hosts))
+        self._handler.skip(address, len(self._client.hosts))
         if isinstance(stream, socket.SocketType):  # a TLS socket's own method would drop its state under Kazoo's thread
             socket.SocketType.shutdown(stream, socket.SHUT_RDWR)
         else:

@@ -7,7 +7,6 @@ import socket
 import ssl
 import sys
 import time
-from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -22,6 +21,7 @@ from znoded.cli.connection.tls_causes import refused_certificate
 from znoded.cli.output import printable
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.common.addresses import Address
+from znoded.common.dialer import Dialer, doubled
 
 #: For the first TCP connect to an address, and for the first handshake. It doubles with each timeout.
 FIRST_CONNECT_TIMEOUT_S = 1.0
@@ -43,7 +43,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         self._verify = verify
         self._host_count = host_count
         self._share_s = timeout_s / host_count
-        self._timeouts: Counter[tuple[str, int]] = Counter()
+        self._dialer = Dialer(FIRST_CONNECT_TIMEOUT_S)
         self._silent_handshakes = 0
         self._in_handshake: WeakSet[socket.socket] = WeakSet()
         #: The host and port of the latest attempt.
@@ -55,23 +55,19 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
     def create_connection(self, address: tuple[str, int], hostname: str, timeout: float, **_: object) -> socket.socket:
         self.dialled = hostname, address[1]
         share_s = min(timeout, self._share_s)
-        dial, timeouts = partial(self._dial, address, hostname, share_s), self._timeouts[address]
+        dial, timeouts = partial(self._dial, address, hostname, share_s), self._dialer.timeouts[address]
         try:
             self._verify(Address(hostname, address[1]), dial)
             stream = dial()
         except TimeoutError:
-            self._silent_handshakes += self._timeouts[address] == timeouts
+            self._silent_handshakes += self._dialer.timeouts[address] == timeouts
             raise
         stream.settimeout(share_s)
         self._in_handshake.add(stream)
         return stream
 
     def _dial(self, address: tuple[str, int], hostname: str, share_s: float) -> socket.socket:
-        try:
-            stream = socket.create_connection(address, _doubled(self._timeouts[address], share_s))
-        except TimeoutError:
-            self._timeouts[address] += 1
-            raise
+        stream = self._dialer.dial(address, share_s, partial(socket.create_connection, address))
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         stream.settimeout(self._handshake_s(share_s))
         return context.wrap_socket(stream, server_hostname=hostname) if (context := self._context()) else stream
@@ -87,7 +83,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
 
     def _handshake_s(self, most_s: float) -> float:
         """Timeouts count across the hosts, since a slow leader delays all of them."""
-        return _doubled(self._silent_handshakes, most_s) if self._host_count > 1 else most_s
+        return doubled(FIRST_CONNECT_TIMEOUT_S, self._silent_handshakes, most_s) if self._host_count > 1 else most_s
 
     def spawn(self, function: Callable[..., object], *arguments: object, **options: object) -> Any:
         """Kazoo logs the error that ends its connection thread, and then raises it. `Problems` has it by then."""
@@ -100,10 +96,6 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
 
     def async_result(self) -> Any:
         return _Result(self)
-
-
-def _doubled(times: int, most_s: float) -> float:
-    return min(most_s, FIRST_CONNECT_TIMEOUT_S * (1 << min(times, 12)))
 
 
 class _Result(AsyncResult):  # type: ignore[misc]
