@@ -19,6 +19,7 @@ from kazoo.exceptions import ConnectionLoss
 from kazoo.protocol.paths import normpath
 
 from znoded.common.forks import after_fork
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes import config_file
 from znoded.recipes.connection import Connection, check_client, hosts_of, per_client
 from znoded.recipes.errors import ConfigUnavailable
@@ -70,7 +71,7 @@ class CachedConfig(Generic[T]):
             if not 0 <= time_s < math.inf:
                 raise ValueError(f"{name} is {time_s}; it must be a finite number of seconds, 0 or more")
         self.path: str = normpath(path)  # as Kazoo sends it, and so as its events name it
-        self._client = client
+        self._client: KazooLike | str = client
         self._validate = validate
         self._file = None if cache_file is None else Path(cache_file).expanduser().absolute()
         self._on_change = on_change

@@ -15,6 +15,7 @@ from kazoo.hosts import collect_hosts
 
 from znoded.common.addresses import Address
 from znoded.common.forks import Origin
+from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.recipes.clock import Event
 from znoded.recipes.inherited import is_inherited, note_use, refuse
 
@@ -32,7 +33,7 @@ _SETTINGS = (
 T = TypeVar("T")
 
 
-def check_client(client: Any) -> None:
+def check_client(client: KazooLike | str) -> None:
     """Raises ValueError for a string that is no list of hosts, and TypeError for hosts in another form."""
     if isinstance(client, list | tuple | bytes):
         raise TypeError(f'expected a KazooClient or "HOST:PORT,...", not {type(client).__name__}')
@@ -48,20 +49,20 @@ def check_client(client: Any) -> None:
         raise ValueError(f"{client!r}: expected HOST:PORT[,HOST:PORT...][/CHROOT] ({error})") from None
 
 
-def hosts_of(client: Any) -> str:
+def hosts_of(client: KazooLike) -> str:
     """The string from which such a KazooClient is made."""
     hosts = ",".join(str(Address(host, port)) for host, port in client.hosts)
     return f"{hosts}{client.chroot}"
 
 
-def send_request(client: Any, op: int, body: bytes, decode: Callable[[bytes, int], object]) -> Any:
+def send_request(client: KazooLike, op: int, body: bytes, decode: Callable[[bytes, int], object]) -> AsyncResult[Any]:
     """Send a request that Kazoo has no method for. `decode` gets the reply and its offset, for the async result."""
     result = client.handler.async_result()
     client._call(SimpleNamespace(type=op, serialize=lambda: body, deserialize=decode), result)
     return result
 
 
-def cap_backoff(client: Any) -> None:
+def cap_backoff(client: KazooLike) -> None:
     """Cap Kazoo's default pause between reconnects, which outlasts the session after a long outage.
 
     Kazoo's thread has its own copy of the retry policy, which is reachable only as an argument.
@@ -80,7 +81,7 @@ def cap_backoff(client: Any) -> None:
 class Removals:
     """The removals of one client's contenders that no server has answered yet."""
 
-    def __init__(self, _client: Any) -> None:
+    def __init__(self, _client: KazooLike) -> None:
         self.unanswered: set[Event] = set()
 
     def wait(self, timeout_s: float | None = None) -> bool:
@@ -88,15 +89,16 @@ class Removals:
         return all(each.wait(timeout_s) for each in self.unanswered.copy())
 
 
-def _like(client: Any) -> Any:
+def _like(client: KazooLike) -> KazooLike:
     """A new KazooClient for the same servers, with the same logins. Its default handler works on any thread."""
-    return KazooClient(
+    new: KazooLike = KazooClient(
         hosts_of(client),
         timeout=client._session_timeout / 1000,
         sasl_options=client._connection.sasl_options,
         connection_retry=_RETRY,
         **{name: getattr(client, name) for name in _SETTINGS},
     )
+    return new
 
 
 class Connection:
@@ -105,15 +107,16 @@ class Connection:
     A KazooClient that was started before a fork raises ForkError; with `replace_inherited` a new one takes its place.
     """
 
-    def __init__(self, client: Any, replace_inherited: bool = False) -> None:
+    def __init__(self, client: KazooLike | str, replace_inherited: bool = False) -> None:
         self.origin = Origin()
-        self.client: Any = client
         if isinstance(client, str):
-            self.client = KazooClient(client, connection_retry=_RETRY)
+            self.client: KazooLike = KazooClient(client, connection_retry=_RETRY)
         elif is_inherited(client):
             if not replace_inherited:
                 refuse()
             self.client = _like(client)
+        else:
+            self.client = client
         self.is_own = self.client is not client
         if self.is_own:
             self.client.start_async()
@@ -149,7 +152,7 @@ class Connection:
 
 
 @contextmanager
-def connected(client: Any) -> Iterator[Any]:
+def connected(client: KazooLike | str) -> Iterator[KazooLike]:
     """A KazooClient for the block. Raises ConnectionError."""
     connection = Connection(client)
     try:
@@ -159,7 +162,7 @@ def connected(client: Any) -> Iterator[Any]:
         connection.close()
 
 
-def per_client(client: Any, make: Callable[..., T], *arguments: object) -> T:
+def per_client(client: KazooLike, make: Callable[..., T], *arguments: object) -> T:
     """The one `make(client, *arguments)` of this client in this process. It lives as long as the client."""
     parts: dict[object, T] = vars(client).setdefault("_znoded_parts", {})
     key = (os.getpid(), make, *map(id, arguments))

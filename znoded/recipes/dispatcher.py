@@ -19,6 +19,7 @@ from kazoo.exceptions import ConnectionLoss
 from kazoo.protocol.states import KazooState, KeeperState
 
 from znoded.common.forks import Origin
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.clock import Event
 
 #: How many requests Kazoo has at a time, besides a confirmation.
@@ -31,7 +32,7 @@ log = logging.getLogger("znoded.recipes")
 Send = Callable[[], list[Any]]
 
 
-def session_id(client: Any) -> int | None:
+def session_id(client: KazooLike) -> int | None:
     """The id of the session that the client has; None while it is not connected."""
     identity = client.client_id
     return identity[0] if identity else None
@@ -95,7 +96,7 @@ Steps = Generator[Send | Reply, Reply, None]
 class Dispatcher:
     """Its thread runs while there is work. Requests wait here while the client is not connected."""
 
-    def __init__(self, client: Any) -> None:
+    def __init__(self, client: KazooLike) -> None:
         #: Grows whenever a connection or a session is lost, and with it all watches.
         self.epoch = 0
         self._client = client

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from kazoo.exceptions import NoNodeError
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.tenure import GRACE_S
 from znoded.recipes.clock import Clock
 from znoded.recipes.connection import connected
@@ -46,7 +47,7 @@ class FencedElection:
         survive_outage: bool = False,
     ) -> None:
         self.path = path
-        self._client = client
+        self._client: KazooLike | str = client
         self._identifier = identifier
         self._lock = FencedLock(
             client,
@@ -114,4 +115,4 @@ class FencedElection:
                     data, stat = client.get(f"{self.path}/{leading.name}")
                 except NoNodeError:
                     continue  # it went meanwhile
-                return Leader(data.decode(errors="replace"), stat.czxid)
+                return Leader(data.decode(errors="replace"), stat.czxid)  # type: ignore[union-attr]

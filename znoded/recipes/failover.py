@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any
 
 from znoded.common.dialer import Dialer
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.connection import per_client
 from znoded.recipes.session import connect
 
@@ -31,7 +32,7 @@ Address = tuple[str, int]
 class FailoverHandler:
     """Takes the place of the handler in the client's connection, to bound the time that one server can cost."""
 
-    def __init__(self, client: Any) -> None:
+    def __init__(self, client: KazooLike) -> None:
         self.dialer = Dialer()
         self._client = client
         self._handler = client.handler
@@ -72,7 +73,7 @@ class Failover:
     the patience until a confirmation is answered, and it is at least twice the silence before the last one.
     """
 
-    def __init__(self, client: Any) -> None:
+    def __init__(self, client: KazooLike) -> None:
         self._client = client
         self._handler = per_client(client, FailoverHandler)
         self._dialer = self._handler.dialer

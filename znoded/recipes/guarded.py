@@ -7,6 +7,7 @@ from typing import Any, Self
 from kazoo.exceptions import BadVersionError, NoNodeError, RolledBackError
 
 from znoded.common.forks import Origin
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher
 from znoded.recipes.errors import LeaseLost
@@ -25,11 +26,11 @@ class GuardedTransaction:
     """Kazoo's transaction, with a check of the lock in front. As a context manager it commits at the block's end."""
 
     def __init__(self, client: Any, node: str, token: int) -> None:
-        self._client = client
+        self._client: KazooLike = client
         self._origin = Origin()
         self._token = token
         self._node = node
-        self._transaction = client.transaction()
+        self._transaction = self._client.transaction()
         self._transaction.check(node, HELD_VERSION)
 
     def create(

@@ -15,6 +15,7 @@ from kazoo.exceptions import NoNodeError
 from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.states import EventType, KazooState
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.tenure import Standing, Tenure
 from znoded.recipes.clock import Clock
 from znoded.recipes.connection import per_client
@@ -35,7 +36,7 @@ class Holding:
 
     def __init__(
         self,
-        client: Any,
+        client: KazooLike,
         nodes: list[str],
         session: int,
         tenure: Tenure,

@@ -17,15 +17,16 @@ from kazoo.protocol.connection import _CONNECTION_DROP
 from kazoo.protocol.states import KazooState, KeeperState
 
 from znoded.common.forks import ForkError, Origin, after_fork, disown_sockets
+from znoded.common.kazoo_types import KazooLike
 
-_used: WeakSet[Any] = WeakSet()
-_inherited: WeakSet[Any] = WeakSet()
+_used: WeakSet[KazooLike] = WeakSet()
+_inherited: WeakSet[KazooLike] = WeakSet()
 #: By the thread of a client's connection, for forks that run no hooks.
 _origins: WeakKeyDictionary[Any, Origin] = WeakKeyDictionary()
 _SILENT = logging.Logger("inherited", logging.CRITICAL)
 
 
-def note_use(client: Any) -> None:
+def note_use(client: KazooLike) -> None:
     """A recipe relies on this client's session, so no forked child may use it or keep it alive."""
     if isinstance(client, KazooClient):
         _used.add(client)
@@ -33,7 +34,7 @@ def note_use(client: Any) -> None:
             _origins.setdefault(thread, Origin())
 
 
-def is_inherited(client: Any) -> bool:
+def is_inherited(client: KazooLike) -> bool:
     """Whether the client was started in a process from which this one was forked."""
     if not isinstance(client, KazooClient):
         return False
@@ -90,7 +91,7 @@ def _unshare_epoll(hub: Any) -> None:
             hub.register(descriptor, new=True)
 
 
-def _detach(client: Any) -> None:
+def _detach(client: KazooLike) -> None:
     """Stop the child's copy without a word to the server. Under gevent and eventlet it would go on running."""
     client._state, client.state = KeeperState.CLOSED, KazooState.LOST
     client.state_listeners = set()

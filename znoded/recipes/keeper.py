@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from znoded.common.forks import Origin
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.tenure import Standing
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import per_client
@@ -32,7 +33,7 @@ log = logging.getLogger("znoded.recipes")
 class Keeper:
     """Its thread runs while there are leases. It neither sends nor runs the application's code, so it never blocks."""
 
-    def __init__(self, client: Any, clock: Clock) -> None:
+    def __init__(self, client: KazooLike, clock: Clock) -> None:
         self._client = client
         self._clock = clock
         self._origin = Origin()

@@ -6,6 +6,7 @@ import threading
 from functools import lru_cache
 from typing import Any
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.names import Queue
@@ -31,7 +32,7 @@ def _parsed(path: str, children: list[str]) -> Queue:
 class Listings:
     """At most one listing of a path is under way, and one more waits for it."""
 
-    def __init__(self, client: Any) -> None:
+    def __init__(self, client: KazooLike) -> None:
         self._client = client
         self._dispatcher = per_client(client, Dispatcher)
         self._guard = threading.Lock()

@@ -8,6 +8,7 @@ from typing import Any
 from kazoo.exceptions import NoNodeError
 
 from znoded.common.forks import Origin
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.tenure import GRACE_S
 from znoded.recipes.attempt import Attempt, Wanted
 from znoded.recipes.clock import SYSTEM_CLOCK, Clock
@@ -53,7 +54,7 @@ class FencedLock:
     ) -> None:
         check_client(client)
         self.path = path
-        self._client = client
+        self._client: KazooLike | str = client
         self._wanted = Wanted(
             path,
             identifier.encode(),
@@ -143,12 +144,12 @@ class FencedLock:
                 connection.close()
 
 
-def _identifier_of(client: Any, node: str) -> str | None:
+def _identifier_of(client: KazooLike, node: str) -> str | None:
     try:
         data, _ = client.get(node)
     except NoNodeError:
         return None
-    return str(data.decode(errors="replace"))
+    return str(data.decode(errors="replace"))  # type: ignore[union-attr]
 
 
 class FencedWriteLock(FencedLock):

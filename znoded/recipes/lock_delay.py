@@ -16,6 +16,7 @@ from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.serialization import GetData
 from kazoo.protocol.states import KazooState
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.lock_queue import DELAY_ROOT, KEPT, MAX_DELAY_MS, parse_delay_ms
 from znoded.recipes.clock import Clock, Event
 from znoded.recipes.connection import per_client, send_request
@@ -28,7 +29,7 @@ _PREFIX = f"{KEPT.decode()}lost-"
 class LockDelay:
     """The delay of one lost lease, whose znodes are `nodes`."""
 
-    def __init__(self, client: Any, path: str, nodes: Sequence[str], clock: Clock) -> None:
+    def __init__(self, client: KazooLike, path: str, nodes: Sequence[str], clock: Clock) -> None:
         #: Set when the delay has begun, or there is none.
         self.is_decided: Event = client.handler.event_object()
         #: The new names, which exist if the renaming succeeded.

@@ -10,6 +10,7 @@ from typing import Any
 
 from kazoo.exceptions import NoNodeError
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.lock_queue import KEPT
 from znoded.recipes.clock import Event
 from znoded.recipes.connection import Removals, per_client
@@ -23,7 +24,7 @@ log = logging.getLogger("znoded.recipes")
 
 
 def remove_in_background(
-    client: Any, path: str, own_id: str, nodes: Sequence[str] = (), delay: LockDelay | None = None
+    client: KazooLike, path: str, own_id: str, nodes: Sequence[str] = (), delay: LockDelay | None = None
 ) -> Event:
     """Begin to take the contender with this id out of the queue at `path`; the event is set by a server's answer.
 
@@ -70,7 +71,7 @@ def remove_in_background(
     return is_answered
 
 
-def _find_and_delete(client: Any, path: str, own_id: str) -> Steps:
+def _find_and_delete(client: KazooLike, path: str, own_id: str) -> Steps:
     listed = yield lambda: [client.sync_async(path), client.get_children_async(path)]
     with suppress(NoNodeError):
         # What a lock-delay keeps of an earlier session has to stay.
@@ -79,7 +80,7 @@ def _find_and_delete(client: Any, path: str, own_id: str) -> Steps:
             yield from _delete(client, [f"{path}/{name}" for name in names])
 
 
-def _delete(client: Any, nodes: Sequence[str]) -> Steps:
+def _delete(client: KazooLike, nodes: Sequence[str]) -> Steps:
     """In one transaction, unless one of them is gone or somebody has set its data."""
 
     def together() -> list[Any]:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
+import socket
 import struct
 import threading
 from contextlib import closing, suppress
-from typing import Any, Final
+from typing import Final
 
 from kazoo.exceptions import (
     AuthFailedError,
@@ -17,6 +18,7 @@ from kazoo.exceptions import (
     SessionMovedError,
 )
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.connection import per_client
 from znoded.recipes.dispatcher import Dispatcher, Reply
 from znoded.recipes.errors import SessionTimeoutUnknown
@@ -43,7 +45,7 @@ _PASSWORD_BYTES = 16
 class SessionTimeout:
     """Kazoo keeps the timeout that it asked for, not the one it was granted. So the server is asked, once for all."""
 
-    def __init__(self, client: Any) -> None:
+    def __init__(self, client: KazooLike) -> None:
         self._client = client
         self._dispatcher = per_client(client, Dispatcher)
         self._guard = threading.Lock()
@@ -85,7 +87,7 @@ class SessionTimeout:
         reply.finish([], SessionTimeoutUnknown("the server does not tell which session timeout it grants"))
 
 
-def granted_timeout_ms(client: Any) -> int | None:
+def granted_timeout_ms(client: KazooLike) -> int | None:
     """The timeout of the client's present connection; None if the server does not tell. Blocks.
 
     The word `conf` costs the server nothing. A trial session costs it two writes, but is never disallowed.
@@ -97,7 +99,7 @@ def granted_timeout_ms(client: Any) -> int | None:
     return None
 
 
-def _from_conf(connection: Any, wanted_ms: int) -> int | None:
+def _from_conf(connection: socket.socket, wanted_ms: int) -> int | None:
     connection.sendall(b"conf")
     told = ""
     while len(told) < CONF_BYTES_MOST and (part := connection.recv(CONF_BYTES_MOST)):
@@ -108,7 +110,7 @@ def _from_conf(connection: Any, wanted_ms: int) -> int | None:
     return None
 
 
-def _from_trial_session(connection: Any, wanted_ms: int) -> int | None:
+def _from_trial_session(connection: socket.socket, wanted_ms: int) -> int | None:
     connection.sendall(
         _CONNECT_REQUEST.pack(_CONNECT_REQUEST.size - 4, 0, 0, wanted_ms, 0, _PASSWORD_BYTES, b"", False)
     )
@@ -124,13 +126,13 @@ def _from_trial_session(connection: Any, wanted_ms: int) -> int | None:
     return timeout_ms if timeout_ms > 0 else None
 
 
-def _connect(client: Any) -> Any:
+def _connect(client: KazooLike) -> socket.socket:
     connected = client._connection._socket
     peer = connected.getpeername()[:2]
     return connect(client, getattr(connected, "server_hostname", None) or peer[0], peer, client._session_timeout / 1000)
 
 
-def connect(client: Any, host: str, address: tuple[str, int], timeout_s: float) -> Any:
+def connect(client: KazooLike, host: str, address: tuple[str, int], timeout_s: float) -> socket.socket:
     """A socket with the client's TLS settings. `client.command` would look for the port in the certificate."""
     return client.handler.create_connection(
         address,

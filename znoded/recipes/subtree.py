@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from kazoo.exceptions import NoNodeError
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.errors import ConfigUnavailable
 
 MAX_ZNODES = 10_000
@@ -26,7 +27,9 @@ class _Znode(NamedTuple):
 class Subtree:
     """`watch` is set on every znode that is read. `result` waits for the answer to one of Kazoo's `_async` calls."""
 
-    def __init__(self, client: Any, root: str, watch: Callable[[Any], None], result: Callable[[Any], Any]) -> None:
+    def __init__(
+        self, client: KazooLike, root: str, watch: Callable[[Any], None], result: Callable[[Any], Any]
+    ) -> None:
         self._client = client
         self._root = root
         self._watch = watch

@@ -9,8 +9,8 @@ import threading
 from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes.clock import Event
 
 AT_A_TIME = 4
@@ -19,7 +19,7 @@ AT_A_TIME = 4
 class Wakeups:
     """Each waiter that has woken lets the next one wake."""
 
-    def __init__(self, _client: Any) -> None:
+    def __init__(self, _client: KazooLike) -> None:
         self._guard = threading.Lock()
         self._present: set[Event] = set()
         self._waking: set[Event] = set()

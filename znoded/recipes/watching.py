@@ -11,11 +11,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from znoded.common.kazoo_types import KazooLike
+
 
 class Watching:
     """Gives events to whoever listens when they come; `happened` is what Kazoo is given as the watch."""
 
-    def __init__(self, _client: Any) -> None:
+    def __init__(self, _client: KazooLike) -> None:
         self._listeners: dict[str | None, set[Callable[[Any], None]]] = {}
         self._guard = threading.Lock()
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+
+from znoded.common.kazoo_types import KazooLike
 
 IDLE_S = 1.0
 
@@ -13,7 +14,7 @@ IDLE_S = 1.0
 class Workers:
     """A pool of threads, in which the last idle one starts another before it takes up a job. Idle ones end."""
 
-    def __init__(self, client: Any) -> None:
+    def __init__(self, client: KazooLike) -> None:
         self._handler = client.handler
         self._guard = threading.Lock()
         self._jobs = client.handler.queue_impl()

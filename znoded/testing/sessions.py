@@ -6,13 +6,14 @@ import http.client
 import time
 from collections.abc import Callable
 from contextlib import closing
-from typing import Any
+from typing import TypeGuard
 
+from znoded.common.kazoo_types import KazooLike
 from znoded.testing.ports import HOST
 from znoded.testing.process import POLL_INTERVAL_S, START_TIMEOUT_S, Process
 
 
-def expire_session(client: Any, leader: Callable[[], Process]) -> None:
+def expire_session(client: object, leader: Callable[[], Process]) -> None:
     """`client` is a KazooClient, an HTTP API `Session`, or a session id. `leader()` is a server with a quorum."""
     session_id = session_id_of(client)
     if not _end_session(session_id, leader):
@@ -21,7 +22,7 @@ def expire_session(client: Any, leader: Callable[[], Process]) -> None:
         _next_session_id(client, session_id)
 
 
-def session_id_of(client: Any) -> int:
+def session_id_of(client: object) -> int:
     """That of anything that `expire_session` takes."""
     session_id = _next_session_id(client) if _is_kazoo(client) else getattr(client, "id", client)
     if isinstance(session_id, str):
@@ -33,11 +34,11 @@ def session_id_of(client: Any) -> int:
     raise TypeError(f"expected a KazooClient, a znoded.client.Session or a session id, not {type(client).__name__}")
 
 
-def _is_kazoo(client: Any) -> bool:
+def _is_kazoo(client: object) -> TypeGuard[KazooLike]:
     return hasattr(client, "client_id")
 
 
-def _next_session_id(client: Any, old_id: int | None = None) -> int | None:
+def _next_session_id(client: KazooLike, old_id: int | None = None) -> int | None:
     """Wait until a KazooClient is connected in a session other than `old_id`. None if it is stopped, or gives up."""
     deadline_s = time.monotonic() + START_TIMEOUT_S
     while client.client_state != "CLOSED":

@@ -32,6 +32,7 @@ from znoded.cli.output import Coloured, json_option, print_json, print_line, pri
 from znoded.cli.seconds import Seconds
 from znoded.cli.subtree.tree_reader import LiveTree, Walk, child_path
 from znoded.cli.znodes.writing import write_each
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.units import counted
 
 WRITE_PAUSE_S = 0.01
@@ -48,12 +49,12 @@ def longest_gap_s(times_s: Iterable[float], start_s: float, end_s: float) -> flo
 class DrillClient:
     """One session. Its znodes lie below `path`."""
 
-    def __init__(self, connection: Connection, client: Any, path: str, first_host: str) -> None:
+    def __init__(self, connection: Connection, client: KazooLike, path: str, first_host: str) -> None:
         self._connection = connection
         self._client = client
         self._path = path
         self.first_host = first_host
-        self.session_id: int = client.client_id[0]
+        self.session_id: int = client.client_id[0]  # type: ignore[index]
         self.acknowledged_s: list[float] = []
         self.reconnects = 0
         self.has_expired = False
@@ -74,7 +75,8 @@ class DrillClient:
         result = self._connection.result
         result(self._client.create_async(f"{self._path}/counter", makepath=True))
         self._lock.acquire(timeout=self._connection.timeout_s)
-        self.token = result(self._client.exists_async(f"{self._lock.path}/{self._lock.node}")).czxid
+        stat = result(self._client.exists_async(f"{self._lock.path}/{self._lock.node}"))
+        self.token = stat.czxid  # type: ignore[union-attr]
         self._rival_lock = rival._client.Lock(self._lock.path, "drill waiter")
         threading.Thread(target=self._wait_for_lock, daemon=True).start()
         self._writer.start()
@@ -244,7 +246,7 @@ def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
             _remove(connection, client, root)
 
 
-def _remove(connection: Connection, client: Any, root: str) -> None:
+def _remove(connection: Connection, client: KazooLike, root: str) -> None:
     with suppress(click.ClickException, *ERRORS):
         paths = [znode.path for znode, _ in Walk(LiveTree(connection, client), root)][::-1]
         if write_each(

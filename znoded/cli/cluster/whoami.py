@@ -7,12 +7,14 @@ from typing import Any
 import click
 
 from znoded.cli.connection.admin_client import AdminError
+from znoded.cli.connection.kazoo_handler import dialled_by
 from znoded.cli.connection.options import connection_options
 from znoded.cli.connection.profile import profile_path
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_table
 from znoded.cli.subtree.access_rights import who_am_i
 from znoded.common.addresses import Address
+from znoded.common.kazoo_types import KazooLike
 from znoded.jute.primitives import encode_int
 from znoded.tree.acl import SUPER
 from znoded.tree.tenants.policy import ASK_ROLES, MORE_ROLES, ROLES
@@ -25,7 +27,7 @@ def whoami(connection: Connection, as_json: bool) -> None:
     """Show the cluster, and your identities and roles as the server sees them."""
     with connection.open() as client:
         identities, roles = who_am_i(connection, client), _roles(connection, client)
-        server = str(Address(*client.handler.dialled))
+        server = str(Address(*dialled_by(client)))
     report: dict[str, Any] = {
         "profile": connection.profile and str(profile_path(connection.profile)),
         "cluster_id": connection.cluster.cluster_id or None,
@@ -48,7 +50,7 @@ def whoami(connection: Connection, as_json: bool) -> None:
     print_table((), [*rows, ("admin listener", _admin_text(report["admin"]))])
 
 
-def _roles(connection: Connection, client: Any) -> list[dict[str, str]]:
+def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
     """The roles in tenants. ZooKeeper and znoded 0.5 answer with the identities instead, and so show none."""
     roles: list[dict[str, str]] = []
     start: bytes | None = b"0"

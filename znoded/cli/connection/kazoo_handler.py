@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, cast
 from weakref import WeakSet
 
 from kazoo.exceptions import ConnectionClosedError, KazooException, SASLException, SessionClosedRequireSaslError
@@ -22,6 +22,7 @@ from znoded.cli.output import printable
 from znoded.cli.signals import SIGNAL_CHECK_S
 from znoded.common.addresses import Address
 from znoded.common.dialer import Dialer, doubled
+from znoded.common.kazoo_types import KazooLike
 
 #: For the first TCP connect to an address, and for the first handshake. It doubles with each timeout.
 FIRST_CONNECT_TIMEOUT_S = 1.0
@@ -96,6 +97,11 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
 
     def async_result(self) -> Any:
         return _Result(self)
+
+
+def dialled_by(client: KazooLike) -> tuple[str, int]:
+    """Return the host and port that a command's client dialled last. The client must have been connected."""
+    return cast(tuple[str, int], cast(Handler, client.handler).dialled)
 
 
 class _Result(AsyncResult):  # type: ignore[misc]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
-from typing import Any
 from urllib.parse import urlsplit
 
 import click
@@ -13,8 +12,9 @@ from znoded.cli.connection.admin_listener import AdminError, Listener
 from znoded.cli.connection.servers import Dial, OtherCluster, Server, ask_port
 from znoded.cli.output import session_text
 from znoded.common.addresses import Address, is_loopback
+from znoded.common.kazoo_types import KazooLike
 
-OpenSession = Callable[[], AbstractContextManager[Any]]
+OpenSession = Callable[[], AbstractContextManager[KazooLike]]
 FIRST_WITH_PROBE = (0, 4, 0)
 
 
@@ -27,7 +27,7 @@ def check_by_probe(address: Address, server: Server, dial: Dial, cluster_id: str
             raise OtherCluster(f"the other options (cluster {cluster_id})", str(address))
 
 
-def session_route(client: Any) -> str:
+def session_route(client: KazooLike) -> str:
     """The route that shows a Kazoo client's session, and answers 404 at any other cluster."""
     return f"/sessions?id={session_text((client.client_id or [0])[0]) or 0}"
 

@@ -14,6 +14,7 @@ from kazoo import exceptions
 
 from znoded.cli.connection.admin_client import AdminError
 from znoded.cli.connection.zk_client import CONNECTION_LOST, WINDOW, Connection
+from znoded.common.kazoo_types import KazooLike
 
 T = TypeVar("T")
 
@@ -25,7 +26,7 @@ MAX_REPEATS = 5
 
 def repeated(
     connection: Connection,
-    client: Any,
+    client: KazooLike,
     items: Iterable[T],
     send: Callable[[T], list[Any]],
     size: Callable[[T], int] = lambda _: 0,
@@ -57,7 +58,7 @@ def repeated(
         yield oldest()
 
 
-def repeated_result(connection: Connection, client: Any, send: Callable[[], Any]) -> Any:
+def repeated_result(connection: Connection, client: KazooLike, send: Callable[[], Any]) -> Any:
     """The result of one request, which is sent again after a lost connection."""
     ((_, (request,), _),) = repeated(connection, client, [None], lambda _: [send()])
     return connection.result(request)
@@ -69,7 +70,7 @@ def _is_lost(connection: Connection, request: Any) -> bool:
     return isinstance(request.exception, CONNECTION_LOST)
 
 
-def wait_for_reconnect(connection: Connection, client: Any) -> None:
+def wait_for_reconnect(connection: Connection, client: KazooLike) -> None:
     """Raises ConnectionLoss after the timeout."""
     deadline_s = time.monotonic() + connection.timeout_s
     while not client.connected:

@@ -28,7 +28,7 @@ from znoded.cli.connection.admin_listener import DEFAULT_URL, TIMEOUT_S, Listene
 from znoded.cli.connection.credentials import authorization_of, operator_token, token_owner
 from znoded.cli.connection.diagnosis import DIAGNOSIS_TIMEOUT_S, NOT_SERVING, connect_causes, failure_causes
 from znoded.cli.connection.discovery import Discovery
-from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, Handler, Problems
+from znoded.cli.connection.kazoo_handler import CLOSED, FIRST_CONNECT_TIMEOUT_S, Handler, Problems, dialled_by
 from znoded.cli.connection.old_releases import session_route
 from znoded.cli.connection.servers import OtherCluster
 from znoded.cli.connection.tls_settings import Store, TlsSettings
@@ -36,6 +36,7 @@ from znoded.cli.connection.trust import PlainHttp
 from znoded.cli.output import printable, warn
 from znoded.cli.signals import interrupted_by_sigterm
 from znoded.common.addresses import Address, is_loopback
+from znoded.common.kazoo_types import AsyncResult, KazooLike
 from znoded.common.login_schemes import DIGEST, OPERATOR, SASL
 from znoded.common.word_client import ask_word
 from znoded.process.threads import in_background
@@ -319,13 +320,13 @@ class Connection:
         choices = [TlsSettings(trusted, each, self.tls_any_name and trusted != ca) for trusted in cas for each in owns]
         return [client if each == client else each for each in choices]
 
-    def require_same_cluster(self, client: Any) -> None:
+    def require_same_cluster(self, client: KazooLike) -> None:
         """Raise OtherCluster unless `admin` is of the session's cluster. 0.5 has no id, but knows the session."""
         servers = self.cluster.servers.values()
         if self.admin.cluster_id and servers and all(each.cluster_id for each in servers):
             return
         if self.admin.json_if_found("GET", session_route(client), timeout_s=self.timeout_s) is None:
-            raise OtherCluster(str(Address(*client.handler.dialled)), self.admin.url)
+            raise OtherCluster(str(Address(*dialled_by(client))), self.admin.url)
 
     # ---- the client ports
 
@@ -395,7 +396,7 @@ class Connection:
     @contextmanager
     def open(
         self, at: Sequence[Address] = (), *, any_member: bool = True, writes: bool = False, waits: bool = False
-    ) -> Iterator[Any]:
+    ) -> Iterator[KazooLike]:
         """A connected `KazooClient` for the block. Its session is closed afterwards, also on Ctrl-C and SIGTERM.
 
         With `any_member` it may also go on at a member that is not among the hosts. With `at` it tries just these, in
@@ -424,7 +425,7 @@ class Connection:
                 yield client
 
     @contextmanager
-    def _as_operator(self, addresses: list[Address], waits: bool) -> Iterator[Any]:
+    def _as_operator(self, addresses: list[Address], waits: bool) -> Iterator[KazooLike]:
         """Each member has a token of its own, so the hosts are tried until one accepts it."""
         assert self.token_dir is not None
         token, causes = operator_token(self.token_dir), []
@@ -451,7 +452,7 @@ class Connection:
     @contextmanager
     def _session(
         self, addresses: list[Address], everywhere: list[Address], in_order: bool, waits: bool
-    ) -> Iterator[Any]:
+    ) -> Iterator[KazooLike]:
         logins = self._auth_options()
         is_kerberos = logins.get("sasl_options", {}).get("mechanism") == "GSSAPI"
         if is_kerberos and not all(map(importlib.util.find_spec, ("puresasl", "kerberos"))):
@@ -462,7 +463,7 @@ class Connection:
         logger = logging.Logger("kazoo", logging.WARNING)
         logger.addHandler(problems)
         hosts = ",".join(map(str, addresses))
-        client = KazooClient(
+        client: KazooLike = KazooClient(
             hosts + self.chroot,
             timeout=self.timeout_s,
             handler=handler,
@@ -502,7 +503,7 @@ class Connection:
             closing.start()
             closing.join(CLOSE_TIMEOUT_S if client.connected else 0)
 
-    def _connect(self, client: Any, addresses: list[Address], problems: Problems) -> None:
+    def _connect(self, client: KazooLike, addresses: list[Address], problems: Problems) -> None:
         is_live = client.start_async()
         deadline_s = time.monotonic() + self.timeout_s
         while not is_live.wait(0.05):
@@ -513,7 +514,7 @@ class Connection:
             if (is_hopeless and problems.refusals >= REFUSALS_PER_HOST) or time.monotonic() >= deadline_s:
                 raise click.ClickException(f"cannot connect to {connect_causes(addresses, problems, self.tls_context)}")
 
-    def _report_outages(self, client: Any, problems: Problems, is_over: threading.Event) -> None:
+    def _report_outages(self, client: KazooLike, problems: Problems, is_over: threading.Event) -> None:
         """Say why a connection stays lost, and again when the cause changes."""
         reported, lost_s = "", 0
         while not is_over.wait(1):
@@ -521,13 +522,13 @@ class Connection:
             if client.connected:
                 reported, lost_s = "", 0
             elif lost_s % OUTAGE_NOTICE_S == 0:
-                causes = connect_causes(client.hosts, problems, self.tls_context)
+                causes = connect_causes([Address(*each) for each in client.hosts], problems, self.tls_context)
                 if causes != reported and not client.connected:
                     warn(f"still trying to reconnect to {causes}")
                 reported = causes
 
     def _with_cause(
-        self, client: Any, addresses: list[Address], problems: Problems, failed: RequestFailed
+        self, client: KazooLike, addresses: list[Address], problems: Problems, failed: RequestFailed
     ) -> RequestFailed:
         if isinstance(failed.error, (*CONNECTION_LOST, KazooTimeoutError)):
             deadline_s = time.monotonic() + DIAGNOSIS_TIMEOUT_S
@@ -540,7 +541,7 @@ class Connection:
                 return RequestFailed(failed.path, failed.error, f"{causes}; a write may have been applied")
         return self.explained(client, failed)
 
-    def explained(self, client: Any, failed: RequestFailed) -> RequestFailed:
+    def explained(self, client: KazooLike, failed: RequestFailed) -> RequestFailed:
         """A tenant that is moving or has moved is refused with the error codes of other causes."""
         kinds = (exceptions.NoAuthError, exceptions.NoNodeError, exceptions.NotReadOnlyCallError)
         tenant = (self.chroot + failed.path).split("/")[1:2]
@@ -549,7 +550,7 @@ class Connection:
         chroot, client.chroot = client.chroot, ""
         try:
             with suppress(ValueError, TypeError, *ERRORS):
-                notice = json.loads(self.result(client.get_async(f"{NOTICES_ROOT}/{tenant[0]}"))[0])
+                notice = json.loads(self.result(client.get_async(f"{NOTICES_ROOT}/{tenant[0]}"))[0] or b"")
                 is_write = isinstance(failed.error, exceptions.NotReadOnlyCallError)
                 if is_notice(notice) and (is_write or notice["phase"] != "frozen"):
                     return RequestFailed(failed.path, failed.error, f"tenant {tenant[0]}: {notice_text(notice)}")
@@ -557,7 +558,7 @@ class Connection:
             client.chroot = chroot
         return failed
 
-    def result(self, request: Any) -> Any:
+    def result(self, request: AsyncResult[T]) -> T:
         """The answer to one of Kazoo's `_async` calls. Its plain calls wait for ever for a server that is down."""
         return request.get(timeout=self.timeout_s)
 
@@ -566,7 +567,7 @@ class Connection:
         return ask_word(address, word, min(self.timeout_s, WORD_TIMEOUT_S), self.tls_context)
 
 
-def _close(client: Any) -> None:
+def _close(client: KazooLike) -> None:
     with suppress(Exception):  # an interrupt can leave Kazoo half started; a session then ends by its timeout
         client.stop()
         client.close()

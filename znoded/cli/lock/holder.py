@@ -13,13 +13,13 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
 
 import click
 
 from znoded.cli.connection.options import by_hosts
 from znoded.cli.connection.zk_client import Connection, about
 from znoded.cli.lock import holder_process, watchdog
+from znoded.common.kazoo_types import KazooLike
 from znoded.recipes import (
     AcquireCancelled,
     AcquireTimeout,
@@ -231,7 +231,7 @@ class LockHolder:
                 caller.finish_after(outcome, lambda: removals.wait(RELEASE_TIMEOUT_S) and client.stop())
         return outcome
 
-    def _run_locked(self, client: Any, fenced: FencedLock, leased: LeasedCommand) -> Outcome:
+    def _run_locked(self, client: KazooLike, fenced: FencedLock, leased: LeasedCommand) -> Outcome:
         try:
             lease = self._acquire(fenced)
             if lease is None:

@@ -9,6 +9,7 @@ from kazoo.exceptions import UnimplementedError
 from kazoo.security import ACL, Id
 
 from znoded.cli.connection.zk_client import Connection
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.login_schemes import AUTH, DIGEST, IP, WORLD, scheme_of
 from znoded.jute.ops import Op, Perm
 from znoded.jute.primitives import Reader
@@ -32,7 +33,7 @@ class Rights:
         ]
 
     @classmethod
-    def of(cls, connection: Connection, client: Any) -> Rights:
+    def of(cls, connection: Connection, client: KazooLike) -> Rights:
         """Asks the server."""
         digests = [(DIGEST.name, digest_id(secret.encode())) for of, secret in client.auth_data if of == DIGEST.text]
         try:
@@ -108,7 +109,7 @@ def _granted(acl: Sequence[Any], identity: Any) -> int:
     return perms
 
 
-def who_am_i(connection: Connection, client: Any, record: bytes = b"") -> list[tuple[bytes, bytes]]:
+def who_am_i(connection: Connection, client: KazooLike, record: bytes = b"") -> list[tuple[bytes, bytes]]:
     """The scheme and the id of each identity of the connection. A digest identity has only its user."""
     reply = connection.result(
         send_request(client, Op.WHO_AM_I, record, lambda data, at: WhoAmIReply.decode(Reader(data, at)))

@@ -10,7 +10,7 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum, auto
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import click
 from kazoo import exceptions
@@ -21,6 +21,7 @@ from znoded.cli.connection.zk_client import CONNECTION_LOST, Connection, about, 
 from znoded.cli.output import printable
 from znoded.cli.subtree.access_rights import stored_acl, without_hashes
 from znoded.cli.subtree.tree_reader import LiveTree, Znode, child_path, parent_path, server_path
+from znoded.common.kazoo_types import KazooLike
 from znoded.jute.fields import Record
 from znoded.jute.multi import MULTI_HEADER, MultiItems, MultiReply, MultiRequest
 from znoded.jute.ops import CreateFlags, Op
@@ -321,7 +322,7 @@ def _refusal(path: str, error: Exception) -> click.ClickException:
     return failure(path, error) if how is None else ConcurrentChange(path, how)
 
 
-def multi(connection: Connection, client: Any, operations: MultiItems) -> list[Record | Exception]:
+def multi(connection: Connection, client: KazooLike, operations: MultiItems) -> list[Record | Exception]:
     """A multi with null values, containers and TTL znodes, which Kazoo lacks. Paths have the chroot in front.
 
     Returns the result of each operation. After a failure, the list ends with Kazoo's error.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
 
 from kazoo.exceptions import NoAuthError
 
@@ -24,6 +23,7 @@ from znoded.cli.subtree.tree_reader import (
     parent_path,
 )
 from znoded.cli.subtree.undo_command import present_revision
+from znoded.common.kazoo_types import KazooLike
 
 #: From so many paths on, it is faster to read a history in pages.
 PAGED_PATHS = 100
@@ -50,7 +50,7 @@ def read_paths(tree: TreeReader, root: str, paths: Sequence[str]) -> dict[str, Z
 class Present:
     """Reads subtrees before a change. A history gives them at one revision, with their containers and TTL znodes."""
 
-    def __init__(self, connection: Connection, client: Any) -> None:
+    def __init__(self, connection: Connection, client: KazooLike) -> None:
         self.live = LiveTree(connection, client)
         self.rights = Rights.of(connection, client)
         self.revision = present_revision(connection, client)

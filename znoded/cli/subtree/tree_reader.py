@@ -22,6 +22,7 @@ from znoded.cli.connection.zk_client import ERRORS, Command, Connection, Request
 from znoded.cli.output import session_text, warn
 from znoded.cli.subtree.moment import FORMS, Moment, MomentType, revision_at
 from znoded.cli.suggestions import similar_name
+from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
 
 PAGE_CHILDREN = 10_000
@@ -67,7 +68,7 @@ class TreeReader(Protocol):
 class LiveTree:
     """The present. A walk is not a snapshot: it sees changes that are made meanwhile."""
 
-    def __init__(self, connection: Connection, client: Any) -> None:
+    def __init__(self, connection: Connection, client: KazooLike) -> None:
         self.connection = connection
         self.client = client
 

@@ -9,7 +9,6 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import groupby
-from typing import Any
 
 from znoded.cli.connection.admin_discovery import NamedBy
 from znoded.cli.connection.options import FLAGS, given_flags
@@ -18,11 +17,12 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import warn
 from znoded.cli.subtree.footprint import Footprint, only_arguments
 from znoded.cli.subtree.history_limit import HistoryLimit
+from znoded.common.kazoo_types import KazooLike
 
 _NOT_REPEATED = ("auth", "add_auth", "admin_urls", "cluster_id", "timeout_s")
 
 
-def present_revision(connection: Connection, client: Any) -> int:
+def present_revision(connection: Connection, client: KazooLike) -> int:
     """A revision that has all that was committed before the call, also if the server was behind."""
     repeated_result(connection, client, lambda: client.sync_async("/"))
     return int(client.last_zxid)

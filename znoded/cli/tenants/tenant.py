@@ -17,6 +17,7 @@ from znoded.cli.output import failing_on, json_option, print_json, print_line, p
 from znoded.cli.subtree.tree_reader import LiveTree, about_typed, is_missing, similar_path
 from znoded.cli.tenants.move import forget, move, name_argument
 from znoded.common.input_files import decode as decode_text
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.units import SIZE_FORM, size_bytes
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants import state
@@ -56,7 +57,7 @@ def _cluster_options(command: Command) -> Command:
     return with_cluster
 
 
-def _moves(connection: Connection, client: Any, only: str | None = None) -> dict[str, Fields]:
+def _moves(connection: Connection, client: KazooLike, only: str | None = None) -> dict[str, Fields]:
     """The notices of the tenants that are moving or have moved away."""
     found = {}
     with suppress(exceptions.NoNodeError, exceptions.NoAuthError):
@@ -218,7 +219,7 @@ def _read_policy(name: str, file: IO[bytes]) -> Fields:
         raise click.ClickException(printable(f"{place}: {error}")) from None
 
 
-def _require_support(connection: Connection, client: Any) -> None:
+def _require_support(connection: Connection, client: KazooLike) -> None:
     """Ask with a transaction that always fails: at its first operation where there are tenants, else at its second."""
     probe = client.transaction()
     probe.create(f"{ROOT}/zookeeper" if connection.result(client.exists_async(ROOT)) else ROOT, ephemeral=True)
@@ -277,7 +278,7 @@ def _part(fields: Fields, key: str) -> Fields:
     return part
 
 
-def _create(connection: Connection, client: Any, name: str, text: bytes, with_top: bool) -> None:
+def _create(connection: Connection, client: KazooLike, name: str, text: bytes, with_top: bool) -> None:
     """The policy and the top znode come together, so that the znode is never open."""
     connection.result(client.ensure_path_async(ROOT))
     transaction = client.transaction()

@@ -13,9 +13,11 @@ from typing import Any
 from kazoo.protocol.connection import WATCH_XID
 from kazoo.protocol.serialization import Watch
 
+from znoded.cli.connection.kazoo_handler import dialled_by
 from znoded.cli.connection.servers import ask_server
 from znoded.cli.connection.zk_client import Connection
 from znoded.cli.subtree.tree_reader import server_path
+from znoded.common.kazoo_types import KazooLike
 from znoded.common.word_client import ASK_IDENTITY, connect
 from znoded.jute.ops import AddWatchMode, EventType, Op
 from znoded.jute.records import AddWatchRequest, SetWatches2Request
@@ -41,7 +43,7 @@ class Notification:
 class RecursiveWatch:
     """Collects the notifications of a subtree, each once and in order. `wake` is called on Kazoo's thread."""
 
-    def __init__(self, connection: Connection, client: Any, root: str, wake: Callable[[], None]) -> None:
+    def __init__(self, connection: Connection, client: KazooLike, root: str, wake: Callable[[], None]) -> None:
         self._connection = connection
         self._client = client
         self._root = server_path(connection, root).encode()
@@ -92,7 +94,7 @@ class RecursiveWatch:
         """Whether the server is a znoded that has come as far as the last one. ZooKeeper silently replays nothing."""
         self._connection.result(self._client.sync_async("/"))
         with suppress(OSError):
-            address, connection = self._client.handler.dialled, self._connection
+            address, connection = dialled_by(self._client), self._connection
             dial = partial(connect, address, connection.timeout_s, connection.tls_context, address[0])
             is_znoded = ask_server(dial, address[0], ASK_IDENTITY).is_znoded
             return is_znoded and self._client.last_zxid >= self._zxid

@@ -29,6 +29,7 @@ from znoded.cli.subtree.tree_reader import LiveTree, child_path, parent_path, pa
 from znoded.cli.znodes.past_values import PastValues
 from znoded.cli.znodes.recursive_watch import Notification, RecursiveWatch
 from znoded.common.backoff import Backoff
+from znoded.common.kazoo_types import KazooLike
 from znoded.watches.catch_up import NO_ZXID
 
 _COLOURS = {"created": "green", "changed": "yellow", "deleted": "red"}
@@ -173,7 +174,7 @@ class Watcher:
     that may not be read, and the result of changes that it cannot replay.
     """
 
-    def __init__(self, connection: Connection, client: Any, root: str, recursive: bool) -> None:
+    def __init__(self, connection: Connection, client: KazooLike, root: str, recursive: bool) -> None:
         self._connection = connection
         self._client = client
         self._root = root

@@ -29,6 +29,7 @@ from znoded.cli.subtree.tree_reader import (
     server_path,
     stat_fields,
 )
+from znoded.common.kazoo_types import KazooLike
 from znoded.jute.stat import Stat
 
 #: The most that a server can be configured to accept. It keeps a wrong file from filling the memory.
@@ -115,7 +116,7 @@ def create(
             raise click.ClickException(f"{printable(created)} is gone: the session expired")
 
 
-def create_path(connection: Connection, client: Any, path: str, existing: str = "") -> None:
+def create_path(connection: Connection, client: KazooLike, path: str, existing: str = "") -> None:
     """Create whatever is missing of `path` and of the chroot, below an `existing` ancestor. "" is the root."""
     chroot, client.chroot = client.chroot, ""
     try:
