@@ -220,6 +220,11 @@ def test_an_option_neither_changes_the_given_tables_nor_hides_their_mistakes() -
     assert table == {"client": 7, "logging": {"level": "warn"}}
 
 
+def test_control_characters_and_quotes_survive_the_conversion_to_toml() -> None:
+    data_dir = "/" + "".join(map(chr, range(256)))
+    assert tomllib.loads(to_toml(dataclasses.replace(parse({}), data_dir=data_dir)))["data_dir"] == data_dir
+
+
 def test_a_configuration_survives_its_conversion_to_toml(workdir: Path) -> None:
     proxy = {"cells": {"a": {"upstream": ["a:1"]}}, "routes": [{"port": 2181, "cell": "a"}]}
     table = {"admin": {"listen": ""}, "limits": {"keyspace_bytes": 0}, "words": {"allow": []}, "proxy": proxy}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import tomllib
 from pathlib import Path
 
-import tomli_w
+import tomlkit
 
 PATH = Path(__file__).with_name("killers.toml")
 HEADER = "# The test that kills each mutant. `make mutants` rewrites a row whose test no longer does.\n"
@@ -17,4 +17,4 @@ def read_killers() -> dict[str, str]:
 
 
 def write_killers(killers: dict[str, str]) -> None:
-    PATH.write_text(HEADER + tomli_w.dumps(dict(sorted(killers.items()))))
+    PATH.write_text(HEADER + tomlkit.dumps(dict(sorted(killers.items()))))

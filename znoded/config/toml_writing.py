@@ -6,15 +6,15 @@ import dataclasses
 from collections.abc import Mapping
 from typing import Any
 
-import tomli_w
-
 from znoded.config.fields import name_in_files
 from znoded.config.schema import Config
 
 
 def to_toml(config: Config) -> str:
     """TOML that loads as `config`: the data directory, and every key that differs from its default."""
-    return tomli_w.dumps({"data_dir": config.data_dir} | _table(config))
+    import tomlkit  # slow to import, and systemd runs `check-config` before each start
+
+    return tomlkit.dumps({"data_dir": config.data_dir} | _table(config))
 
 
 def _table(section: Any) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import tomli_w
+import tomlkit
 
 from znoded.testing.local_cluster import LocalCluster, Ports, member_directory, member_settings
 from znoded.testing.ports import endpoint, free_port, release_ports
@@ -68,7 +68,7 @@ class Cluster(LocalCluster[Member]):
             settings = merged(config, member_settings(number, ports), {"cluster": {"listen": endpoint(listen_port)}})
             settings = with_api(settings, api_ports[number - 1])
             directory = member_directory(self.directory, number)
-            return Member(directory, tomli_w.dumps(settings), number, ports[number - 1], listen_port, self._wait_for)
+            return Member(directory, tomlkit.dumps(settings), number, ports[number - 1], listen_port, self._wait_for)
 
         super().__init__(list(map(member, numbers, configs)))
         lines = configs[0]["cluster"].get("members", {})

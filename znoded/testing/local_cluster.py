@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Generic, NamedTuple, Self, TypeVar
 
-import tomli_w
+import tomlkit
 
 from znoded.common.forks import Origin
 from znoded.testing.ports import HOST, endpoint
@@ -57,7 +57,7 @@ class LocalCluster(Generic[P]):
         members = []
         for number, own in enumerate(ports, 1):
             api = {} if own.api is None else {"api": {"listen": endpoint(own.api)}}
-            toml = tomli_w.dumps(merged(config, member_settings(number, ports), api))
+            toml = tomlkit.dumps(merged(config, member_settings(number, ports), api))
             members.append(Process(member_directory(directory, number), toml, own.client, own.admin))
         return LocalCluster(members)
 

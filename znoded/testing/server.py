@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from typing import Any
 
-import tomli_w
+import tomlkit
 
 from znoded.testing.ports import free_port, release_ports
 from znoded.testing.process import Process
@@ -23,7 +23,7 @@ class Server(Process):
     def __init__(self, config: Settings = "") -> None:
         settings = merged(TEST_DEFAULTS, config)
         self._free_api_port = free_port()
-        super().__init__(temporary_directory(), tomli_w.dumps(with_api(settings, self._free_api_port)))
+        super().__init__(temporary_directory(), tomlkit.dumps(with_api(settings, self._free_api_port)))
 
     def expire_session(self, client: Any) -> None:
         """End the session of a KazooClient, of an HTTP API `Session`, or with this id. Its ephemerals are deleted.

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import click
-import tomli_w
+import tomlkit
 
 from znoded.cli.output import warn
 from znoded.cli.server import bundles
@@ -95,7 +95,7 @@ def adopted(pki: Pki) -> str:
         for name, own in edits.items():
             scopes[name] = {path: value for path, value in own.items() if path not in scopes[group]}
     settings = {name: nested(keys) for name, keys in scopes.items() if keys}
-    return text + ("\n" + tomli_w.dumps({"settings": settings}) if settings else "")
+    return text + ("\n" + tomlkit.dumps({"settings": settings}) if settings else "")
 
 
 def _peers(lines: Mapping[Any, Table]) -> str:
