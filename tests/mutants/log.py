@@ -47,7 +47,7 @@ MUTANTS = [
     ),
     Mutant(
         "directory-is-not-synced-for-a-replaced-file",
-        "../../atomic_file.py",
+        "../../common/atomic_file.py",
         "    files.sync_directory(os.path.dirname(path))\n",
         "",
     ),
