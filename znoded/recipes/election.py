@@ -115,4 +115,4 @@ class FencedElection:
                     data, stat = client.get(f"{self.path}/{leading.name}")
                 except NoNodeError:
                     continue  # it went meanwhile
-                return Leader(data.decode(errors="replace"), stat.czxid)  # type: ignore[union-attr]
+                return Leader((data or b"").decode(errors="replace"), stat.czxid)

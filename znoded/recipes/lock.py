@@ -149,7 +149,7 @@ def _identifier_of(client: KazooLike, node: str) -> str | None:
         data, _ = client.get(node)
     except NoNodeError:
         return None
-    return str(data.decode(errors="replace"))  # type: ignore[union-attr]
+    return (data or b"").decode(errors="replace")
 
 
 class FencedWriteLock(FencedLock):

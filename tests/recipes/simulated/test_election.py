@@ -88,3 +88,9 @@ def test_nobody_leads_behind_the_remains_of_a_leader(other, remains):
     for name in (remains, "fenced-y__lock__", "fenced-y__lock__lock-"):
         other.create(f"{LOCK}/{name}", sequence=True)
     assert FencedElection(other, LOCK).leader() is None
+
+
+def test_a_contender_with_null_data_has_an_empty_identifier(client, other):
+    _, stat = other.create(f"{LOCK}/x__lock__", None, sequence=True, include_data=True)
+    election = FencedElection(client, LOCK)
+    assert (election.contenders(), election.leader()) == ([""], Leader("", stat.czxid))
