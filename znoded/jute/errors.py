@@ -1,7 +1,7 @@
 """Error codes of reply headers and multi results (protocol facts 3), and the exception that carries one.
 
-Clients break on a number they do not know (Kazoo's connection thread ends, Java meets a null pointer), so nothing
-outside this table may be sent. Codes that only clients make for themselves are left out.
+Never send a code outside this table: on an unknown code, Kazoo's connection thread dies and the Java client hits a null
+pointer. Codes that only clients generate are omitted.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ class ErrorCode(IntEnum):
 
 
 class Refused(Exception):
-    """`Refused(err)`: the request is not carried out and changes nothing.
+    """Raised as `Refused(err)` to reject a request with an error code. A rejected request changes nothing.
 
-    `Refused(err, rule, number)` also names a limit and its value, or "role" and the right that is missing.
+    `Refused(err, rule, number)` also names the exceeded limit and its value, or "role" and the missing permission.
     """
 
     args: tuple[ErrorCode] | tuple[ErrorCode, str, int]
 
     @property
     def err(self) -> ErrorCode:
-        """The code for its reply."""
+        """The error code to send in the reply."""
         return self.args[0]

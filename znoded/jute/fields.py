@@ -1,4 +1,4 @@
-"""How a record class is declared: a class body of field types, from which its encoder and decoder follow.
+"""Declarative jute records: a class lists its field types, and `@record` derives its encoder and decoder.
 
 For example, `@record class DeleteRequest(Record)` with the body `path: UString` and `version: Int`.
 """
@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 class Codec(NamedTuple, Generic[T]):
-    """How the values of one field type are read and written, and the fewest bytes that one can take."""
+    """The decoder and encoder of one field type, and its minimum encoded size."""
 
     read: Callable[[Reader], T]
     encode: Callable[[T], bytes]
@@ -33,7 +33,7 @@ class Codec(NamedTuple, Generic[T]):
 
 
 def vector_of(item: Codec[T]) -> Codec[tuple[T, ...] | None]:
-    """The codec of a vector; its values are tuples."""
+    """Return the codec for a vector of `item`, which decodes to a tuple."""
 
     def read(reader: Reader) -> tuple[T, ...] | None:
         items = reader.vector(item.read, item.least_bytes)
@@ -69,19 +69,19 @@ StatField = Annotated[Stat, Codec(Stat.decode, Stat.encode, STAT.size)]
 
 
 class Record:
-    """Base of all declared records: the fields in their order, no tags and no padding."""
+    """The base class of jute records, which are encoded as their fields in order, with no tags or padding."""
 
     __slots__ = ()
     _readers: ClassVar[tuple[Callable[[Reader], Any], ...]]
     _encoders: ClassVar[tuple[tuple[str, Callable[[Any], bytes]], ...]]
 
     def encode(self) -> bytes:
-        """The bytes of the record. Numbers that do not fit their field raise struct.error."""
+        """Encode the record. Raises struct.error if a number does not fit its field."""
         return b"".join([encode(getattr(self, name)) for name, encode in self._encoders])
 
     @classmethod
     def decode(cls, reader: Reader) -> Self:
-        """Read a record; bytes behind it are left in the reader. Raises JuteError."""
+        """Read a record, leaving any following bytes in the reader. Raises JuteError."""
         make: Callable[..., Self] = cls
         return make(*[read(reader) for read in cls._readers])
 

@@ -25,12 +25,12 @@ class FrameSplitter:
     def __init__(self, frame_bytes_limit: int) -> None:
         self._frame_bytes_limit = frame_bytes_limit
         self._buffer = bytearray()
-        self._needed_bytes = 0  # to complete what it holds
+        self._needed_bytes = 0  # the buffer size that completes the pending length or frame
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The payloads that `data` completes, in order.
+        """Consume `data` and return the payloads of the frames that it completes, in order.
 
-        Raises FrameTooLong as soon as a bad length is seen, and again at every later call: the stream is lost there.
+        Raises FrameTooLong as soon as a bad length is seen, and on every later call: the stream cannot recover.
         """
         if self._buffer:
             self._buffer += data
@@ -58,5 +58,5 @@ class FrameSplitter:
 
 
 def frame(payload: bytes) -> bytes:
-    """The payload with its length in front."""
+    """Prefix a payload with its length."""
     return INT.pack(len(payload)) + payload

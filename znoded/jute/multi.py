@@ -1,4 +1,4 @@
-"""The records of multi: operations or results, each behind a header of its own (protocol facts 8)."""
+"""The request and reply of multi: lists of operations or results, each with its own header (protocol facts 8)."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from znoded.jute.records import (
 
 MultiItems: TypeAlias = tuple[tuple[Op, Record], ...]
 
-#: What stands before each op and each result: type, done, err.
+#: The header before each op and each result: type, done, err.
 MULTI_HEADER = struct.Struct(">i?i")
-#: What stands behind the last.
+#: The end marker after the last op or result.
 MULTI_END = MULTI_HEADER.pack(Op.ERROR, True, -1)
 _FLAGS_WITHOUT_TTL = range(CreateFlags.PERSISTENT, CreateFlags.PERSISTENT_WITH_TTL)
 
@@ -51,7 +51,7 @@ _WRITE_RESULTS: Mapping[int, type[Record]] = {
 
 
 def reader_of_items(allowed: Mapping[int, type[Record]]) -> Callable[[Reader], MultiItems]:
-    """A reader of records between headers, up to the end mark; an op that is not allowed is a JuteError."""
+    """Return a function that reads a multi's (op, record) items. It raises JuteError for an op not in `allowed`."""
 
     def read(reader: Reader) -> MultiItems:
         items: list[tuple[Op, Record]] = []
@@ -70,9 +70,9 @@ _read_any_writes = reader_of_items(_WRITES)
 
 
 def _read_writes(reader: Reader) -> MultiItems:
-    """As ZooKeeper does, refuse the whole request for a create whose flags its op cannot have (protocol facts 8).
+    """Read a multi's ops. As in ZooKeeper, invalid create flags make the whole request malformed (protocol facts 8).
 
-    Not so for createTTL: there ZooKeeper 3.9.5 lets bad flags fail that op alone, as a bad argument.
+    The exception is createTTL: ZooKeeper 3.9.5 fails only that op, with BAD_ARGUMENTS.
     """
     items = _read_any_writes(reader)
     for op, item in items:
@@ -95,13 +95,13 @@ def encode_results(items: MultiItems) -> bytes:
 
 @record
 class MultiRequest(Record):
-    """multi: writes and checks that succeed or fail as one; any other op, or bad flags of a create: JuteError."""
+    """A multi request: atomic writes and checks. Decoding raises JuteError for other ops or invalid create flags."""
 
     ops: Annotated[MultiItems, Codec(_read_writes, encode_requests, MULTI_HEADER.size)]
 
 
 @record
 class MultiReply(Record):
-    """multi: the result of each op; creates with a Stat as CREATE2, and every one as ERROR when the multi failed."""
+    """The reply to a multi: one result per op. Creates with a Stat appear as CREATE2; on failure, all are ERROR."""
 
     results: Annotated[MultiItems, Codec(reader_of_items(_WRITE_RESULTS), encode_results, MULTI_HEADER.size)]

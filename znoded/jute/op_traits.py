@@ -9,30 +9,30 @@ from znoded.jute.ops import Op
 
 
 class Trait(Flag):
-    """What a server has to know of an op, apart from how to execute it."""
+    """The properties of an op that determine how a server routes and schedules it."""
 
-    #: Its command in the log is made of what the client sent.
+    #: A write whose request goes into the log as the client sent it.
     WRITE = auto()
-    #: It changes the state by a command that the leader makes.
+    #: A write whose log command is built by the leader.
     DECIDED = auto()
-    #: It creates a znode.
+    #: Creates a znode.
     CREATE = auto()
-    #: Its record starts with a path, and it counts for that path's tenant.
+    #: The record starts with a path, and the request is charged to that path's tenant.
     TENANT_PATH = auto()
-    #: Its record is a list of other ops.
+    #: The record is a list of other ops.
     MULTI = auto()
-    #: In a cluster it waits until it is known that nothing newer was committed elsewhere.
+    #: In a cluster, waits until the member is known to have applied all earlier commits.
     GATED = auto()
     #: A read whose record is a path and a watch flag.
     PATH_READ = auto()
-    #: A read whose answer may be large, with the path in front.
+    #: A read whose record starts with a path, and whose reply may be large.
     LARGE = auto()
-    #: It may take long, so it waits until its session's writes are answered: what queues behind a write is answered in
-    #: one go with it. An auth must not change who asked for what is queued.
+    #: Starts only after the session's pending writes are answered. It may be slow, and requests queued after a write
+    #: are answered in one batch with it. Also, an auth must not change the identities of queued requests.
     WAITS_ALONE = auto()
-    #: Clients do not report its errors to the application.
+    #: Clients do not report this op's errors to the application.
     ERRORS_IGNORED = auto()
-    #: It is served before a required login.
+    #: Allowed before login when a login is required.
     LOGIN = auto()
 
 
@@ -41,7 +41,7 @@ _WRITE = Trait.WRITE | Trait.TENANT_PATH
 _READ = Trait.GATED | Trait.TENANT_PATH
 _SET_WATCHES = Trait.WAITS_ALONE | Trait.ERRORS_IGNORED
 
-#: For each op, the name that `cons` gives it (empty for none), and its traits.
+#: Op -> (its name in the output of the four-letter word `cons`, or empty; its traits).
 OPS: Mapping[Op, tuple[str, Trait]] = {
     Op.CLOSE_SESSION: ("CLOS", _NONE),
     Op.CREATE_SESSION: ("SESS", _NONE),
@@ -80,5 +80,5 @@ OPS: Mapping[Op, tuple[str, Trait]] = {
 
 
 def ops_with(traits: Trait) -> frozenset[int]:
-    """The ops that have any of these traits, as plain ints: a set finds those faster than members of an enum."""
+    """Return the ops that have any of these traits, as plain ints, which are faster to look up than enum members."""
     return frozenset(int(op) for op, (_, own) in OPS.items() if own & traits)

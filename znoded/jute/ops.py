@@ -1,4 +1,4 @@
-"""Operation codes, special xids and the small value sets of the wire (protocol facts 1.3, 2, 5.1, 6.1, 7.1, 7.5)."""
+"""Operation codes, special xids and other enums of the wire protocol (protocol facts 1.3, 2, 5.1, 6.1, 7.1, 7.5)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SET_WATCHES_XID = -8
 
 
 class Op(IntEnum):
-    """What a request asks for: the second int of its header."""
+    """The operation code of a request: the second int of its header."""
 
     CLOSE_SESSION = -11
     CREATE_SESSION = -10
@@ -72,7 +72,7 @@ class Perm(IntFlag):
 
 
 class EventType(IntEnum):
-    """What a notification tells of; the codes that clients make for themselves are left out."""
+    """The type of a watch notification. Types that only clients generate are omitted."""
 
     NODE_CREATED = 1
     NODE_DELETED = 2
@@ -81,7 +81,7 @@ class EventType(IntEnum):
 
 
 class KeeperState(IntEnum):
-    """The connection state inside a notification: a server sends only this one."""
+    """The connection state in a watch notification. A server only ever sends SYNC_CONNECTED."""
 
     SYNC_CONNECTED = 3
 
@@ -94,7 +94,7 @@ class AddWatchMode(IntEnum):
 
 
 class WatcherType(IntEnum):
-    """Which watches a checkWatches or removeWatches means."""
+    """The kind of watches that a checkWatches or removeWatches applies to."""
 
     CHILDREN = 1
     DATA = 2

@@ -1,6 +1,6 @@
 """The primitive encodings of jute, ZooKeeper's serialisation (protocol facts 1.1): all numbers big-endian and signed.
 
-A string is its UTF-8 bytes and stays so; None is null, which the wire keeps apart from empty.
+Strings stay UTF-8 bytes and are never decoded. None represents null, which the wire distinguishes from empty.
 """
 
 from __future__ import annotations
@@ -18,14 +18,13 @@ NULL = INT.pack(-1)
 
 
 class JuteError(ValueError):
-    """The bytes are no such record; nothing was allocated for what they only claim to hold."""
+    """The input is malformed or truncated. It is raised before memory is allocated for a bogus length."""
 
 
 class Reader:
-    """Takes values from the front of a byte string, never looking past its end.
+    """Decodes jute values sequentially from `data[position:end]`, with bounds checks.
 
-    `position` and `end` bound the bytes in use and are offsets into `data`; `end` None means all of it.
-    Every method raises JuteError when the bytes do not hold the value; `position` is then anywhere up to `end`.
+    Every method raises JuteError on malformed or truncated input. `position` is then undefined, but at most `end`.
     """
 
     __slots__ = ("data", "end", "position")
@@ -43,25 +42,25 @@ class Reader:
         return self.end - self.position
 
     def unpack(self, layout: struct.Struct) -> tuple[Any, ...]:
-        """The values of a fixed layout."""
+        """Read the fields of a fixed-size struct."""
         return layout.unpack_from(self.data, self._take(layout.size))
 
     def int(self) -> builtins.int:
-        """A signed number of 4 bytes."""
+        """Read a signed 4-byte integer."""
         value: builtins.int = INT.unpack_from(self.data, self._take(4))[0]
         return value
 
     def long(self) -> builtins.int:
-        """A signed number of 8 bytes."""
+        """Read a signed 8-byte integer."""
         value: builtins.int = LONG.unpack_from(self.data, self._take(8))[0]
         return value
 
     def boolean(self) -> bool:
-        """One byte; anything but 0 is true."""
+        """Read a one-byte boolean; anything but 0 is true."""
         return self.data[self._take(1)] != 0
 
     def buffer(self) -> bytes | None:
-        """A length and that many bytes; length -1 is null, any other negative length an error."""
+        """Read length-prefixed bytes. Length -1 returns None; any other negative length is an error."""
         size_bytes = self.int()
         if size_bytes >= 0:
             start = self._take(size_bytes)
@@ -70,12 +69,12 @@ class Reader:
             return None
         raise JuteError(f"a length of {size_bytes} at byte {self.position - 4}: only -1 (null) may be negative")
 
-    ustring = buffer  # A string is not checked to be UTF-8: its bytes are compared and given back as they came.
+    ustring = buffer  # Strings are not validated as UTF-8: their bytes are compared and returned unchanged.
 
     def vector(self, read_item: Callable[[Reader], T], least_item_bytes: builtins.int) -> list[T] | None:
-        """A count and that many items, each at least `least_item_bytes` long; a count that cannot fit is an error.
+        """Read a count and that many items. Rejects a count that cannot fit, at `min_item_bytes` for each item.
 
-        Count -1 is null; ZooKeeper takes any other negative count as empty (protocol facts 18), and so do we.
+        Count -1 returns None. Any other negative count means empty, as in ZooKeeper (protocol facts 18).
         """
         count = self.int()
         if count < 0:
@@ -86,11 +85,11 @@ class Reader:
         return [read_item(self) for _ in range(count)]
 
     def strings(self) -> list[bytes] | None:
-        """A vector of strings, none of which may be null."""
+        """Read a vector of strings, none of which may be null."""
         return self.vector(_string, least_item_bytes=4)
 
     def _take(self, size_bytes: builtins.int) -> builtins.int:
-        """Step over the next bytes, if there are so many, and give the offset of the first."""
+        """Advance by `size_bytes` and return the previous position. Raises JuteError if too few bytes remain."""
         start = self.position
         end = start + size_bytes
         if end > self.end:
@@ -111,12 +110,11 @@ encode_long: Callable[[int], bytes] = LONG.pack
 
 
 def encode_boolean(value: bool) -> bytes:
-    """One byte, 0 or 1."""
     return b"\x01" if value else b"\x00"
 
 
 def encode_buffer(value: bytes | None) -> bytes:
-    """The length and the bytes; None is null."""
+    """Encode bytes with a length prefix, or None as null."""
     return NULL if value is None else INT.pack(len(value)) + value
 
 
@@ -124,17 +122,17 @@ encode_ustring = encode_buffer
 
 
 def readable(string: bytes) -> bytes:
-    """The string as ZooKeeper gives it back: what is no UTF-8 is replaced by U+FFFD."""
+    """Replace invalid UTF-8 with U+FFFD, as ZooKeeper does in the strings that it returns."""
     return string.decode(errors="replace").encode()
 
 
 def encode_vector(items: Collection[T] | None, encode_item: Callable[[T], bytes]) -> bytes:
-    """The count and the items; None is null."""
+    """Encode items with a count prefix, or None as null."""
     if items is None:
         return NULL
     return INT.pack(len(items)) + b"".join([encode_item(item) for item in items])
 
 
 def encode_strings(strings: Collection[bytes] | None) -> bytes:
-    """A vector of strings given as their UTF-8 bytes; None is null."""
+    """Encode a vector of UTF-8 byte strings, or None as null."""
     return encode_vector(strings, encode_buffer)

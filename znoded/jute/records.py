@@ -1,6 +1,6 @@
 """The records of the client protocol that znoded reads or writes as objects (protocol facts 1, 2 and 12).
 
-Strings are their UTF-8 bytes; None is null. Those of multi and multiRead are in `multi`.
+Strings are UTF-8 bytes, and None is null. The records of multi are in `multi.py`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _CONNECT_NUMBERS = struct.Struct(">iqiq")
 
 @record
 class ConnectRequest(Record):
-    """The first payload of a client. `session_id` 0 asks for a new session; `read_only` None: the byte is left out."""
+    """A client's handshake. `session_id` 0 requests a new session; `read_only` is None if that byte is omitted."""
 
     protocol_version: Int
     last_zxid_seen: Long
@@ -43,7 +43,7 @@ class ConnectRequest(Record):
 
     @classmethod
     def decode(cls, reader: Reader) -> Self:
-        """As for any record, with the numbers in one step: every new connection comes by."""
+        """Read a handshake. Unpacks all numbers at once for speed, since every new connection sends one."""
         version, last_zxid_seen, timeout_ms, session_id = reader.unpack(_CONNECT_NUMBERS)
         password = reader.buffer()
         read_only = reader.boolean() if reader.remaining else None
@@ -52,7 +52,7 @@ class ConnectRequest(Record):
 
 @record
 class ConnectResponse(Record):
-    """The first payload of a server. `timeout_ms` 0 says the session is gone; `read_only` None leaves the byte out."""
+    """A server's handshake reply. `timeout_ms` 0 means that the session is gone; `read_only` None omits that byte."""
 
     protocol_version: Int
     timeout_ms: Int
@@ -63,7 +63,7 @@ class ConnectResponse(Record):
 
 @record
 class ReplyHeader(Record):
-    """Stands before every reply and notification; a record follows only if `err` is 0."""
+    """The header of every reply and notification. A record follows only if `err` is 0."""
 
     xid: Int
     zxid: Long
@@ -72,21 +72,20 @@ class ReplyHeader(Record):
 
 @record
 class EmptyRecord(Record):
-    """No bytes: the requests and replies that are only a header."""
+    """The empty body of a request or reply that has only a header."""
 
 
 # ------------------------------------------------------------------------------------------------------------- ACLs
 
 
 class Acl(NamedTuple):
-    """One entry of an access control list: `perms` are Perm bits, which the wire does not limit."""
+    """One entry of an access control list. `perms` holds `Perm` bits, but any int can arrive on the wire."""
 
     perms: int
     scheme: bytes | None
     id: bytes | None
 
     def encode(self) -> bytes:
-        """The bytes of the entry."""
         return encode_int(self.perms) + encode_ustring(self.scheme) + encode_ustring(self.id)
 
     @classmethod
@@ -103,14 +102,14 @@ Acls = Annotated[tuple[Acl, ...] | None, ACL_VECTOR]
 
 @record
 class PathRequest(Record):
-    """getACL, sync, getAllChildrenNumber, and getEphemerals (whose path is a prefix)."""
+    """A request for getACL, sync, getAllChildrenNumber or getEphemerals (where the path is a prefix)."""
 
     path: UString
 
 
 @record
 class PathWatchRequest(Record):
-    """exists, getData, getChildren and getChildren2. `watch` asks for a one-shot watch."""
+    """A request for exists, getData, getChildren or getChildren2. `watch` sets a one-shot watch."""
 
     path: UString
     watch: Boolean
@@ -118,7 +117,7 @@ class PathWatchRequest(Record):
 
 @record
 class CreateRequest(Record):
-    """create, create2 and createContainer. `flags` is a CreateFlags, or a number that is none."""
+    """A request for create, create2 or createContainer. `flags` should be a `CreateFlags`, but is not validated."""
 
     path: UString
     data: Buffer
@@ -128,7 +127,7 @@ class CreateRequest(Record):
 
 @record
 class CreateTtlRequest(Record):
-    """createTTL: a create that also says how long the node lives without change, in ms."""
+    """A createTTL request. `ttl_ms` is how long the znode lives without being changed."""
 
     path: UString
     data: Buffer
@@ -139,7 +138,7 @@ class CreateTtlRequest(Record):
 
 @record
 class DeleteRequest(Record):
-    """delete. `version` -1 means any."""
+    """A delete request. `version` -1 matches any version."""
 
     path: UString
     version: Int
@@ -147,7 +146,7 @@ class DeleteRequest(Record):
 
 @record
 class SetDataRequest(Record):
-    """setData. `version` -1 means any."""
+    """A setData request. `version` -1 matches any version."""
 
     path: UString
     data: Buffer
@@ -156,7 +155,7 @@ class SetDataRequest(Record):
 
 @record
 class SetAclRequest(Record):
-    """setACL. `version` is compared with the Stat's aversion; -1 means any."""
+    """A setACL request. `version` is compared with the Stat's aversion; -1 matches any."""
 
     path: UString
     acl: Acls
@@ -165,7 +164,7 @@ class SetAclRequest(Record):
 
 @record
 class CheckRequest(Record):
-    """check, inside a multi only. `version` -1 means that the node exists."""
+    """A version check inside a multi. `version` -1 only checks that the znode exists."""
 
     path: UString
     version: Int
@@ -173,7 +172,7 @@ class CheckRequest(Record):
 
 @record
 class ReconfigRequest(Record):
-    """reconfig. Null for unused parts; `config_id` -1 means any current configuration (protocol facts 12)."""
+    """A reconfig request. Unused fields are null; `config_id` -1 matches any configuration (protocol facts 12)."""
 
     joining: UString
     leaving: UString
@@ -183,7 +182,7 @@ class ReconfigRequest(Record):
 
 @record
 class WatchKindRequest(Record):
-    """checkWatches and removeWatches. `type` is a WatcherType."""
+    """A checkWatches or removeWatches request. `type` is a `WatcherType`."""
 
     path: UString
     type: Int
@@ -191,7 +190,7 @@ class WatchKindRequest(Record):
 
 @record
 class AddWatchRequest(Record):
-    """addWatch. `mode` is an AddWatchMode."""
+    """An addWatch request. `mode` is an `AddWatchMode`."""
 
     path: UString
     mode: Int
@@ -199,7 +198,7 @@ class AddWatchRequest(Record):
 
 @record
 class SetWatchesRequest(Record):
-    """setWatches: the one-shot watches a reconnecting client holds, and the last zxid it saw."""
+    """A setWatches request: the one-shot watches that a reconnecting client holds, and the last zxid that it saw."""
 
     relative_zxid: Long
     data: Strings
@@ -209,7 +208,7 @@ class SetWatchesRequest(Record):
 
 @record
 class SetWatches2Request(Record):
-    """setWatches2: as setWatches, and the persistent watches."""
+    """A setWatches2 request, which restores both one-shot and persistent watches after a reconnect."""
 
     relative_zxid: Long
     data: Strings
@@ -221,7 +220,7 @@ class SetWatches2Request(Record):
 
 @record
 class AuthRequest(Record):
-    """auth. `type` is 0 and ignored."""
+    """An auth request, which adds credentials to the connection. `type` is 0 and ignored."""
 
     type: Int
     scheme: UString
@@ -230,7 +229,7 @@ class AuthRequest(Record):
 
 @record
 class SaslRequest(Record):
-    """sasl: one step of the client's side."""
+    """A client's token for one step of a SASL exchange."""
 
     token: Buffer
 
@@ -240,14 +239,14 @@ class SaslRequest(Record):
 
 @record
 class CreateReply(Record):
-    """create: the path made, with its sequence number."""
+    """The reply to create: the new znode's path, including any sequence number."""
 
     path: UString
 
 
 @record
 class Create2Reply(Record):
-    """create2, createContainer and createTTL."""
+    """The reply to create2, createContainer and createTTL."""
 
     path: UString
     stat: StatField
@@ -255,14 +254,14 @@ class Create2Reply(Record):
 
 @record
 class StatReply(Record):
-    """exists, setData and setACL."""
+    """The reply to exists, setData and setACL."""
 
     stat: StatField
 
 
 @record
 class GetDataReply(Record):
-    """getData; and reconfig, with the new configuration text."""
+    """The reply to getData, and to reconfig, where the data is the new configuration text."""
 
     data: Buffer
     stat: StatField
@@ -270,7 +269,7 @@ class GetDataReply(Record):
 
 @record
 class GetChildrenReply(Record):
-    """getChildren: the names of the children, not their paths, in no order."""
+    """The reply to getChildren: the children's names, not their paths, in no particular order."""
 
     children: Strings
 
@@ -295,6 +294,6 @@ ClientInfos = Annotated[tuple[ClientInfo, ...] | None, vector_of(Codec(ClientInf
 
 @record
 class WhoAmIReply(Record):
-    """whoAmI."""
+    """The reply to whoAmI: the connection's identities."""
 
     client_infos: ClientInfos

@@ -29,7 +29,6 @@ class Stat(NamedTuple):
     pzxid: int
 
     def encode(self) -> bytes:
-        """The 68 bytes of the record."""
         return STAT.pack(*self)
 
     @classmethod

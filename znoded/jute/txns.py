@@ -1,6 +1,6 @@
-"""ZooKeeper's transactions, as its logs hold them and its leader sends them (protocol facts 14.3).
+"""Decodes ZooKeeper's transactions, as its logs store them and its leader sends them (protocol facts 14.3).
 
-A transaction says what was decided, in absolute values: the name that a sequential znode got, the new version.
+A transaction holds a write's outcome in absolute values, such as a sequential znode's final name or the new version.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from znoded.jute.records import ACL_VECTOR, Acl
 #: Session, cxid, zxid, time in ms, type.
 TXN_HEADER = struct.Struct(">qiqqi")
 DIGEST_VERSION = 2
-#: In place of a parent's count of creates, where a very old log has none: one more than it has.
+#: The `parent_cversion` of a create from a very old log, which has none. It means: increment the parent's count.
 NEXT_CVERSION = -1
 _DIGEST = struct.Struct(">iq")
 _MULTI_ITEM_BYTES = 8
@@ -24,7 +24,7 @@ _CREATES = ops_with(Trait.CREATE)
 
 
 class Create(NamedTuple):
-    """`op` tells a container and a TTL node from others. `parent_cversion` is the parent's new count of creates."""
+    """A znode's creation. `op` marks containers and TTL nodes; `parent_cversion` is the parent's new create count."""
 
     op: int
     path: bytes
@@ -40,7 +40,7 @@ class Delete(NamedTuple):
 
 
 class SetData(NamedTuple):
-    """Also a reconfig, which sets the data of /zookeeper/config."""
+    """A change of a znode's data, by a setData or by a reconfig, which sets /zookeeper/config."""
 
     path: bytes
     data: bytes | None
@@ -59,7 +59,7 @@ class Check(NamedTuple):
 
 
 class Failed(NamedTuple):
-    """A write that was refused, or in a multi one that was not tried. It takes a zxid and changes nothing."""
+    """A refused write, or a skipped op of a failed multi. It uses a zxid but changes nothing."""
 
     error: int
 
@@ -69,7 +69,7 @@ class CreateSession(NamedTuple):
 
 
 class CloseSession(NamedTuple):
-    """`paths` are its ephemerals; before 3.6 they are not listed."""
+    """The end of a session. `paths` lists its ephemerals, and is empty before ZooKeeper 3.6."""
 
     paths: tuple[bytes, ...]
 
@@ -78,7 +78,7 @@ Change: TypeAlias = Create | Delete | SetData | SetAcl | Check | Failed | Create
 
 
 class Txn(NamedTuple):
-    """`changes` has one item, or those of a multi. `digest` is that of the whole tree afterwards, if it was sent."""
+    """A ZooKeeper transaction: one change, or several for a multi. `digest` is the resulting tree's digest, if sent."""
 
     session: int
     cxid: int
@@ -90,12 +90,12 @@ class Txn(NamedTuple):
 
     @property
     def has_failed(self) -> bool:
-        """Then none of its changes is made: a failed multi keeps the records in front of the one that failed."""
+        """Whether any op failed. No change is then applied, although a failed multi still lists its earlier ops."""
         return any(type(change) is Failed for change in self.changes)
 
 
 def decode_txn(payload: bytes) -> Txn:
-    """A header, its record and perhaps a digest. Raises JuteError."""
+    """Decode a transaction: its header, its record and an optional digest. Raises JuteError."""
     reader = Reader(payload)
     session, cxid, zxid, time_ms, op = reader.unpack(TXN_HEADER)
     changes: tuple[Change, ...]
@@ -120,7 +120,7 @@ def _multi_item(reader: Reader) -> Change:
 
 
 def _close_session(reader: Reader) -> CloseSession:
-    """Twelve bytes are a list of one short path, or a digest alone: no list of two paths is so short."""
+    """Read a closeSession's optional path list. 12 bytes that start with 2 or more are a digest: 2 paths need more."""
     is_digest = reader.remaining == _DIGEST.size and _DIGEST.unpack_from(reader.data, reader.position)[0] > 1
     return CloseSession(tuple(reader.strings() or ()) if reader.remaining and not is_digest else ())
 

@@ -1,4 +1,4 @@
-"""ACLs: what one allows, which may be stored, how equal ones are shared, and how ids are shown (protocol facts 6)."""
+"""ACLs: permission checks, validation, sharing of equal ACLs, and redaction of ids (protocol facts 6)."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ from znoded.jute.primitives import JuteError, readable
 from znoded.jute.records import ACL_VECTOR, Acl
 from znoded.tree.options import TreeOptions
 
-#: A scheme and an id in it, as a connection has gained them: ("ip", its address), ("digest", "user:hash").
+#: An identity of a connection as (scheme, id), such as ("ip", its address) or ("digest", "user:hash").
 Identity: TypeAlias = tuple[bytes, bytes]
 Identities: TypeAlias = tuple[Identity, ...]
 Acls: TypeAlias = tuple[Acl, ...]
 
-#: Who has this identity may do everything.
+#: The superuser's identity, which passes every permission check.
 SUPER: Identity = (SUPERUSER.name, b"")
 
 #: Everyone may do everything. A znode with this ACL has no entry in `Tree.acls`.
@@ -45,12 +45,12 @@ READ, WRITE, CREATE, DELETE, ADMIN = (
     int(perm) for perm in (Perm.READ, Perm.WRITE, Perm.CREATE, Perm.DELETE, Perm.ADMIN)
 )
 
-#: With more entries, a stored ACL is a `LongAcl`.
+#: A stored ACL with more entries than this is a `LongAcl`.
 SHORT_ACL_ENTRIES = 4
-#: A client with more has `ManyIdentities`.
+#: A client with more identities than this has them stored as `ManyIdentities`.
 FEW_IDENTITIES = 4
 
-# What `allowed` needs of the table of schemes, in the form that is quickest to ask.
+# Lookup tables derived from `SCHEMES`, to keep `allowed` fast.
 _FOR_ANYONE = frozenset(name for name, scheme in SCHEMES.items() if scheme.match is Match.ANYONE)
 _BY_NETWORK = frozenset(name for name, scheme in SCHEMES.items() if scheme.match is Match.NETWORK)
 _WILDCARDS: dict[bytes | None, Identity] = {
@@ -59,7 +59,7 @@ _WILDCARDS: dict[bytes | None, Identity] = {
 
 
 class LongAcl(tuple[Acl, ...]):
-    """An ACL that computes once what takes a pass over its entries: one multi can use it tens of thousands of times."""
+    """An ACL that caches its hash, size, encoding and index, since one multi can use it tens of thousands of times."""
 
     def __hash__(self) -> int:
         return self._hash
@@ -70,28 +70,28 @@ class LongAcl(tuple[Acl, ...]):
 
     @cached_property
     def size_bytes(self) -> int:
-        """See the function of this name."""
+        """The approximate memory size of the ACL."""
         return size_bytes(tuple(self))
 
     @cached_property
     def encoded(self) -> bytes:
-        """As a vector."""
+        """The ACL encoded as a jute vector."""
         return ACL_VECTOR.encode(self)
 
     @cached_property
     def rights(self) -> _Rights:
-        """The entries, indexed."""
+        """The permissions that the ACL grants, indexed by identity."""
         return _Rights(self)
 
 
 class ManyIdentities(tuple[Identity, ...]):
-    """Identities with an index, so that a check takes no pass over them: one request can have tens of thousands."""
+    """A client's identities, indexed for fast lookup: one request can need tens of thousands of ACL checks."""
 
     def __init__(self, identities: Identities) -> None:
         self._set = frozenset(identities)
         self._hash = hash(identities)
         self.addresses = tuple(identity for identity in identities if identity[0] in _BY_NETWORK)
-        #: Stands for them in a cache, which then does not keep them in memory.
+        #: A cache key for these identities that does not keep them in memory.
         self.token = object()
 
     def __hash__(self) -> int:
@@ -102,20 +102,20 @@ class ManyIdentities(tuple[Identity, ...]):
 
 
 def indexed_identities(identities: Identities) -> Identities:
-    """The same identities, in the form to keep them in."""
+    """Wrap a long tuple of identities in `ManyIdentities` for fast lookup; return a short tuple unchanged."""
     return ManyIdentities(identities) if len(identities) > FEW_IDENTITIES else identities
 
 
 class _Rights:
-    """What an ACL grants, by identity. It has to agree with `allowed`."""
+    """An index of the permissions that an ACL grants to each identity. Its results must match `allowed`."""
 
     __slots__ = ("_by_id", "_by_network", "_last", "_of_anyone")
 
     def __init__(self, acl: Acls) -> None:
         self._of_anyone = 0
-        self._last: tuple[object, int] = None, 0  # a token of `ManyIdentities`, and their rights
+        self._last: tuple[object, int] = None, 0  # the last `ManyIdentities.token` seen, and its permissions
         self._by_id: dict[bytes | None, dict[bytes | None, int]] = {}
-        #: By the width of an address and its bits that do not count, then by those that do.
+        #: (address width in bits, host bits) -> network prefix -> permissions.
         self._by_network: dict[tuple[int, int], dict[int, int]] = {}
         for perms, scheme, acl_id in acl:
             ids = self._by_id.setdefault(scheme, {})
@@ -131,7 +131,7 @@ class _Rights:
                 networks[number >> host_bits] = networks.get(number >> host_bits, 0) | perms
 
     def of(self, identities: Iterable[Identity]) -> int:
-        """The rights of these identities together."""
+        """Return the union of the permission bits that the ACL grants to these identities."""
         if type(identities) is not ManyIdentities:
             return self._of_each(identities)
         if self._last[0] is not identities.token:
@@ -139,7 +139,7 @@ class _Rights:
         return self._last[1]
 
     def _of_many(self, identities: ManyIdentities) -> int:
-        """Goes through the entries or through the identities, whichever are fewer."""
+        """Return the granted permission bits, by iterating over the entries or the identities, whichever are fewer."""
         if len(identities) <= sum(map(len, self._by_id.values())):
             return self._of_each(identities)
         perms = self._of_each(identities.addresses)
@@ -164,23 +164,23 @@ class _Rights:
 
 
 def indexed(acl: Acls) -> Acls:
-    """The same ACL, in the form to keep it in."""
+    """Wrap a long ACL in `LongAcl` for fast checks; return a short ACL unchanged."""
     return LongAcl(acl) if len(acl) > SHORT_ACL_ENTRIES and type(acl) is not LongAcl else acl
 
 
 def encode_acl(acl: Acls | None) -> bytes:
-    """An ACL as a vector."""
+    """Encode an ACL as a jute vector."""
     return acl.encoded if type(acl) is LongAcl else ACL_VECTOR.encode(acl)
 
 
 def digest_id(user_password: bytes) -> bytes:
-    """The id of scheme digest for `user:password`; without a colon, the whole text is the user and is hashed."""
+    """Return the digest id `user:hash` for `user:password`. Without a colon, the whole text is also the user."""
     user = user_password.partition(b":")[0]
     return user + b":" + base64.b64encode(hashlib.sha1(user_password).digest())
 
 
 def allowed(acl: Acls | None, perms: int, identities: Collection[Identity]) -> bool:
-    """Whether one of `identities` has one of the rights `perms` by `acl` (None: the open one)."""
+    """Return whether `acl` grants any of the bits in `perms` to any of `identities`. None is the open ACL."""
     if acl is None:
         return True
     if type(acl) is LongAcl:
@@ -200,10 +200,10 @@ def allowed(acl: Acls | None, perms: int, identities: Collection[Identity]) -> b
 
 
 def fix_acl(acl: Acls | None, identities: Iterable[Identity], options: TreeOptions, level: int = CURRENT) -> Acls:
-    """The ACL to store for the one in a request: without duplicates, `auth` entries replaced by who is asking.
+    """Validate a requested ACL, drop its duplicates, and expand its `auth` entries to the sender's identities.
 
-    Raises Refused (INVALID_ACL, or QUOTA_EXCEEDED above the limit of entries) or, for a null id where one is needed,
-    JuteError (protocol facts 6.3, 6.4, 1.1).
+    Raises Refused (INVALID_ACL, or QUOTA_EXCEEDED for too many entries), or JuteError if a required id is null
+    (protocol facts 6.3, 6.4, 1.1).
     """
     fixed: list[Acl] = []
     for entry in dict.fromkeys(acl or ()):
@@ -237,7 +237,7 @@ def _is_valid(entry: Acl, options: TreeOptions, level: int) -> bool:
     return scheme.is_valid(entry.id)
 
 
-# The same addresses come with each request: they are parsed once.
+# Cached, because the same addresses recur in every request.
 _known_address = lru_cache(4096)(parse_address)
 _known_network = lru_cache(4096)(parse_network)
 
@@ -252,7 +252,7 @@ def _address_matches(address_text: bytes, acl_id: bytes) -> bool:
 
 
 def redacted(acl: Acls) -> Acls:
-    """The ACL as getACL shows it to who lacks ADMIN: without the hashes (protocol facts 6.5)."""
+    """Return the ACL without its password hashes, as getACL shows it to clients without ADMIN (protocol facts 6.5)."""
     return tuple(
         Acl(perms, scheme, shown_id(scheme, acl_id or b"") + b":x" if scheme_of(scheme).has_hash else acl_id)
         for perms, scheme, acl_id in acl
@@ -260,12 +260,12 @@ def redacted(acl: Acls) -> Acls:
 
 
 def shown_id(scheme: bytes | None, name: bytes) -> bytes:
-    """An id as ZooKeeper shows it: without its hash."""
+    """Return an ACL id as ZooKeeper displays it, without any password hash."""
     return readable(name.partition(b":")[0]) if scheme_of(scheme).has_hash else name
 
 
 def public_id(scheme: bytes | None, name: bytes) -> bytes | None:
-    """An id for a log or another user, without its hash. None if the login had no colon: its user is the secret."""
+    """Return an id that is safe to log or show: no hash, or None if the user name is the secret (it had no colon)."""
     if not scheme_of(scheme).has_hash:
         return name
     user = name.partition(b":")[0]
@@ -273,13 +273,13 @@ def public_id(scheme: bytes | None, name: bytes) -> bytes | None:
 
 
 def login_texts(identities: Iterable[Identity]) -> list[str]:
-    """Each identity but the address as `scheme:name`, without any secret."""
+    """Format each identity except the IP address as `scheme:name`, without secrets."""
     logins = ((scheme, public_id(scheme, name)) for scheme, name in identities if scheme != IP.name)
     return [(scheme + b":" + name if name else scheme).decode(errors="replace") for scheme, name in logins]
 
 
 def size_bytes(acl: Acls) -> int:
-    """About what it takes to keep an ACL."""
+    """Estimate the memory size of an ACL."""
     if type(acl) is LongAcl:
         return acl.size_bytes
     total_bytes = 0
@@ -288,7 +288,7 @@ def size_bytes(acl: Acls) -> int:
     return total_bytes
 
 
-#: Of the requests that are remembered, by `size_bytes`.
+#: The cache of requested ACLs is cleared when it exceeds this size, as measured by `size_bytes`.
 MAX_REQUESTED_BYTES = 256 * 1024
 
 
@@ -299,18 +299,18 @@ class _Shared:
 
 
 class SharedAcls:
-    """The estimate of the tree's memory relies on it, and counts each ACL once."""
+    """A reference-counted pool in which equal ACLs share one object. The tree's memory estimate relies on that."""
 
     def __init__(self) -> None:
         self._by_acl: dict[Acls, _Shared] = {}
-        #: By the id of a requested ACL and the sender's identities: that ACL, which keeps its id taken, and the result.
+        #: (id of a requested ACL, identities) -> (that ACL, held so that its id is not reused; the ACL to store).
         self._requested: dict[tuple[int, Identities], tuple[Acls | None, Acls | None]] = {}
         self._requested_bytes = 0
         self._options: TreeOptions | None = None
 
     def requested(self, acl: Acls | None, identities: Identities, options: TreeOptions, level: int) -> Acls | None:
-        """What is stored for the ACL of a request. Raises as `fix_acl`, whose result depends on its arguments alone."""
-        key = id(acl), identities  # a new level always comes with a new object for the options
+        """Return the ACL to store for a requested ACL; None for the open ACL. Caches `fix_acl` and raises like it."""
+        key = id(acl), identities  # without `level`: a new level always comes with a new options object
         known = self._requested.get(key) if options is self._options else None
         if known is None:
             fixed = fix_acl(acl, identities, options, level)
@@ -326,14 +326,14 @@ class SharedAcls:
         return shared.znodes if shared else 0
 
     def stored(self, acl: Acls) -> Acls | None:
-        """The object that znodes have, or else would get; None for the open ACL."""
+        """Return the pooled object that equals `acl`, or else `acl` ready for storing; None for the open ACL."""
         if acl == OPEN_ACL:
             return None
         shared = self._by_acl.get(acl)
         return shared.acl if shared else indexed(acl)
 
     def add(self, acl: Acls) -> Acls:
-        """One more znode has it. Returns the object to keep."""
+        """Add one znode's reference to `acl`, and return the shared object for that znode to store."""
         shared = self._by_acl.get(acl)
         if shared is None:
             acl = indexed(acl)
@@ -342,7 +342,7 @@ class SharedAcls:
         return shared.acl
 
     def remove(self, acl: Acls) -> None:
-        """One znode less has it."""
+        """Release one znode's reference to `acl`."""
         shared = self._by_acl[acl]
         shared.znodes -= 1
         if not shared.znodes:

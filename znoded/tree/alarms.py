@@ -1,7 +1,7 @@
-"""Alarms: the members, proxies and workers that were found with a different state, until an operator clears them.
+"""Divergence alarms. Each names a member, proxy or worker whose state differed, and stays until an operator clears it.
 
-They are replicated state, so they outlive the restart and the repair of the process that they name. The commands
-belong to feature level 4, and repeating one does no harm.
+Alarms are replicated, so they outlive the restart and the repair of the process that they name. Their commands need
+feature level 4 and are idempotent.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from znoded.tree.commands import Command, encode_command
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: Further subjects are only logged.
+#: The maximum number of stored alarms. Further divergences are only logged.
 ALARMS_LIMIT = 32
 SUBJECT_BYTES_LIMIT = 200
 _LEAST_ALARM_BYTES = 20
 
 
 class Alarm(NamedTuple):
-    """The first finding about a subject such as b"member 2": at which log index it differed, and when."""
+    """The log index and time at which a process' state first differed. `subject` names it, such as b"member 2"."""
 
     subject: bytes
     log_index: int
@@ -31,12 +31,12 @@ class Alarm(NamedTuple):
 
 
 def encode(alarms: Iterable[Alarm]) -> bytes:
-    """The stored form."""
+    """Encode alarms for the checkpoint or a command."""
     return encode_vector(sorted(alarms), _encode_one)
 
 
 def decode(record: bytes) -> dict[bytes, Alarm]:
-    """The opposite of `encode`, by subject. Raises JuteError."""
+    """Decode the result of `encode` into alarms by subject. Raises JuteError."""
     return {alarm.subject: alarm for alarm in Reader(record).vector(_read_one, _LEAST_ALARM_BYTES) or ()}
 
 
@@ -45,12 +45,12 @@ def raise_command(alarm: Alarm) -> bytes:
 
 
 def clear_command(time_ms: int, alarms: Iterable[Alarm]) -> bytes:
-    """It names the alarms that the operator saw, so it never clears a later one."""
+    """Build the command that clears exactly these alarms, so that an alarm the operator has not seen stays."""
     return encode_command(time_ms, 0, 0, 0, Command.CLEAR_ALARMS, b"", encode(alarms))
 
 
 def is_new(tree: Tree, subject: bytes) -> bool:
-    """Whether an alarm about this subject would be added."""
+    """Return whether an alarm for `subject` would be stored: it has none yet, and the limit is not reached."""
     return subject not in tree.alarms and len(tree.alarms) < ALARMS_LIMIT
 
 

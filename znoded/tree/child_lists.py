@@ -1,9 +1,9 @@
-"""A cache of encoded child lists, so that listing a znode again is a copy. It is not replicated and decides nothing.
+"""A cache of encoded child lists, which makes a repeated getChildren cheap. It is local and affects no result.
 
-A write only notes the child that it added or removed, and the next listing applies the notes. For that a list that
-changes is divided into blocks, of which only those with a change are encoded again.
+A write only records the child that it added or removed, and the next listing applies these pending changes. A list
+that changes is split into blocks, so that only the changed blocks are encoded again.
 
-Whatever changes `Tree.children` calls `added` or `removed` if the parent is in `kept`, or calls `clear`.
+Code that changes `Tree.children` must call `added` or `removed` if the parent is in `cached`, or else call `clear`.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from znoded.tree.pulse import STEPS_PER_PULSE, paced
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: A shorter list is encoded about as fast as it is found.
+#: Shorter lists are not cached: encoding them is about as fast as a lookup.
 MIN_KEPT_NAMES = 4
 BLOCK_NAMES = 32
-#: Upper estimates of memory, beside paths and encoded names. The first also bounds the number of lists.
+#: Upper estimates of memory overhead, excluding paths and encoded names. LIST_BYTES also bounds the number of lists.
 LIST_BYTES = 768
 NOTE_BYTES = 192
 NAME_IN_BLOCK_BYTES = 144
@@ -35,7 +35,7 @@ def _encode(paths: Iterable[bytes], name_at: int) -> bytes:
 
 
 class _Blocks:
-    """A list in numbered blocks of at most `BLOCK_NAMES`. None is empty, and the dictionaries are in their order."""
+    """A child list, encoded in numbered blocks of 1 to `BLOCK_NAMES` names. The dicts hold the blocks in list order."""
 
     __slots__ = ("_encoded", "_last", "_name_at", "_number_of", "_paths")
 
@@ -78,7 +78,7 @@ class _Blocks:
 
     @property
     def is_sparse(self) -> bool:
-        """Whether removals have left so many small blocks that the list is better divided again."""
+        """Whether removals have left the blocks so small that they should be rebuilt."""
         return (len(self._paths) - 2) * BLOCK_NAMES > 4 * len(self._number_of)
 
     def joined(self) -> bytes:
@@ -86,7 +86,7 @@ class _Blocks:
 
 
 class _KeptList:
-    """The list as it was last encoded, and the changes since."""
+    """A cache entry: a child list as it was last encoded, and the children added and removed since."""
 
     __slots__ = ("added", "blocks", "encoded", "notes_left", "removed", "size_bytes")
 
@@ -94,30 +94,30 @@ class _KeptList:
         self.encoded = encoded
         self.blocks = blocks
         self.size_bytes = size_bytes
-        #: After so many changes without a listing the list is dropped: encoding it again costs no more.
+        #: The changes allowed before the next listing. After more, the entry is dropped: re-encoding is as cheap.
         self.notes_left = notes_left
         self.added: dict[bytes, None] = {}
         self.removed: list[bytes] = []
 
 
 class ChildLists:
-    """The lists of one tree, within `limit_bytes`. The one that was listed least recently is dropped first."""
+    """An LRU cache of a tree's encoded child lists, limited to `limit_bytes`."""
 
     def __init__(self, tree: Tree, limit_bytes: int) -> None:
         self._tree = tree
         self._limit_bytes = limit_bytes
         self.size_bytes = 0
-        #: By the parent's path. It is always the same object.
+        #: Parent path -> cache entry. This attribute is never rebound.
         self.kept: OrderedDict[bytes, _KeptList] = OrderedDict()
 
     def added(self, parent: bytes, path: bytes) -> None:
-        """`path` is now the last child of `parent`, which is in `kept`."""
+        """Record that `path` was appended to the children of `parent`, whose list must be cached."""
         kept = self.kept[parent]
         kept.added[path] = None
         self._count_note(parent, kept, path)
 
     def removed(self, parent: bytes, path: bytes) -> None:
-        """`path` is no longer a child of `parent`, which is in `kept`."""
+        """Record that `path` was removed from the children of `parent`, whose list must be cached."""
         kept = self.kept[parent]
         if path in kept.added:
             del kept.added[path]
@@ -130,7 +130,7 @@ class ChildLists:
         self.size_bytes = 0
 
     def encoded(self, parent: bytes) -> bytes:
-        """The names of the children as a vector of strings, in the order of `Tree.children`."""
+        """Return the names of the children of `parent` as a jute vector, in the order of `Tree.children`."""
         kept = self.kept.get(parent)
         if kept is None or kept.added or kept.removed:
             return self._encode_and_keep(parent, kept)
@@ -138,7 +138,7 @@ class ChildLists:
         return kept.encoded
 
     def share_to_encode(self, parent: bytes) -> float:
-        """About how much of the list `encoded` would have to encode now, from 0 to 1."""
+        """Estimate the fraction of a child list that a listing would have to encode now: 0 if it is fully cached."""
         kept = self.kept.get(parent)
         if kept is not None and not (kept.added or kept.removed):
             return 0
@@ -182,7 +182,7 @@ class ChildLists:
             self._drop(parent)
             return
         kept.notes_left -= 1
-        size_bytes = NOTE_BYTES + 2 * len(path)  # a block may hold the path of a deleted znode as another object
+        size_bytes = NOTE_BYTES + 2 * len(path)  # twice: a block may hold its own copy of a deleted path
         kept.size_bytes += size_bytes
         self._grow(size_bytes)
 

@@ -1,13 +1,14 @@
-"""Commands: what the log carries and the tree applies: a request and all that was decided when it was proposed.
+"""The format of commands, the log entries that the tree applies. Each is a request plus its time, session and sender.
 
     head {time, session, attach, sequence, op, length of the identities} · vector<{scheme, id}> · the request record
 
-A client's request is stored as it was sent, without its header. The op is one of `Command`, or ZooKeeper's own. Three
-of ZooKeeper's are also proposed by the server, with these records:
+`attach` identifies the session's connection, and `sequence` numbers that connection's commands (see `sessions`).
+A client's request is stored as it was sent, without its header. The op is a `Command` or one of ZooKeeper's ops. The
+server itself proposes three of ZooKeeper's ops, with these records:
 
-    createSession     int timeout_ms, buffer password or null (then the cluster's secret makes it)
-    closeSession      of sequence EXPIRY_SEQUENCE: long term; attach and term are those it was decided under
-    deleteContainer   ustring path, long mzxid, long pzxid: those it was decided on
+    createSession     int timeout_ms, buffer password or null (then derived from the cluster's secret)
+    closeSession      with EXPIRY_SEQUENCE: long term; refused unless the attach and the term are still current
+    deleteContainer   ustring path, long mzxid, long pzxid; refused unless the znode still has these zxids
 """
 
 from __future__ import annotations
@@ -26,17 +27,17 @@ from znoded.tree.acl import Identity, indexed_identities
 HEAD = struct.Struct(">qqqqii")
 HEAD_BYTES = HEAD.size
 TIME_BYTES = LONG.size
-#: Where the session id lies in a command.
+#: The bytes of a command that hold its session id.
 SESSION_SLICE = slice(8, 16)
-#: Session id and attach. Clients' commands that agree in these must stay in order.
+#: The bytes that hold the session id and attach. Client commands with the same key must stay in order.
 FLOW_KEY = slice(TIME_BYTES, TIME_BYTES + 2 * LONG.size)
 
 
 @unique
 class Command(IntEnum):
-    """The ops that znoded adds to ZooKeeper's: the stored number, and the feature level from which it is proposed.
+    """The ops that znoded adds to ZooKeeper's. Each has its stored number and the lowest feature level that allows it.
 
-    The server never takes one from a client. Each comment gives the record.
+    The server never accepts these ops from a client. The comments describe each op's record.
     """
 
     level: Level
@@ -51,12 +52,12 @@ class Command(IntEnum):
     #: A reconfig as the leader decided it: int error, buffer membership, buffer its text, buffer the client's command.
     DECIDED_RECONFIG = -21, Level.BASE
     SET_MEMBERSHIP = -22, Level.BASE  # long time_ms, buffer membership, buffer its text
-    #: A connection takes a session over, which then takes commands of this attach only: int timeout_ms.
+    #: Moves a session to a new connection; commands from older connections are then refused. Record: int timeout_ms.
     ATTACH = -23, Level.BASE
     TXN = -24, Level.BASE  # a write of the HTTP API: a `TxnRequest`
     RECEIPTS = -33, Level.ONE_ENGINE  # which watch events clients have received: pairs of long session, long zxid
 
-    # A live migration. The sequence of these decisions, and of LINK, is the generation that they were made on.
+    # Live migration. In the phase decisions and LINK, `sequence` holds the migration generation that the proposer saw.
     #: byte phase (FOLLOWING as the first command of a new cluster, or FROZEN), long term.
     MIGRATION_BEGIN = -40, Level.ONE_ENGINE
     CUTOVER = -41, Level.ONE_ENGINE  # boolean forced
@@ -71,38 +72,38 @@ class Command(IntEnum):
     #: long link id, long epoch, long zxid of the snapshot or 0, long writes that the snapshot shows, buffer servers.
     LINK_UP = -49, Level.ONE_ENGINE
     LINK_DOWN = -50, Level.ONE_ENGINE  # long link id
-    #: long link id, `Asked`, ZooKeeper's txn. Session, attach and sequence are those of the command that it answers.
+    #: long link id, the request being answered, ZooKeeper's txn. Session, attach and sequence are that request's.
     LEGACY_TXN = -51, Level.ONE_ENGINE
-    #: No record. It returns from ZooKeeper after all that was committed there; the attach is the proposer's token.
+    #: No record. Makes a round trip through ZooKeeper, after all its earlier commits. `attach` is the proposer's token.
     BARRIER = -52, Level.ONE_ENGINE
-    NOTE = -53, Level.ONE_ENGINE  # bytes for the other members, of no effect on the state
-    SET_BOARD = -54, Level.SAFETY  # a `Board`
+    NOTE = -53, Level.ONE_ENGINE  # a message to the other members; does not change the state
+    SET_BOARD = -54, Level.SAFETY  # the shared progress record of `znoded migrate run`
 
     # A tenant's move. The record of each MOVE_ is a `moves.commands.Step`.
-    #: At the source: `generation` is the present one, `number` the next; the peer is the target.
+    #: At the source: `generation` is the current generation, `number` the next; the peer is the target.
     MOVE_FREEZE = -60, Level.TENANT_MOVES
-    MOVE_THAW = -61, Level.TENANT_MOVES  # at the source: the abort
+    MOVE_THAW = -61, Level.TENANT_MOVES  # at the source: abort the move
     MOVE_RELEASE = -62, Level.TENANT_MOVES  # at the source: the point of no return. `payload` is the checksum
-    #: At the target: `generation` is the new one, `number` the znodes to come; the peer is the source.
+    #: At the target: `generation` is the new generation, `number` the count of znodes to load; the peer is the source.
     MOVE_RECEIVE = -63, Level.TENANT_MOVES
-    MOVE_LOAD = -64, Level.TENANT_MOVES  # at the target: `number` is the place of the first item in `payload`
+    MOVE_LOAD = -64, Level.TENANT_MOVES  # at the target: `number` is the index of the first item in `payload`
     MOVE_ACTIVATE = -65, Level.TENANT_MOVES  # at the target: the tenant becomes writable
     MOVE_PURGE = -66, Level.TENANT_MOVES  # at either: remove the paths in `payload`, or end the move if nothing is left
     MOVE_FORGET = -67, Level.TENANT_MOVES  # at a cluster that the tenant left: its name is free again
-    END_SESSIONS = -68, Level.TENANT_MOVES  # the ids of sessions that are to time out, each a long
+    END_SESSIONS = -68, Level.TENANT_MOVES  # the ids of the sessions that must time out, each a long
 
     RAISE_ALARM = -70, Level.SAFETY  # an `Alarm`: ustring subject, long log index, long time_ms
     CLEAR_ALARMS = -71, Level.SAFETY  # a vector of alarms
-    #: long term, then pairs of byte member number, long bytes that this voter has for the tree.
+    #: long term, then pairs of byte member number, long memory capacity of that voter's tree in bytes.
     SET_MEMORY = -80, Level.HEALING
 
 
-#: As plain ints, for the loops that every request passes: looking up a member of an enum is slower.
+#: Plain ints for the hot path: looking up an enum member is slower.
 ATTACH, TXN = int(Command.ATTACH), int(Command.TXN)
-#: The sequence of a closeSession that its client did not ask for.
+#: The sequence number that marks a closeSession as an expiry, not a client's request.
 EXPIRY_SEQUENCE = -1
 
-#: Connections send the same identities over and over. So many short ones are cached, and so many of any length.
+#: Cache sizes, in entries, for short and for long encoded identities. Connections keep sending the same ones.
 CACHED_SHORT_IDENTITIES, CACHED_LONG_IDENTITIES = 4096, 64
 SHORT_IDENTITIES_BYTES = 256
 
@@ -112,18 +113,18 @@ T = TypeVar("T")
 def encode_command(
     time_ms: int, session: int, attach: int, sequence: int, op: int, identities: bytes, record: bytes
 ) -> bytes:
-    """A command. `time_ms` is a wall clock time, `identities` an encoded vector, empty for internal ops."""
+    """Encode a command. `time_ms` is wall clock time; `identities` is an encoded vector, or empty for internal ops."""
     return HEAD.pack(time_ms, session, attach, sequence, op, len(identities)) + identities + record
 
 
 def with_time(commands: Iterable[bytes], time_ms: int) -> list[bytes]:
-    """The commands with another time."""
+    """Return the commands with their timestamps replaced by `time_ms`."""
     stamp = LONG.pack(time_ms)
     return [stamp + command[TIME_BYTES:] for command in commands]
 
 
 def encode_identities(identities: Iterable[Identity]) -> bytes:
-    """The identities of a connection, as its commands carry them."""
+    """Encode a connection's identities for use in its commands."""
     return encode_vector(list(identities), lambda identity: encode_ustring(identity[0]) + encode_ustring(identity[1]))
 
 
@@ -132,13 +133,13 @@ def _read_identity(reader: Reader) -> Identity:
 
 
 def decode_identities(identities: bytes) -> tuple[Identity, ...]:
-    """The opposite of `encode_identities`; no bytes are no identities. Raises JuteError."""
+    """Decode the result of `encode_identities`. Empty input means no identities. Raises JuteError."""
     decoded = Reader(identities).vector(_read_identity, least_item_bytes=8) if identities else None
     return indexed_identities(tuple(decoded or ()))
 
 
 def cached_by_identities(function: Callable[[bytes], T]) -> Callable[[bytes], T]:
-    """Cache a function of encoded identities, in bounded memory however long they are."""
+    """Memoize a function that takes encoded identities. Long inputs get a smaller cache, to bound the memory."""
     short, long = lru_cache(CACHED_SHORT_IDENTITIES)(function), lru_cache(CACHED_LONG_IDENTITIES)(function)
     return lambda identities: short(identities) if len(identities) <= SHORT_IDENTITIES_BYTES else long(identities)
 

@@ -1,6 +1,6 @@
-"""The cost of a request: the bytes that it brings, touches, records and returns.
+"""Estimates the cost of a request: the bytes that it carries, copies, records in the history and returns.
 
-It is an estimate from the tree as it is now. It decides when a request runs, never what a committed one does.
+The estimate uses the current tree. It only affects scheduling, never the result of a committed command.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from znoded.tree.txn import LEVELS_MOST
 from znoded.tree.txn_records import Kind, TxnRequest
 from znoded.tree.znode import STAT_BYTES
 
-#: A light write is at most so long, and touches at most twice as much.
+#: The maximum size of a light write, which may touch up to twice this many bytes of the tree.
 SMALL_BYTES = 4096
-#: One operation of many takes as long as so many bytes of a value. A multi has room for one in about every 32 bytes.
+#: The fixed cost of each operation in a multi or TXN. A multi can hold an operation in about every 32 bytes.
 OPERATION_BYTES = 512
 MULTI_FACTOR = 16
-#: More large writes than fit in a member's window.
+#: The limit on tracked large writes. It is more than a member can have in flight.
 MAX_PENDING_WRITES = 4096
 
 _CREATE, _SET_ACL, _MULTI, _CLOSE, _GET_DATA = map(
@@ -41,7 +41,7 @@ _DELETES = frozenset((DELETE, int(Op.DELETE_CONTAINER)))
 _OF_CHILD = _CREATES | _DELETES
 _OF_ONE_PATH = _OF_CHILD | {SET_DATA, _SET_ACL}
 _CHILD_READS = frozenset((int(Op.GET_CHILDREN), int(Op.GET_CHILDREN2)))
-#: The ops that an operation of a TXN may come to.
+#: The ZooKeeper ops that each kind of TXN operation may execute.
 _OPS_OF_KIND: dict[int, tuple[int, ...]] = {
     Kind.GET: (_GET_DATA,),
     Kind.CREATE: (_CREATE,),
@@ -49,14 +49,14 @@ _OPS_OF_KIND: dict[int, tuple[int, ...]] = {
     Kind.SET: (SET_DATA,),
     Kind.DELETE: (DELETE,),
 }
-#: The last byte of a command's op, which tells these from all others, and is the quickest to get at.
+#: The offset of the low byte of a command's op. That byte is cheap to read, and enough to recognize MULTI and TXN.
 _OP_OFFSET = HEAD_BYTES - 5
 _MANY_OPERATIONS = frozenset((_MULTI & 0xFF, TXN & 0xFF))
 _unpack_op = struct.Struct(f">{HEAD_BYTES - 8}xii").unpack_from
 
 
 def reply_bytes(tree: Tree, op: int, record: bytes, session_id: int) -> int:
-    """About how long the reply to a read with `Trait.LARGE` is."""
+    """Estimate the size of the reply to a read that has `Trait.LARGE`."""
     path = record[INT.size : -1] or b"/"
     if op == _GET_DATA:
         return len(tree.nodes.get(path, b""))
@@ -69,28 +69,28 @@ def reply_bytes(tree: Tree, op: int, record: bytes, session_id: int) -> int:
 
 
 def assumed_cost(command: bytes) -> int:
-    """What a command costs if all that it touches is small. It is not decoded."""
+    """Estimate a command's cost from its length alone, assuming that it touches only small znodes."""
     return MULTI_FACTOR * len(command) if command[_OP_OFFSET] in _MANY_OPERATIONS else len(command)
 
 
 class _PendingWrite(NamedTuple):
     size_bytes: int
     session_id: int
-    #: Its attach and sequence.
+    #: The (attach, sequence) of the write's command.
     position: tuple[int, int]
 
 
 class CommandCosts:
-    """Estimates commands in the order in which they will run, so a large value counts before it is in the tree."""
+    """Estimates the costs of commands in execution order, taking account of large values that are still in flight."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._pending: OrderedDict[int, _PendingWrite] = OrderedDict()
 
     def are_light(self, commands: Iterable[bytes]) -> bool:
-        """Whether each costs so little that the limit on the number of outstanding writes bounds them.
+        """Return whether all commands are so cheap that the limit on the number of writes in flight is enough.
 
-        The end of a session always is: the creation of its ephemerals has paid for it.
+        Closing a session always counts as light: the cost was charged when its ephemerals were created.
         """
         has_large = self._tree.largest_bytes > SMALL_BYTES or (self._pending and self._has_pending())
         for command in commands:
@@ -104,7 +104,7 @@ class CommandCosts:
         return True
 
     def of(self, command: bytes) -> int:
-        """The cost in bytes. A command that will be refused may count as if it were not."""
+        """Return a command's cost in bytes, and track the large values that it writes. Refusals are not predicted."""
         _, session_id, attach, sequence, op, identities_bytes = HEAD.unpack_from(command)
         at, has_pending = HEAD_BYTES + identities_bytes, self._has_pending()
         if op == _MULTI and len(command) <= SMALL_BYTES and self._tree.largest_bytes <= LARGE_BYTES and not has_pending:
@@ -126,14 +126,14 @@ class CommandCosts:
         return cost_bytes
 
     def of_txn(self, request: TxnRequest) -> int:
-        """The same for a transaction that is no command yet, without the bytes that it brings."""
+        """Return the cost in bytes of a transaction that is not encoded yet, excluding the request's own size."""
         operations = list(self._txn_operations(request))
         return max(OPERATION_BYTES * len(operations), self._touched_together(operations))
 
     def _operations(
         self, op: int, command: bytes, at: int, session_id: int, sequence: int
     ) -> Iterator[tuple[int, bytes, int]]:
-        """The op, the path and about the size of the value and ACL that it writes. Raises JuteError."""
+        """Yield (op, path, approximate bytes of value and ACL written) for each operation. Raises JuteError."""
         if op in _OF_ONE_PATH:
             yield op, _path_at(command, at), len(command) - at
         elif op == _MULTI:
@@ -150,7 +150,7 @@ class CommandCosts:
                 yield from ((DELETE, path, 0) for path in session.ephemerals or ())
 
     def _txn_operations(self, request: TxnRequest) -> Iterator[tuple[int, bytes, int]]:
-        """Those of both branches."""
+        """Yield (op, path, bytes written) for a transaction's compares and for the operations of both branches."""
         yield from ((CHECK, b"", 0) for _ in request.compares or ())
         levels = 0
         for each in (*(request.then or ()), *(request.otherwise or ())):
@@ -161,14 +161,14 @@ class CommandCosts:
                 yield _CREATE, path, 0
 
     def _touched_bytes(self, op: int, path: bytes) -> int:
-        """What one operation copies and records of the tree. The history of a setACL has its znode twice."""
+        """Return the bytes of existing znodes that one operation copies and records. A setACL records them twice."""
         touched_bytes = 0 if op in _CREATES else self._znode_bytes(path)
         if op in _OF_CHILD:
             return touched_bytes + self._znode_bytes(parent_of(path))
         return 2 * touched_bytes if op == _SET_ACL else touched_bytes
 
     def _touched_together(self, operations: list[tuple[int, bytes, int]]) -> int:
-        """The same for those of one command, which touches each znode once, but returns it as often as it is read."""
+        """Return the bytes that a command's operations touch: each written znode once, and a read znode per read."""
         paths = {path for op, path, _ in operations if op not in (CHECK, _GET_DATA)}
         paths.update(parent_of(path) for op, path, _ in operations if op in _OF_CHILD)
         read = [path for op, path, _ in operations if op == _GET_DATA]
@@ -192,7 +192,7 @@ class CommandCosts:
             self._pending.popitem(last=False)
 
     def _has_pending(self) -> bool:
-        """Whether a large write is under way. Forgets those that are applied."""
+        """Return whether a large write is in flight, after dropping the writes that have been applied."""
         pending = self._pending
         while pending and self._is_applied(next(iter(pending.values()))):
             pending.popitem(last=False)
@@ -204,10 +204,10 @@ class CommandCosts:
 
 
 def _key(path: bytes) -> int:
-    """Stands for a path, which may be long, with any sequence number: that of a pending create is not known yet."""
+    """Hash a path to a short key, ignoring any sequence suffix: a pending create's suffix is not known yet."""
     return crc32c(path.rstrip(b"-0123456789"))
 
 
 def _path_at(command: bytes, at: int) -> bytes:
-    """The path that a record begins with. For a malformed record it is any bytes."""
+    """Return the path that starts at offset `at`. A malformed record yields arbitrary bytes."""
     return command[at + 4 : at + 4 + int.from_bytes(command[at : at + 4])]

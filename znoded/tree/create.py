@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import ClientOp, Tree
 
-#: The longest life of a TTL node, in ms: 40 bits, about 34.8 years.
+#: The maximum TTL in ms: 40 bits, about 34.8 years.
 MAX_TTL_MS = (1 << 40) - 1
 
-#: What Tree.kinds holds for a container; for a TTL node it is the time to live in ms.
+#: The value in `Tree.kinds` for a container. For a TTL node, the value is its TTL in ms.
 CONTAINER = 0
 
-# Plain ints all: looking up the members of an enumeration takes longer than it should where every create comes by.
+# Plain ints, because enum lookups are too slow for the path of every create.
 _PLAIN_FLAGS = frozenset(range(CreateFlags.CONTAINER + 1))
 _EPHEMERAL = frozenset(map(int, (CreateFlags.EPHEMERAL, CreateFlags.EPHEMERAL_SEQUENTIAL)))
 _TTL_SEQUENTIAL = int(CreateFlags.PERSISTENT_SEQUENTIAL_WITH_TTL)
@@ -43,7 +43,7 @@ _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pac
 
 
 def _create_op(*, with_stat: bool, with_ttl: bool = False, is_container: bool = False) -> ClientOp:
-    """The reply is the path, and perhaps the Stat."""
+    """Return the handler for one variant of create. Its reply is the new path, plus the Stat if `with_stat`."""
     decode = create_ttl_fields if with_ttl else create_fields
 
     def create(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
@@ -58,7 +58,7 @@ def _create_op(*, with_stat: bool, with_ttl: bool = False, is_container: bool = 
 create = _create_op(with_stat=False)
 create2 = _create_op(with_stat=True)
 create_ttl = _create_op(with_stat=True, with_ttl=True)
-#: The op makes the container, and the flags are only looked at for a sequence number.
+#: This op always creates a container. The flags only decide whether its name is sequential.
 create_container = _create_op(with_stat=True, is_container=True)
 
 
@@ -72,9 +72,9 @@ def create_node(
     is_container: bool = False,
     ttl_ms: int | None = None,
 ) -> tuple[bytes, bytes]:
-    """Create a znode: the path it got, and its Stat. Raises Refused, in the order of protocol facts 3, or JuteError.
+    """Create a znode, and return its final path and encoded Stat. `data` is a jute buffer; `acl` None is the open ACL.
 
-    `data` is an encoded buffer; `acl` None is the open one.
+    Raises JuteError, or Refused with ZooKeeper's order of checks (protocol facts 3).
     """
     if flags not in _PLAIN_FLAGS or ttl_ms is not None:
         _check_ttl(tree, flags, ttl_ms)
@@ -91,7 +91,7 @@ def create_node(
     if flags in _SEQUENTIAL:
         name = numbered(name, created)
         path = above + slash + name
-    is_reserved = quota.ROOT_SLASH <= path < BEHIND_ROOT  # the quotas, and behind them the tenants' policies
+    is_reserved = quota.ROOT_SLASH <= path < BEHIND_ROOT  # this range covers quotas and tenant policies
     concerns_tenants = tree.tenants is not None or (is_reserved and path >= ROOT)
     if concerns_tenants:
         tree.require_role(CREATE, path)
@@ -103,7 +103,7 @@ def create_node(
         tree.require(CREATE, parent)
     if path in nodes:
         raise Refused(ErrorCode.NODE_EXISTS)
-    is_below_root_twice = len(above) == 1  # as //a, whose parent would be / all the same
+    is_below_root_twice = len(above) == 1  # a path like //a, whose parent would also be /
     if is_below_root_twice or not (is_plain_name(name) or check_name(name)):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     has_large_parent = len(parent_node) > LARGE_BYTES
@@ -114,7 +114,7 @@ def create_node(
     path_bytes, data_bytes = len(path), len(data) - 4
     owner = session.id if flags in _EPHEMERAL and not is_container else NO_OWNER
     if tree.children_bytes.get(parent, 0) + len(name) > tree.options.children_bytes:
-        check_limits(tree, path, owner)  # it decides; the line above spares most creates the call
+        check_limits(tree, path, owner)  # the real check; the test above lets most creates skip it
     if tree.quotas:
         quota.check(tree, path, 1, data_bytes)
     added_bytes = path_bytes + data_bytes + EMPTY_NODE_BYTES
@@ -178,7 +178,7 @@ def check_limits(tree: Tree, path: bytes, owner: int) -> None:
 
 
 def _check_ttl(tree: Tree, flags: int, ttl_ms: int | None) -> None:
-    """Flags with a time to live must come with one, and others without."""
+    """Raise Refused unless the flags are a TTL mode, TTL nodes are enabled, and `ttl_ms` is in range."""
     if flags in _WITH_TTL:
         if not tree.options.ttl_nodes:
             raise Refused(ErrorCode.UNIMPLEMENTED)

@@ -39,7 +39,7 @@ _unpack_child_fields, _pack_child_fields = CHILD_FIELDS.unpack, CHILD_FIELDS.pac
 
 
 def delete(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """op delete."""
+    """Apply a delete request. The reply is empty."""
     path, version, _ = path_and_version(command, at)
     if path is None:
         raise JuteError("delete of a null path")
@@ -48,7 +48,7 @@ def delete(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
 
 
 def delete_node(tree: Tree, path: bytes, version: int) -> None:
-    """Delete a znode if its version is `version` or that is -1. Raises Refused, in the order of protocol facts 3."""
+    """Delete a znode if it has `version` (-1: any). Raises Refused, with ZooKeeper's precedence (protocol facts 3)."""
     above, slash, _ = path.rpartition(b"/")
     if not slash or NUL in path or path in RESERVED:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -71,7 +71,7 @@ def delete_node(tree: Tree, path: bytes, version: int) -> None:
 
 
 def remove_node(tree: Tree, path: bytes) -> None:
-    """Take a childless znode out of the tree without any check, as the end of its session and a sweep do."""
+    """Remove a childless znode without any checks, as when its session ends or its TTL expires."""
     parent = parent_of(path)
     _remove(tree, path, tree.nodes[path], parent, tree.nodes[parent])
 

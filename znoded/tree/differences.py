@@ -1,7 +1,7 @@
-"""Where two states of one cluster differ, for whoever looks into a divergence.
+"""Lists the differences between two copies of a cluster's state, to investigate a divergence.
 
-They are seldom of the same zxid, so what the newer one shows to have been written in between is left out. The lines
-hold no data of znodes, which may be secret.
+The copies rarely have the same zxid, so znodes that were written between the two zxids are skipped. The output
+contains no znode data, which may be secret.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ _BY_PATH = {NODES: "znode", ACLS: "ACL of", CREATED: "sequence counter of", KIND
 
 
 class State(NamedTuple):
-    """The compared tables at a zxid."""
+    """A copy of the state to compare: its zxid, and its checkpoint tables by name."""
 
     zxid: int
     tables: Mapping[bytes, Mapping[bytes, bytes]]
 
 
 def differences(first: State, second: State) -> Iterator[str]:
-    """A line for each. A Stat does not tell when an ACL was set, so a znode with a higher `aversion` is left out."""
+    """Yield a line of text for each difference that the writes between the two zxids do not explain."""
     older, newer = (first, second) if first.zxid <= second.zxid else (second, first)
     for table, what in _BY_PATH.items():
         one, other = first.tables[table], second.tables[table]
@@ -43,6 +43,7 @@ def _differing(one: Mapping[bytes, bytes], other: Mapping[bytes, bytes]) -> list
 
 
 def _is_written_between(path: bytes, older: State, newer: State) -> bool:
+    """Return whether `path` was written between the states. An ACL change has no zxid, so `aversion` is compared."""
     nodes = newer.tables[NODES]
     if path not in nodes:
         while path not in nodes and path != b"/":

@@ -1,10 +1,10 @@
-"""What takes a walk to find out: the totals of a subtree, and the order of a lock's contenders.
+"""Caches for results that need a tree walk: the totals of a subtree, and the order of a lock's contenders.
 
-A command may ask for these again and again, so the result of a long walk is kept, and every change of a znode updates
-it. That slows writes a little, so everything is dropped after as many changes as the walks took steps. A walk is thus
-repeated only when writes have paid for it: n commands take O(n + tree) steps in all, and not O(n * tree).
+A command may need these repeatedly, so the result of a long walk is cached, and every change of a znode updates it.
+That slows writes a little, so the caches are cleared after as many changes as the walks took steps. The cost of a
+repeated walk is thus amortized over writes: n commands take O(n + tree) steps in all, and not O(n * tree).
 
-Nothing here is replicated. The answers are the same whatever is kept.
+The caches are not replicated, and never affect a result.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from znoded.tree.znode import STAT_BYTES, data_bytes_of
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: A shorter walk is not worth the memory for its result.
+#: The result of a shorter walk is not worth caching.
 KEPT_FROM_STEPS = 64
 _DICT_BYTES_PER_STEP = 32
 
 
 class Totals(NamedTuple):
-    """The znodes of a subtree, its top included; the bytes of their data; the bytes of their paths and ACLs."""
+    """The size of a subtree, including its root. `other_bytes` counts paths and ACLs."""
 
     nodes: int = 0
     data_bytes: int = 0
@@ -37,15 +37,14 @@ class Totals(NamedTuple):
 
 
 class Indexes:
-    """Those of one tree. Whoever changes the size of a znode calls `changed`, and may skip that while `credit` is 0."""
+    """Caches subtree totals and lock queues. Call `update` when a znode's size changes, unless `credit` is 0."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self.clear()
 
     def clear(self) -> None:
-        """Drop everything."""
-        #: The changes that are left until then.
+        #: The number of changes left until the caches are cleared; 0 while they are empty.
         self.credit = 0
         #: Path -> the fields of `Totals` for the znodes below it.
         self._below: dict[bytes, list[int]] = {}
@@ -53,7 +52,7 @@ class Indexes:
         self._contenders: dict[bytes, LockQueue] = {}
 
     def changed(self, path: bytes, added_nodes: int, added_data_bytes: int, added_acl_bytes: int = 0) -> None:
-        """A znode was created, set or deleted, or its ACL changed."""
+        """Update the cached results after a znode was created, set or deleted, or its ACL changed."""
         if not (added_nodes or added_data_bytes or added_acl_bytes):
             return
         if self.credit <= 1:
@@ -71,7 +70,7 @@ class Indexes:
             queue.change(contender, added_nodes > 0)
 
     def totals(self, top: bytes) -> Totals:
-        """The totals of a subtree; all 0 if `top` is not there."""
+        """Return the totals of the subtree at `top`; all 0 if `top` does not exist."""
         tree = self._tree
         if top not in tree.nodes:
             return Totals()
@@ -80,7 +79,7 @@ class Indexes:
         return Totals(nodes + 1, data_bytes + data_bytes_of(tree.nodes[top]), other_bytes + own_bytes)
 
     def contenders(self, parent: bytes) -> LockQueue:
-        """The contenders among the children of a znode that has children. Valid until the tree changes."""
+        """Return the lock queue formed by the children of a non-leaf znode. It is valid until the next write."""
         found = self._contenders.get(parent)
         if found is None:
             children = self._tree.children[parent]
@@ -91,7 +90,7 @@ class Indexes:
         return found
 
     def _count_below(self, top: bytes) -> list[int]:
-        """Results for inner znodes are kept too, or else nested subtrees would each walk what they share."""
+        """Sum the `Totals` fields of the znodes below `top`. Caches inner subtrees too, for nested queries."""
         tree = self._tree
         if top not in tree.children:
             return [0, 0, 0]
@@ -117,7 +116,7 @@ class Indexes:
 
 
 class _Walk:
-    """The count below one znode, under way. It starts with the children; those that have children are `waiting`."""
+    """A stack frame of a subtree count: the sums below one znode so far, and the children still to descend into."""
 
     __slots__ = ("below", "parent", "steps", "waiting")
 
@@ -132,7 +131,7 @@ class _Walk:
             node_bytes - len(children) * (INT.size + STAT_BYTES),
             sum(map(len, children)) + sum(map(size_bytes, acls)),
         ]
-        #: What it would take to count this again.
+        #: The steps that a recount would take.
         self.steps = _steps(children)
         self.waiting = list(filter(tree.children.__contains__, paced(children, pulse)))
 
@@ -144,11 +143,11 @@ class _Walk:
 
 
 def _contender(path: bytes) -> Contender | None:
-    """A child as a lock-delay sees it. As in every release, a reader's mark counts anywhere in a very long name."""
+    """Parse a path as a lock contender. For compatibility, a reader's marker counts anywhere in a very long name."""
     contender = parse(path)
     return contender._replace(is_shared=True) if contender and is_shared(path) else contender
 
 
 def _steps(children: dict[bytes, None]) -> int:
-    """By its memory and not its length: a dict keeps the slots of deleted keys, and a loop goes through them."""
+    """Estimate the steps to iterate over a dict. Uses its memory size, since iteration also visits deleted slots."""
     return children.__sizeof__() // _DICT_BYTES_PER_STEP

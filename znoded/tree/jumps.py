@@ -1,9 +1,9 @@
-"""Jumps of the zxid: how a cell that begins from a given state stays above every zxid that was given out before.
+"""zxid jumps, which start a restored or imported cluster above every zxid that was issued before.
 
-A backup does not know what happened after it was taken, nor how often it was restored. Only the wall clock does, so a
-new cell begins at the zxid that equals the time in microseconds since 1970. No cell commits a million entries a second,
-so none overtakes the clock. Such a zxid stays below 2^53, which JSON clients read exactly, until the year 2255, and its
-upper 32 bits are an ordinary ZooKeeper epoch.
+A backup shows neither later writes nor earlier restores. Only the wall clock orders these, so the new cluster starts
+at the zxid that equals the time in microseconds since 1970. No cluster commits a million entries a second, so zxids
+never overtake the clock. They stay below 2^53, which JSON clients read exactly, until the year 2255, and their upper
+32 bits are an ordinary ZooKeeper epoch.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from __future__ import annotations
 import struct
 from typing import NamedTuple
 
-#: Older gaps are merged, so that the record stays small.
+#: The maximum number of stored gaps. Beyond it, the oldest gaps are merged.
 GAPS_LIMIT = 64
-#: A ZooKeeper ensemble that is started again by mistake stays behind the cell for so many of its elections.
+#: The epochs that an import skips: a ZooKeeper restarted by mistake needs this many elections to reach our zxids.
 SPARE_EPOCHS = 64
 EPOCH_SHIFT = 32
-#: The least jump when the clock is behind the state: two months of 50,000 writes a second.
+#: The minimum jump when the clock is behind the zxid: two months of 50,000 writes a second.
 BLIND_JUMP = 1 << 38
-#: `znoded recover` of format 1 added so much to the log index, and recorded nothing in the state.
+#: In storage format 1, `znoded recover` added this to the log index, and recorded nothing in the state.
 _FORMAT_1_JUMP = 1 << 40
 
 _LEAD = struct.Struct(">q")
@@ -26,16 +26,17 @@ _GAP = struct.Struct(">qq")
 
 
 class Gap(NamedTuple):
-    """The zxids between these two may have been given to writes that are lost."""
+    """A range of skipped zxids, excluding both ends. They may have been assigned to writes that are now lost."""
 
     last_kept: int
     first_new: int
 
 
 class Jumps(NamedTuple):
-    """The record of a state's jumps.
+    """The stored record of a cluster's zxid jumps.
 
-    `lead` is added to the clock. It is 0 unless the state came from a ZooKeeper whose zxids were ahead of the clock.
+    `lead` is added to the clock to get a new zxid. It is 0 unless an imported ZooKeeper's zxids were ahead of the
+    clock.
     """
 
     gaps: tuple[Gap, ...] = ()
@@ -43,14 +44,14 @@ class Jumps(NamedTuple):
 
     @classmethod
     def of_format_1(cls, index: int) -> Jumps:
-        """The record that a log index implies: only a recovery of format 1 made one as large as 2^40."""
+        """Infer the jumps of storage format 1 from a log index: only a recovery made an index of 2^40 or more."""
         jumped = index - index % _FORMAT_1_JUMP
         return cls((Gap(-1, jumped),)) if jumped > 0 else cls()
 
     def after_loss(self, zxid: int, now_us: int) -> tuple[int, Jumps]:
-        """The first zxid of a cell that lacks what followed `zxid`, and the record with this jump."""
+        """Return the zxid to restart at when the writes after `zxid` are lost, and the record with that gap added."""
         first = now_us + self.lead
-        if first <= zxid:  # the clock is wrong; it still tells one restore from the next
+        if first <= zxid:  # the clock is wrong, but still distinguishes one restore from the next
             first = zxid + BLIND_JUMP + now_us % BLIND_JUMP
         gaps = (*self.gaps, Gap(zxid, first))
         if len(gaps) > GAPS_LIMIT:
@@ -58,28 +59,27 @@ class Jumps(NamedTuple):
         return first, self._replace(gaps=gaps)
 
     def after_import(self, zxid: int, now_us: int) -> tuple[int, Jumps]:
-        """The first zxid of a cell that has all of a ZooKeeper ensemble up to `zxid`, and the record from then on."""
+        """Return the zxid to start at after importing ZooKeeper's data up to `zxid`, and the updated record."""
         first = max(now_us + self.lead, (zxid >> EPOCH_SHIFT) + SPARE_EPOCHS << EPOCH_SHIFT)
         return first, self._replace(lead=first - now_us)
 
     def precedes_loss(self, zxid: int) -> bool:
-        """Whether writes were lost after a client saw this zxid. It may have been notified of them."""
+        """Return whether writes after `zxid` may have been lost. A client at that zxid may have seen their events."""
         return bool(self.gaps) and zxid < self.gaps[-1].first_new
 
     def is_lost(self, zxid: int) -> bool:
-        """Whether this zxid may be that of a lost write."""
+        """Return whether `zxid` is in a gap, and so may belong to a lost write."""
         return any(gap.last_kept < zxid < gap.first_new for gap in self.gaps)
 
     def skipped_to(self, zxid: int) -> int | None:
-        """The end of the gap, if this zxid is known to be in one. A recovery of format 1 recorded no beginning."""
+        """Return the end of the gap that contains `zxid`, or None. Ignores format 1 gaps, whose start is unknown."""
         return next((gap.first_new for gap in self.gaps if 0 <= gap.last_kept < zxid < gap.first_new), None)
 
     def encode(self) -> bytes:
-        """The value in the checkpoint."""
+        """Encode the record for the checkpoint."""
         return _LEAD.pack(self.lead) + b"".join(_GAP.pack(*gap) for gap in self.gaps)
 
     @classmethod
     def decode(cls, stored: bytes) -> Jumps:
-        """The opposite of `encode`."""
         gaps = tuple(Gap(*fields) for fields in _GAP.iter_unpack(stored[_LEAD.size :]))
         return cls(gaps, _LEAD.unpack_from(stored)[0])

@@ -1,7 +1,7 @@
 """The size of the whole tree, and its limits: `limits.keyspace_bytes`, and the memory of the voters (see `memory`).
 
-A znode counts with its path, its data, 72 bytes of Stat and length, and its ACL unless that is the open one. The limits
-are replicated state, so every member refuses the same writes. There is none at feature level 1.
+A znode's size is its path, its data, 72 bytes of Stat and length, and its ACL unless that is open. The limits are
+replicated, so every member refuses the same writes. Feature level 1 has no limits.
 """
 
 from __future__ import annotations
@@ -17,22 +17,22 @@ if TYPE_CHECKING:
 
 DEFAULT_LIMIT_BYTES = 2 << 30
 NO_LIMIT = memory.NO_LIMIT
-#: As a setting: the cell's default applies. A setting of 0 means no limit.
+#: The setting that selects the cluster's default limit. A setting of 0 means no limit.
 UNSET = -1
 
 
 def acl_bytes(acl: Acls | None) -> int:
-    """What the ACL of a znode counts for; None is the open one."""
+    """Return the bytes that a znode's ACL adds to the keyspace size; 0 for None, the open ACL."""
     return 0 if acl is None else size_bytes(acl)
 
 
 def measure(tree: Tree) -> int:
-    """The size, counted from scratch. A start waits for this, so the pass over the znodes runs in C."""
+    """Compute the keyspace size from scratch. Startup waits for this, so it avoids a Python-level loop."""
     return sum(map(len, tree.nodes)) + sum(map(len, tree.nodes.values())) + sum(map(size_bytes, tree.acls.values()))
 
 
 def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
-    """Refuse growth past a limit. A multi may always use the space that its earlier operations freed."""
+    """Raise Refused if this growth exceeds the keyspace or memory limit. A multi may reuse space that it freed."""
     undo, total_bytes = tree.undo, tree.keyspace_bytes + added_bytes
     is_freed = undo is not None and total_bytes <= undo.keyspace_bytes
     if added_bytes > 0 and total_bytes > tree.keyspace_limit_bytes and not is_freed:
@@ -47,9 +47,9 @@ def check(tree: Tree, added_bytes: int, added_overhead_bytes: int = 0) -> None:
 
 
 def set_limit(tree: Tree, setting_bytes: int) -> None:
-    """Put a leader's `limits.keyspace_bytes` in force.
+    """Set the keyspace limit from the leader's `limits.keyspace_bytes`.
 
-    The default is fixed the first time, with room for a large tree that was upgraded or imported to double.
+    The first call also fixes the default limit, high enough for a large upgraded or imported tree to double.
     """
     if not tree.keyspace_default_bytes:
         tree.keyspace_default_bytes = max(DEFAULT_LIMIT_BYTES, 2 * tree.keyspace_bytes)

@@ -1,7 +1,7 @@
-"""Keeps a command from copying a large znode for each child that it creates or deletes.
+"""Avoids copying a large parent znode for each child that one command creates or deletes.
 
-A znode is one `bytes`, so a change of its Stat copies its data. A command with many operations notes the end of a large
-parent's Stat here, and copies the znode once, when it has succeeded. No old copy is kept to undo it.
+A znode is one `bytes` object, so changing its Stat copies its data. A command with many operations buffers the end of
+a large parent's Stat (cversion to pzxid) here, and copies the znode once, on success. Rollback needs no old copy.
 """
 
 from __future__ import annotations
@@ -13,27 +13,27 @@ from znoded.tree.history.block import PARENT_END, with_end
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: A znode up to this size is copied in less time than it takes to avoid that.
+#: Up to this size, copying a znode is faster than deferring the copy.
 LARGE_BYTES = 1024
 
 
 class LargeZnodes:
-    """The Stats that are newer than those in `Tree.nodes`. There are none between two commands."""
+    """Buffers Stat updates of large parent znodes until the end of a command. It is empty between commands."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._is_deferring = False
-        self._parent_bytes = 0  # of `Tree.dirty`, before the multi
+        self._parent_bytes = 0  # `Tree.dirty.parent_bytes` before the multi
         self._ends: dict[bytes, bytes] = {}
         #: For `roll_back`: the end of the Stat before the multi, and whether the znode was dirty then.
         self._before: dict[bytes, tuple[bytes, bool]] = {}
 
     def end_of(self, parent: bytes) -> bytes:
-        """The present `PARENT_END` of a znode of any size."""
+        """Return the end of any znode's Stat (cversion to pzxid), including a buffered update."""
         return self._ends.get(parent) or self._tree.nodes[parent][PARENT_END]
 
     def set_end(self, parent: bytes, end: bytes) -> None:
-        """Change it, for a child that was created or deleted."""
+        """Set the end of a parent's Stat (cversion to pzxid) after a child was created or deleted."""
         node = self._tree.nodes[parent]
         if len(node) <= LARGE_BYTES:
             self._tree.replace(parent, with_end(node, end))
@@ -41,30 +41,30 @@ class LargeZnodes:
             self._ends[parent] = end
             self._note_before(parent)
             if undo := self._tree.undo:
-                undo.nodes.setdefault(parent, node)  # its place there decides its place among restored siblings
+                undo.nodes.setdefault(parent, node)  # this dict's order is the order of siblings after a rollback
         else:
             self._copy(parent, end)
 
     def current(self, path: bytes) -> bytes:
-        """Bring a znode in `Tree.nodes` up to date, for an operation that reads, replaces or deletes all of it."""
+        """Apply any buffered Stat update to a znode and return it. Call this before using the whole znode."""
         self._note_before(path)
         if end := self._ends.pop(path, None):
             self._copy(path, end)
         return self._tree.nodes[path]
 
     def defer(self) -> None:
-        """Copy no parent until `commit` or `roll_back`."""
+        """Start buffering the Stat updates of large parents, until `commit` or `roll_back`."""
         self._is_deferring, self._parent_bytes = True, self._tree.dirty.parent_bytes
 
     def commit(self) -> None:
-        """Copy each parent that has changed."""
+        """Write the buffered Stat updates to the tree, and stop buffering."""
         self._is_deferring = False
         self._before.clear()
         while self._ends:
             self._copy(*self._ends.popitem())
 
     def roll_back(self) -> None:
-        """Restore the Stats, once `Undo` has restored the znodes. The checkpoint need not store those again."""
+        """Restore the large parents' Stats and dirty marks. Call this after `Undo` has restored the znodes."""
         tree = self._tree
         self._is_deferring = False
         self._ends.clear()
@@ -86,7 +86,7 @@ class LargeZnodes:
         tree.pulse()
         node = with_end(tree.nodes[path], end)
         if tree.undo is not None and tree.undo.nodes.get(path) is tree.nodes[path]:
-            tree.undo.nodes[path] = node  # which frees the old copy; `roll_back` restores the Stat
+            tree.undo.nodes[path] = node  # frees the old copy; `roll_back` restores the Stat
         if path not in tree.dirty.nodes:
             tree.dirty.parent_bytes += len(node)
         tree.nodes[path] = tree.dirty.nodes[path] = node

@@ -1,13 +1,12 @@
-"""Lock-delay: a lock whose holder's session expired stays taken for a while, since the holder may not know it yet.
+"""Lock-delay: a lock stays taken for a while after its holder's session expires, since the holder may not know yet.
 
-It is asked for by a znode: the data of /zookeeper/lock_delay/PATH is the delay in ms, as decimal text, of the lock
-whose contenders are children of /PATH. When a session expires, those of its ephemerals that hold such a lock are kept
-under another name, with `kept-` in front, and a sweep deletes them when the delay is over. The sequence number is the
-same, so everybody else waits for them as for any contender ahead. The name is not, so no guarded write of the old
-holder succeeds; and a client of Kazoo or Curator, which looks for its place in the queue by its name alone, does not
-take what is left of its old session for the lock.
+The data of /zookeeper/lock_delay/PATH configures the delay, in ms as decimal text, for the lock whose contenders are
+children of /PATH. When a session expires, its ephemerals that hold such a lock are renamed with the prefix `kept-`, and
+a sweep deletes them after the delay. The sequence number stays the same, so the other contenders keep waiting. The name
+changes, so the old holder's guarded writes fail. Also, a Kazoo or Curator client, which finds its queue entry by name
+alone, cannot mistake its old session's znode for the lock.
 
-What is kept is an ephemeral whose session is gone, so the znodes alone say it, and a checkpoint needs no more.
+A kept znode is simply an ephemeral whose session is gone, so the checkpoint needs no extra state.
 """
 
 from __future__ import annotations
@@ -43,13 +42,13 @@ _NODE_CREATED, _CHILDREN_CHANGED = int(EventType.NODE_CREATED), int(EventType.NO
 
 
 def delay_ms(tree: Tree, parent: bytes) -> int:
-    """The lock-delay of the lock whose contenders are children of `parent`; 0 for none, or text that is no number."""
+    """Return the lock-delay configured for the lock at `parent`; 0 if it is unset or not a number."""
     option = tree.nodes.get(ROOT + parent)
     return 0 if option is None else parse_delay_ms(data_of(option))
 
 
 def to_keep(tree: Tree, session: Session) -> set[bytes]:
-    """The ephemerals of a session that hold a lock with a delay, when the session expires."""
+    """Return the paths of an expiring session's ephemerals that hold a lock with a lock-delay."""
     if ROOT not in tree.nodes:
         return set()
     contenders: dict[bytes, list[bytes]] = {}
@@ -64,19 +63,19 @@ def to_keep(tree: Tree, session: Session) -> set[bytes]:
 
 
 def keep(tree: Tree, path: bytes) -> None:
-    """Keep this ephemeral, whose session is gone with the command that is being applied, under its other name."""
+    """Rename an ephemeral of the expiring session with the prefix `kept-`, so that it keeps blocking its lock."""
     zxid, parent = tree.zxid, parent_of(path)
     node, acl, before = tree.nodes[path], tree.acls.get(path), tree.large.end_of(parent)
     remove_node(tree, path)
     kept = parent + b"/" + KEPT + path[len(parent) + 1 :]
     if kept in tree.nodes:
-        return  # somebody made it, to have no delay
+        return  # a client has taken that name, so there is no delay
     parent_end, node = tree.large.end_of(parent), with_data(node, node[:-STAT_BYTES], zxid, tree.time_ms)
     tree.replace(kept, node)
     if tree.moves.at(path).phase is Phase.SETTLED:
         tree.large.set_end(parent, with_child_created(parent_end, zxid))
         tree.replace_created(parent, next_count(tree.created.get(parent, 0)))
-    else:  # the parent's counters are being copied, so they stay as they were
+    else:  # a tenant move is copying the parent's counters, so they must not change
         tree.large.set_end(parent, CHILD_FIELDS.pack(*CHILD_FIELDS.unpack(before)[:-1], zxid))
     tree.link(kept, parent, owner_of(node))
     if acl is not None:
@@ -91,25 +90,24 @@ def keep(tree: Tree, path: bytes) -> None:
 
 
 class Delays:
-    """Since when a member has seen each kept node.
+    """Times the lock-delays: tracks when this member first saw each znode that is kept after its session expired.
 
-    The nodes' mtime would not do: it is by the wall clock of whoever led then. One that is ahead of it, or is set
-    forward, would free a lock early. So a delay begins with the first look at what is kept, and with a look of its own
-    at each member.
+    The znode's mtime is not used, because it comes from an earlier leader's wall clock. A clock that is ahead of that
+    one, or is set forward, would release the lock early. So each member times the delay from its own first sighting.
     """
 
     def __init__(self) -> None:
-        #: By path and mzxid, as one of that name may be another one.
+        #: (path, mzxid) -> when it was first seen. The mzxid distinguishes a new znode with the same name.
         self._since_ms: dict[tuple[bytes, int], int] = {}
 
     def over(self, tree: Tree, now_ms: int, limit: int) -> list[tuple[bytes, int, int]]:
-        """Look at what is kept: at most `limit` nodes whose delay is over, each as (path, mzxid, pzxid).
+        """Return up to `limit` kept znodes whose lock-delay has ended, each as (path, mzxid, pzxid).
 
-        `now_ms` is of a clock that nobody sets.
+        Also starts timing newly kept znodes. `now_ms` is monotonic time.
         """
         found: list[tuple[bytes, int, int]] = []
         before, self._since_ms = self._since_ms, {}
-        delays_ms: dict[bytes, int] = {}  # a text may be long, and be that of many
+        delays_ms: dict[bytes, int] = {}  # by parent: a setting may be long to parse, and shared by many znodes
         for path in tree.kept:
             node, parent = tree.nodes[path], parent_of(path)
             if parent not in delays_ms:
@@ -122,13 +120,13 @@ class Delays:
 
 
 def _holding(tree: Tree, parent: bytes, paths: list[bytes], session_id: int) -> list[bytes]:
-    """Those of a session's children of `parent` with no contender of another session ahead that excludes them."""
+    """Return those of `paths` that hold the lock at `parent`: no other session has a conflicting contender ahead."""
     numbered = [(sequence, path) for path in paths if (sequence := sequence_of(path)) is not None]
     if not numbered:
         return []
-    origin, _ = min(numbered)  # `paths` come from a set, and on a circle the order depends on where one starts
+    origin, _ = min(numbered)  # a deterministic start: `paths` come from a set, and sequence numbers wrap around
     queue = tree.indexes.contenders(parent)
-    #: Of the others: the place of the first that excludes one that is alone, or one that shares.
+    #: The distance to the first contender of another session that blocks a writer (False) or a reader (True).
     first = {}
     for shares in (False, True):
         others = (each for each in queue.around(origin, shares) if owner_of(tree.nodes[each.path]) != session_id)

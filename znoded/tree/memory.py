@@ -1,7 +1,7 @@
-"""The memory that the tree takes, as an estimate that is equal at all members, and how much of it the voters have.
+"""A deterministic estimate of the tree's memory use, and its limit: the smallest memory capacity among the voters.
 
 The estimate is `Tree.keyspace_bytes` plus `Tree.overhead_bytes`. Its constants cover CPython's objects and hash tables
-at their emptiest. They decide which writes are refused, so changing one needs a new feature level.
+at their lowest load factor. They decide which writes are refused, so changing one needs a new feature level.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 NO_LIMIT = (1 << 63) - 1
-#: Each of the first three comes with one more copy of the path, as a key of another table.
+#: The overhead per znode, per parent and per znode with an ACL. Each also costs a copy of the path, as a table key.
 ZNODE_BYTES = 400
 PARENT_BYTES = 400
 ACL_BYTES = 144
-#: These count once for all znodes that have equal ACLs.
+#: The overhead per distinct ACL and per entry in it, however many znodes share the ACL.
 DISTINCT_ACL_BYTES = 176
 ACL_ENTRY_BYTES = 176
-#: With more entries an ACL also keeps an index and its encoded form (`acl.LongAcl`): this, and twice its size.
+#: An ACL with more entries is an `acl.LongAcl`, whose index and encoding cost ACL_INDEX_BYTES plus twice its size.
 UNINDEXED_ACL_ENTRIES = 4
 ACL_INDEX_BYTES = 2048
 
@@ -38,22 +38,22 @@ def estimate(tree: Tree) -> int:
 
 
 def spare_bytes(tree: Tree) -> int:
-    """What the tree does not use of its room in this process."""
+    """Return the unused part of the tree's memory capacity in this process."""
     return max(0, tree.options.room_bytes - estimate(tree))
 
 
 def smallest_voter(tree: Tree) -> int:
-    """The number of the member that sets the limit, the lowest among equals; -1 without a limit."""
+    """Return the member number of the voter with the least memory (the lowest on a tie), or -1 without a limit."""
     return next((number for number, size in tree.voter_memory.items() if size == tree.memory_limit_bytes), -1)
 
 
 def link_overhead(tree: Tree, path: bytes, parent: bytes) -> int:
-    """What a znode that is not among its parent's children adds when it is put there."""
+    """Return the memory overhead of adding `path` as a new child of `parent`."""
     return ZNODE_BYTES + len(path) + (0 if parent in tree.children else PARENT_BYTES + len(parent))
 
 
 def acl_overhead(tree: Tree, path: bytes, acl: Acls | None, *, has_it: bool = False) -> int:
-    """What an ACL would add to a znode, or adds to one that `has_it`. None is the open one."""
+    """Return the memory overhead of `acl` (None: open) on a znode. `is_set` means that the znode has it already."""
     if acl is None:
         return 0
     is_shared = tree.shared_acls.znodes_with(acl) > has_it
@@ -66,7 +66,7 @@ def _distinct_acl_bytes(acl: Acls) -> int:
 
 
 def measure_overhead(tree: Tree) -> int:
-    """`Tree.overhead_bytes`, counted from scratch. The root is nobody's child."""
+    """Compute `Tree.overhead_bytes` from scratch. The root does not count as a child."""
     nodes, parents, acls = tree.nodes, tree.children, tree.acls
     return (
         (ZNODE_BYTES * (len(nodes) - 1) + sum(map(len, nodes)) - len(b"/"))
@@ -81,18 +81,18 @@ def encode(voter_memory: Mapping[int, int]) -> bytes:
 
 
 def load(tree: Tree, encoded: bytes) -> None:
-    """Put in force what `encode` gave."""
+    """Set the voters' memory capacities, and thus the tree's memory limit, from the result of `encode`."""
     tree.voter_memory = dict(_VOTER.iter_unpack(encoded))
     tree.memory_limit_bytes = min(tree.voter_memory.values(), default=NO_LIMIT)
 
 
 def command(time_ms: int, term: int, voter_memory: Mapping[int, int]) -> bytes:
-    """Of no effect after `term`: the next leader may know better."""
+    """Build a SET_MEMORY command. It is ignored after `term`, since the next leader may have newer values."""
     return encode_command(time_ms, 0, 0, 0, Command.SET_MEMORY, b"", LONG.pack(term) + encode(voter_memory))
 
 
 def set_memory(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """The internal op SET_MEMORY."""
+    """Apply a SET_MEMORY command: store the voters' memory capacities, unless the command's term is over."""
     if tree.level < Command.SET_MEMORY.level:
         raise Refused(ErrorCode.UNIMPLEMENTED)
     if len(record) % _VOTER.size != LONG.size:

@@ -1,8 +1,6 @@
-"""multi: several writes and checks as one (protocol facts 8).
+"""The multi operation: several writes and version checks, applied atomically (protocol facts 8).
 
-Each is carried out at once, so that the next ones see it, and all are undone if one is refused.
-
-A check is a condition that a znode exists and has some version.
+Each operation is applied immediately, so that later operations see it. If one is refused, all are rolled back.
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def check(tree: Tree, path: bytes, version: int) -> None:
-    """Refuse unless the znode is there and its version is `version` or that is -1."""
+    """Raise Refused unless the znode exists, the sender may read it, and it has `version` (-1: any)."""
     if tree.tenants is not None:
         tree.require_role(READ, path)
     node = tree.nodes.get(path)
@@ -39,7 +37,7 @@ def check(tree: Tree, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
 
 
-#: A short multi calls the pulse once, a longer one before each operation. Slow steps, like a large copy, call it too.
+#: Up to this length a multi calls `Tree.pulse` once, above it before each operation. Slow steps call it too.
 SHORT_MULTI_OPERATIONS = 16
 
 _CREATE, _CREATE_CONTAINER, _CONTAINER_FLAGS = int(Op.CREATE), int(Op.CREATE_CONTAINER), int(CreateFlags.CONTAINER)
@@ -49,7 +47,7 @@ _CREATED, _CREATED_WITH_STAT, _DELETED, _SET, _CHECKED = (
 
 
 def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """op multi: the reply is a result of each op. Being refused as a whole is a success of the request itself."""
+    """Apply a multi atomically and return its encoded results. A failure shows in those, not in the reply header."""
     operations = multi_ops(command, at)
     results: list[bytes] = []
     is_long = len(operations) > SHORT_MULTI_OPERATIONS
@@ -69,7 +67,7 @@ def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
                     results.append(_CHECKED)
                 else:
                     path, data, acl, flags, ttl_ms, _ = fields
-                    # In a multi the flags say more than the op.
+                    # In a multi, the flags take precedence over the op.
                     if flags == _CONTAINER_FLAGS:
                         op, ttl_ms = _CREATE_CONTAINER, None
                     elif op == CREATE_TTL and flags < _CONTAINER_FLAGS:
@@ -85,5 +83,6 @@ def multi(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
 
 
 def _all_refused(count: int, failed: int, err: ErrorCode) -> list[bytes]:
+    """Encode the results of a multi of `count` operations, of which the one at index `failed` was refused."""
     runs = ((ErrorCode.OK, failed), (err, 1), (ErrorCode.RUNTIME_INCONSISTENCY, count - failed - 1))
     return [(MULTI_HEADER.pack(Op.ERROR, False, error) + encode_int(error)) * length for error, length in runs]

@@ -1,8 +1,8 @@
-"""The replicated limits and switches: the parts of the configuration that decide what a command does.
+"""The tree's limits and switches. Those that affect the result of a command are replicated.
 
-NEW_TERM carries the leader's, so a command does the same at every member, and when the log is replayed under another
-configuration. Each is one `_replicated` field of `TreeOptions`. From it follow its value in the configuration, its
-stored form, and its rule in the rehearsal of a migration.
+NEW_TERM carries the leader's values, so a command has the same result at every member, and when the log is replayed
+under another configuration. Each replicated option is one `_replicated` field of `TreeOptions`, which defines its
+configuration key, its stored form, and its check in a migration rehearsal.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ from znoded.tree.paths import names_bytes, parent_of
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: Takes the tree, the path of a new znode and its owner or 0. Gives what a limit would count once it is created.
+#: (tree, path of a new znode, its owner or 0) -> the usage to compare with a limit, including the new znode.
 Usage: TypeAlias = "Callable[[Tree, bytes, int], int]"
 
 
 class Option(NamedTuple):
-    """How a field of `TreeOptions` is replicated. Below its `level` it is not stored, and has its default."""
+    """The metadata of a replicated `TreeOptions` field. Below feature level `level`, the field keeps its default."""
 
-    #: The attribute of `Config` that has its value.
+    #: The attribute of `Config` that holds the option's value.
     key: str
     level: Level
-    #: For a limit on creates.
+    #: For a limit on creates, the function that computes the usage.
     usage: Usage | None
-    #: The cause and remedy of a write that it refuses.
+    #: The message, with cause and remedy, for a write that the option refuses.
     refusal: str
 
 
@@ -50,7 +50,7 @@ def _children_bytes(tree: Tree, path: bytes, owner: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class TreeOptions:
-    """The replicated fields are stored in this order, each a boolean or a long: a new one goes last."""
+    """The tree's limits and switches. Replicated fields are stored in order, as bool or long: add new ones last."""
 
     ttl_nodes: bool = _replicated(True, "tree.ttl_nodes", refusal="TTL nodes are off: set tree.ttl_nodes")
     enforce_quota: bool = _replicated(True, "tree.enforce_quota")
@@ -58,17 +58,17 @@ class TreeOptions:
     #: Whether ACLs may have these schemes.
     sasl_ids: bool = _replicated(False, SASL.enabled_by)
     x509_ids: bool = _replicated(False, X509.enabled_by)
-    #: Each process' own choice: how much of the history it keeps.
+    #: Not replicated: how much history this process keeps.
     history_bytes: int = 256 * 1024 * 1024
     history_retention_ms: int = 3_600_000
-    #: History that waits for a checkpoint has this much memory, and what the tree does not use of `room_bytes`.
+    #: The memory for history that awaits a checkpoint. It may also use the free part of the tree's `capacity_bytes`.
     history_memory_bytes: int = 192 * 1024 * 1024
     room_bytes: int = 0
-    #: Its own choice too: the cache of encoded child lists.
+    #: Not replicated: the size of the cache of encoded child lists.
     child_lists_bytes: int = 32 * 1024 * 1024
-    #: What it proposes as the leader, 0 for none and None for the default. `Tree.keyspace_limit_bytes` is in force.
+    #: The limit to propose as leader: 0 for none, None for the default. `Tree.keyspace_limit_bytes` is in force.
     keyspace_bytes: int | None = None
-    #: The names of a znode's children together.
+    #: The limit on the total length of the names of one znode's children.
     children_bytes: int = _replicated(
         32 * 1024 * 1024,
         "limits.children_bytes",
@@ -78,21 +78,21 @@ class TreeOptions:
     acl_entries: int = _replicated(1_000, "limits.acl_entries", refusal="the ACL is too long: raise limits.acl_entries")
 
     def configured(self, config: object) -> TreeOptions:
-        """These options, with the replicated ones from a `Config`."""
+        """Return a copy with the replicated options taken from a `Config`."""
         return replace(self, **{name: attrgetter(option.key)(config) for name, option in REPLICATED.items()})
 
     def encode(self, level: int = Level.BASE) -> bytes:
-        """The replicated options that a cluster at this feature level has."""
+        """Encode the replicated options that exist at this feature level."""
         names, layout = _stored_at(level)
         return layout.pack(*(getattr(self, name) for name in names))
 
     def decided(self, encoded: bytes, level: int = Level.BASE) -> TreeOptions:
-        """These options, with the replicated ones from `encode`. Raises JuteError."""
+        """Return a copy with the replicated options decoded from the result of `encode`. Raises JuteError."""
         names, layout = _stored_at(level)
         return replace(self, **_DEFAULTS | dict(zip(names, Reader(encoded).unpack(layout), strict=True)))
 
     def exceeded_by_create(self, tree: Tree, path: bytes, owner: int) -> Iterator[str]:
-        """The names of the limits that a new znode would exceed."""
+        """Yield the names of the limits that a new znode would exceed."""
         for name, option in REPLICATED.items():
             if option.usage is not None and option.usage(tree, path, owner) > getattr(self, name):
                 yield name

@@ -1,4 +1,4 @@
-"""The callback that long loops call, so that a busy member keeps sending heartbeats. It never changes the tree."""
+"""The pulse: a callback from long loops that lets a busy member send heartbeats. It never changes the tree."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-#: So many cheap steps are taken between two calls.
+#: The number of cheap loop steps between two pulses.
 STEPS_PER_PULSE = 4096
 
 
 def no_pulse() -> None:
-    """The pulse of a tree that belongs to no running member."""
+    """Do nothing. This is the default heartbeat callback, for a tree outside a running member."""
 
 
 def paced(items: Collection[T], pulse: Callable[[], None]) -> Iterable[T]:
-    """The same items, for a loop of cheap steps."""
+    """Iterate over `items`, calling the heartbeat callback `pulse` once per `STEPS_PER_PULSE` items."""
     return items if len(items) <= STEPS_PER_PULSE else _in_runs(iter(items), pulse)
 
 

@@ -1,7 +1,7 @@
-"""Quotas: limits on a subtree, and the usage that is kept beside them (protocol facts 11).
+"""ZooKeeper's quotas: limits on a subtree, and the tracking of its usage (protocol facts 11).
 
-Both are znodes that clients make: /zookeeper/quota/PATH/zookeeper_limits puts a quota on /PATH, zookeeper_stats beside
-it holds the usage as text. The usage is kept nowhere else, so it is in every checkpoint and the same at every member.
+Clients create two znodes in /zookeeper/quota/PATH: zookeeper_limits puts a quota on /PATH, and zookeeper_stats holds
+its usage as text. The usage is stored only there, so it is in every checkpoint and the same at every member.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 ROOT = b"/zookeeper/quota"
-#: Paths that begin with this can be limits or stats.
+#: The prefix of all limits and stats znodes.
 ROOT_SLASH = b"/zookeeper/quota/"
-#: The first path that sorts behind them ("0" follows "/"): to compare takes a third of the time of `startswith`.
+#: The end of the range of paths with that prefix ("0" follows "/"). Comparing is 3 times as fast as `startswith`.
 BEHIND_ROOT = b"/zookeeper/quota0"
 _LIMITS = b"/zookeeper_limits"
 _STATS = b"/zookeeper_stats"
 #: A quota on this path counts nothing, as in ZooKeeper.
 _EXEMPT = b"/zookeeper"
 
-#: Soft limits are parsed again and again, so a longer text has none. zkCli writes at most about 120 bytes.
+#: Soft limits in a longer text are ignored, because they are parsed on each use. zkCli writes up to about 120 bytes.
 _MAX_SOFT_LIMITS_BYTES = 256
 
 _UNLIMITED = -1
@@ -37,21 +37,21 @@ _USAGE = re.compile(rb"count=(-?[0-9]{1,18}),bytes=(-?[0-9]{1,18})")
 
 
 class HardLimits(NamedTuple):
-    """The hard limits of a quota, -1 for none; soft ones refuse nothing."""
+    """The hard limits of a quota; -1 means unlimited. Only hard limits refuse writes."""
 
     nodes: int = _UNLIMITED
     data_bytes: int = _UNLIMITED
 
 
 class Usage(NamedTuple):
-    """The nodes in a subtree, its top included, and the sum of their data lengths."""
+    """The number of znodes in a subtree, including its root, and the total size of their data."""
 
     nodes: int
     data_bytes: int
 
 
 def check(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
-    """Refuse a change of `path` that would take its quota above a hard limit. What shrinks is never refused."""
+    """Raise Refused if this growth at `path` would exceed a hard quota. Shrinking is never refused."""
     if tree.options.enforce_quota and (top := exceeded(tree, path, added_nodes, added_bytes)):
         tree.quota_refusals[namespace_of(top)] += 1
         if exceeded(tree, path, added_nodes, 0):
@@ -60,7 +60,7 @@ def check(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
 
 
 def exceeded(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> bytes | None:
-    """Where the quota stands that a change of `path` would take above a hard limit, if there is one."""
+    """Return the root of the subtree whose hard quota this growth at `path` would exceed, or None."""
     top = _deepest(tree, path)
     usage = None if top is None else usage_of(tree, top)
     if top is None or usage is None:
@@ -72,7 +72,7 @@ def exceeded(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> byt
 
 
 def count(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
-    """Bring the usage up to date after a change of `path`; only the deepest quota above it counts the change."""
+    """Add a change at `path` to the usage of the deepest quota that covers it."""
     top = _deepest(tree, path)
     usage = None if top is None else usage_of(tree, top)
     if top is not None and usage is not None:
@@ -80,7 +80,7 @@ def count(tree: Tree, path: bytes, added_nodes: int, added_bytes: int) -> None:
 
 
 def node_created(tree: Tree, path: bytes) -> None:
-    """A znode below ROOT was created. New stats are filled in with the present usage."""
+    """Handle the creation of a znode below /zookeeper/quota: load new limits, or fill in new stats."""
     limits_changed(tree, path)
     top = _top(path, _STATS)
     if top:
@@ -88,7 +88,7 @@ def node_created(tree: Tree, path: bytes) -> None:
 
 
 def node_set(tree: Tree, path: bytes) -> None:
-    """The data of a znode below ROOT was set. Stats that make no sense are replaced by the present usage."""
+    """Handle a setData below /zookeeper/quota: reload limits, or replace malformed stats with the real usage."""
     limits_changed(tree, path)
     top = _top(path, _STATS)
     if top and not _USAGE.fullmatch(data_of(tree.nodes[path])):
@@ -96,7 +96,7 @@ def node_set(tree: Tree, path: bytes) -> None:
 
 
 def limits_changed(tree: Tree, path: bytes) -> None:
-    """If `path` is a limits znode, put the quota in force that it has now, or end it if it is gone."""
+    """If `path` is a limits znode, reload its quota, or remove the quota if the znode was deleted."""
     top = _top(path, _LIMITS)
     if top:
         node = tree.nodes.get(path)
@@ -104,7 +104,7 @@ def limits_changed(tree: Tree, path: bytes) -> None:
 
 
 def put(tree: Tree, top: bytes, limits: HardLimits | None) -> None:
-    """Put a quota in force; None ends it."""
+    """Set the quota on the subtree at `top`, or remove it if `limits` is None."""
     if tree.undo is not None:
         tree.undo.quotas.setdefault(top, tree.quotas.get(top))
     if limits is None:
@@ -116,7 +116,7 @@ def put(tree: Tree, top: bytes, limits: HardLimits | None) -> None:
 
 
 def find_quotas(tree: Tree) -> None:
-    """Put the quotas in force that a loaded tree has, and no others."""
+    """Rebuild `tree.quotas` from the limits znodes of a loaded tree."""
     tree.quotas.clear()
     tree.quota_paths = PathIndex()
     waiting = [ROOT]
@@ -127,32 +127,32 @@ def find_quotas(tree: Tree) -> None:
 
 
 def recount(tree: Tree) -> None:
-    """Count the usage of every quota from scratch: what ZooKeeper's files say of it is stale."""
+    """Recompute the usage of every quota. The usage in ZooKeeper's own files is stale."""
     for top in tree.quotas:
         if ROOT + top + _STATS in tree.nodes:
             _write_usage(tree, top, _count_subtree(tree, top))
 
 
 def is_stats(path: bytes) -> bool:
-    """Whether this is the znode that holds a quota's usage."""
+    """Return whether `path` is a stats znode, which holds a quota's usage."""
     return bool(_top(path, _STATS))
 
 
 def parse_limits(text: bytes) -> HardLimits:
-    """The hard limits in a limits znode. Text that makes no sense limits nothing; in ZooKeeper it fails writes."""
+    """Parse the hard limits in a limits znode. Malformed text means no limits; in ZooKeeper it makes writes fail."""
     values = _values(text)
     return HardLimits(values.get(b"countHardLimit", _UNLIMITED), values.get(b"byteHardLimit", _UNLIMITED))
 
 
 def soft_limits(tree: Tree, top: bytes) -> tuple[int, int]:
-    """The znodes and bytes above which the quota on `top` warns, -1 for none. They decide nothing."""
+    """Return the (znodes, bytes) above which the quota on `top` only warns; -1 means no limit."""
     node = tree.nodes.get(ROOT + top + _LIMITS)
     values = _values(data_of(node)) if node and data_bytes_of(node) <= _MAX_SOFT_LIMITS_BYTES else {}
     return values.get(b"count", _UNLIMITED), values.get(b"bytes", _UNLIMITED)
 
 
 def namespace_of(top: bytes) -> bytes:
-    """The name of the top-level znode that a quota is in, by which ZooKeeper's metrics group quotas."""
+    """Return the first component of a quota's path, by which ZooKeeper's metrics group quotas."""
     return top.split(b"/", 2)[1]
 
 
@@ -167,25 +167,25 @@ def _values(text: bytes) -> dict[bytes, int]:
 
 
 def _top(path: bytes, name: bytes) -> bytes:
-    """The path that the quota of the limits or stats znode `path` is on; empty if it is no such znode."""
+    """Return /PATH if `path` is /zookeeper/quota/PATH followed by `name`, or else empty bytes."""
     return path[len(ROOT) : -len(name)] if path.startswith(ROOT_SLASH) and path.endswith(name) else b""
 
 
 def _deepest(tree: Tree, path: bytes) -> bytes | None:
-    """Where the deepest quota above `path`, or on it, stands."""
+    """Return the deepest path at or above `path` that has a quota, or None."""
     tops = tree.quota_paths.at_or_above(path)
     return tops[-1] if tops and tops[-1] != _EXEMPT else None
 
 
 def usage_of(tree: Tree, top: bytes) -> Usage | None:
-    """What the stats of the quota on `top` say; None without valid stats."""
+    """Return the usage in the stats znode of the quota on `top`; None if that znode is missing or malformed."""
     node = tree.nodes.get(ROOT + top + _STATS)
     match = _USAGE.fullmatch(data_of(node)) if node is not None else None
     return Usage(int(match[1]), int(match[2])) if match else None
 
 
 def _write_usage(tree: Tree, top: bytes, usage: Usage) -> None:
-    """Change the data of the stats in place: no version, no time and no watch tells of it."""
+    """Write `usage` to a quota's stats znode, without changing its version or mtime and without firing watches."""
     path = ROOT + top + _STATS
     tree.replace(path, with_data_unnoticed(tree.nodes[path], encode_buffer(b"count=%d,bytes=%d" % usage)))
 

@@ -1,6 +1,6 @@
-"""The operations that only read. Each gives an error code and the reply record, empty if there was an error.
+"""The read operations. Each returns an error code and the reply record, which is empty on an error.
 
-Paths are not checked: one that cannot be is just not there (protocol facts 2). The root is b"/".
+Paths are not validated: an invalid path simply does not exist (protocol facts 2). The root is b"/".
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 Reply: TypeAlias = tuple[int, bytes]
-#: The same with the record in two parts, so that a long list is not copied to put a Stat behind it.
+#: A reply with its record in two parts, so that a long child list is not copied to append a Stat.
 SplitReply: TypeAlias = tuple[int, bytes, bytes]
 
-#: What Java's trim takes away at both ends.
+#: The characters that Java's `String.trim` strips.
 BLANKS = bytes(range(0x21))
 
 EXISTS, GET_DATA, GET_CHILDREN = int(Op.EXISTS), int(Op.GET_DATA), int(Op.GET_CHILDREN)
@@ -37,19 +37,19 @@ _NO_AUTH: SplitReply = (int(ErrorCode.NO_AUTH), b"", b"")
 _NO_NODE: SplitReply = (int(ErrorCode.NO_NODE), b"", b"")
 _BAD_ARGUMENTS: SplitReply = (int(ErrorCode.BAD_ARGUMENTS), b"", b"")
 
-#: By the ops that a multiRead may have.
+#: The result header for each op that is allowed in a multiRead.
 _SUCCESS_HEADER = {op: MULTI_HEADER.pack(op, False, ErrorCode.OK) for op in (GET_DATA, GET_CHILDREN)}
 _ERROR_HEADER = {err: MULTI_HEADER.pack(Op.ERROR, False, err) for err, _, _ in (_NO_AUTH, _NO_NODE)}
-#: The op and the end mark of a `MULTI_HEADER`, and the length of the path behind it.
+#: The op and the done flag of a `MULTI_HEADER`, and the length of the path that follows it.
 _MULTI_READ_HEAD = struct.Struct(">i?4xi")
-#: Each may name roles at 100 prefixes.
+#: Tenants per page of `own_roles`. Each tenant may have roles at up to 100 prefixes.
 ROLES_PAGE_TENANTS = 20
 
 
 def read(tree: Tree, op: int, path: bytes, identities: Identities, has_role: int = False) -> SplitReply:
-    """ops getData, exists, getChildren and getChildren2, without their watches. The empty path is the root's.
+    """Answer a getData, exists, getChildren or getChildren2, without setting a watch. An empty path means the root.
 
-    `has_role`: it is known that the roles, if there are any, allow it. Only exists takes a NUL for a bad argument.
+    `has_role` skips the check of tenant roles. Only exists returns BAD_ARGUMENTS for a NUL in the path.
     """
     path = path or b"/"
     if not (has_role or tree.roles_let_read(path, identities)):
@@ -69,7 +69,7 @@ def read(tree: Tree, op: int, path: bytes, identities: Identities, has_role: int
 
 
 def get_acl(tree: Tree, path: bytes, identities: Identities) -> Reply:
-    """op getACL: the ACL and the Stat; who lacks ADMIN sees no hashes."""
+    """Answer a getACL with the ACL and the Stat. Password hashes are hidden from clients without ADMIN."""
     if not tree.roles_let_read(path, identities):
         return ErrorCode.NO_AUTH, b""
     node = tree.nodes.get(path)
@@ -83,9 +83,9 @@ def get_acl(tree: Tree, path: bytes, identities: Identities) -> Reply:
 
 
 def get_all_children_number(tree: Tree, path: bytes, identities: Identities) -> Reply:
-    """op getAllChildrenNumber: how many znodes there are below one. The empty path has the root below it.
+    """Answer a getAllChildrenNumber with the count of a znode's descendants. An empty path also counts the root.
 
-    The children of a znode that the roles hide are not counted.
+    The descendants of a znode that tenant roles hide from the client are not counted.
     """
     err, _, _ = read(tree, GET_DATA, path, identities)
     if err:
@@ -100,9 +100,9 @@ def get_all_children_number(tree: Tree, path: bytes, identities: Identities) -> 
 
 
 def get_ephemerals(tree: Tree, session_id: int, prefix: bytes | None, identities: Identities = ()) -> Reply:
-    """op getEphemerals: the session's own ephemerals whose paths begin with `prefix`.
+    """Answer a getEphemerals with the session's own ephemerals whose paths begin with `prefix`.
 
-    Null, blank and the root mean all, whatever white space is around them; any other prefix is taken as it is.
+    A prefix that is null, or empty or "/" after trimming white space, matches all. Other prefixes are not trimmed.
     """
     session = tree.sessions.get(session_id)
     if session is None:
@@ -117,10 +117,10 @@ def get_ephemerals(tree: Tree, session_id: int, prefix: bytes | None, identities
 
 
 def reads_in(record: bytes) -> list[tuple[int, bytes | None]]:
-    """The op and the path of each read in the record of a multiRead. Raises JuteError."""
+    """Decode a multiRead request into the (op, path) of each read. Raises JuteError."""
     found: list[tuple[int, bytes | None]] = []
     unpack, head_bytes = _MULTI_READ_HEAD.unpack_from, _MULTI_READ_HEAD.size
-    record += bytes(INT.size)  # no path follows the end mark
+    record += bytes(INT.size)  # padding, since no path length follows the end marker
     at = 0
     try:
         while True:
@@ -134,16 +134,16 @@ def reads_in(record: bytes) -> list[tuple[int, bytes | None]]:
                 found.append((op, None))
                 at = path_at + 1
             else:
-                at = path_at + path_bytes + 1  # the watch flag means nothing here
+                at = path_at + path_bytes + 1  # skip the watch flag, which a multiRead ignores
                 found.append((op, record[path_at : at - 1]))
     except struct.error:
         raise JuteError("a multiRead without an end mark") from None
 
 
 def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: int) -> Reply:
-    """op multiRead: a result of each getData and getChildren; one that fails does not touch the others.
+    """Answer a multiRead with the result of each getData and getChildren. A failed read does not affect the others.
 
-    A reply of more than `limit_bytes` is refused: a small request can ask for the same large znode ever again.
+    A reply of more than `limit_bytes` is refused, because a small request can read one large znode many times.
     """
     try:
         operations = reads_in(record)
@@ -169,12 +169,12 @@ def multi_read(tree: Tree, record: bytes, identities: Identities, limit_bytes: i
 
 
 def who_am_i(identities: Identities) -> Reply:
-    """op whoAmI: the identities of the connection; of scheme digest the user only."""
+    """Answer a whoAmI with the connection's identities, without password hashes."""
     return ErrorCode.OK, encode_identities((scheme, shown_id(scheme, name)) for scheme, name in identities)
 
 
 def own_roles(tree: Tree, identities: Identities, start: int) -> Reply:
-    """op whoAmI with `ASK_ROLES`: one page of the connection's roles. The superuser needs none."""
+    """Answer a whoAmI that requests tenant roles with one page of the connection's roles; none for the superuser."""
     tenants = {} if tree.tenants is None or SUPER in identities else tree.tenants.by_name
     end = start + ROLES_PAGE_TENANTS
     page = islice(tenants.values(), start, end)

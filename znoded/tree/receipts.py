@@ -1,6 +1,6 @@
-"""Receipts in the replicated state: up to which zxid a session's client is known to have received its watch events.
+"""Replicated receipts. A receipt is the zxid up to which a session's client has received its watch events.
 
-`server.receipts` finds that out. The command belongs to feature level 2.
+The server collects them and proposes the command RECEIPTS, which needs feature level 2.
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ _RECEIPT = struct.Struct(">qq")  # session id, zxid
 
 
 def encode(receipts: Mapping[int, int]) -> bytes:
-    """The record of the command, and the stored form."""
+    """Encode a map of session id to zxid, for a RECEIPTS command or the checkpoint."""
     return b"".join(_RECEIPT.pack(*receipt) for receipt in sorted(receipts.items()))
 
 
 def decode(record: bytes) -> dict[int, int]:
-    """The opposite of `encode`. Bytes after the last whole receipt are ignored."""
+    """Decode a map of session id to zxid. An incomplete entry at the end is ignored."""
     return dict(_RECEIPT.iter_unpack(record[: len(record) - len(record) % _RECEIPT.size]))
 
 
 def receipts_command(time_ms: int, receipts: Mapping[int, int]) -> bytes:
-    """The command that records these zxids, by session id."""
+    """Build the command that records, by session id, the zxid up to which watch events were received."""
     return encode_command(time_ms, 0, 0, 0, Command.RECEIPTS, b"", encode(receipts))
 
 
 def record_receipts(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """The internal op RECEIPTS. A receipt only moves forward, so a repeated command does no harm."""
+    """Apply a RECEIPTS command: advance each session's zxid of received events. A duplicate command is harmless."""
     for receiver, zxid in decode(record).items():
         if receiver in tree.sessions and tree.receipts.get(receiver, 0) < zxid <= tree.zxid:
             tree.receipts[receiver] = zxid

@@ -1,9 +1,8 @@
-"""Changing the members of the cell, and /zookeeper/config, which shows them (protocol facts 12).
+"""Membership changes, and their publication in /zookeeper/config (protocol facts 12).
 
-The tree does not know what a member is. A leader plans a change on the state in which it will be applied, and proposes
-the plan, or the code it is refused with; applying it only shows the result. `text` is ZooKeeper's configuration text
-without its last line, which tells the version: the zxid of the change. `membership` is the encoded `Membership`, which
-is opaque here.
+The leader plans a change against the state in which it will be applied, and proposes the result or an error code. The
+tree only stores and publishes that result. `text` is ZooKeeper's configuration text without its last line, the version,
+which is the zxid of the change. `membership` is the encoded `Membership`, which is opaque here.
 """
 
 from __future__ import annotations
@@ -29,12 +28,12 @@ ANY_VERSION = -1
 #: The identities under which a member changes the membership itself, even with reconfig off. No client can have them.
 BY_TOKEN = (OPERATOR.name, b"token")
 BY_FILES = (OPERATOR.name, b"files")
-_NO_VERSION = -1  # what the Stat shows: data changes are counted by the text's own version
+_NO_VERSION = -1  # the Stat's version stays -1: the text has its own version line
 _DATA_CHANGED = int(EventType.NODE_DATA_CHANGED)
 
 
 class Asked(NamedTuple):
-    """What a client asks for, and its identities, encoded. `operator` is `BY_TOKEN`, `BY_FILES` or None."""
+    """A checked reconfig request and its sender's encoded identities. `operator` is `BY_TOKEN`, `BY_FILES` or None."""
 
     request: ReconfigRequest
     identities: bytes
@@ -42,13 +41,13 @@ class Asked(NamedTuple):
 
 
 def reconfig(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """op reconfig as a client sends it, at a member that stands alone: no leader decided it."""
+    """Refuse a client's reconfig that reached the log without a leader's decision, as on a standalone server."""
     ReconfigRequest.decode(Reader(command, at))
     raise Refused(ErrorCode.UNIMPLEMENTED if tree.options.reconfig else ErrorCode.RECONFIG_DISABLED)
 
 
 def decided_reconfig(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """A reconfig that its leader decided: the reply is that of getData for CONFIG."""
+    """Apply the leader's decision on a reconfig: raise its error, or return the new /zookeeper/config znode."""
     reader = Reader(command, at)
     err, membership, text = reader.int(), reader.buffer() or b"", reader.buffer() or b""
     if err:
@@ -57,7 +56,7 @@ def decided_reconfig(tree: Tree, session: Session, command: bytes, at: int) -> b
 
 
 def set_membership(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """A leader says who its members are: not shown yet in a new cluster, news after its members were set by hand."""
+    """Apply a SET_MEMBERSHIP command: publish the members of a new cluster, or members that were changed by hand."""
     reader = Reader(record)
     time_ms, membership, text = reader.long(), reader.buffer() or b"", reader.buffer() or b""
     if membership != tree.membership or not tree.config_version:
@@ -65,7 +64,7 @@ def set_membership(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def clear_membership(tree: Tree) -> None:
-    """The state becomes a standalone server's. Curator would follow a CONFIG that still named the old members."""
+    """Clear the membership and /zookeeper/config for a standalone server, or Curator would dial the old members."""
     tree.membership = b""
     tree.config_version = 0
     if data_bytes_of(tree.nodes[CONFIG]):
@@ -73,9 +72,9 @@ def clear_membership(tree: Tree) -> None:
 
 
 def check_request(tree: Tree, command: bytes, is_pending: bool) -> Asked:
-    """What the command of a reconfig asks for, unless it is refused, in the order of protocol facts 3.
+    """Decode a reconfig command and check its preconditions, in ZooKeeper's order (protocol facts 3).
 
-    `is_pending`: an earlier change is not finished. Raises Refused, JuteError.
+    `is_pending` means that an earlier change is still in progress. Raises Refused or JuteError.
     """
     if len(command) < HEAD_BYTES:
         raise JuteError(f"a command of {len(command)} bytes")
@@ -97,13 +96,13 @@ def check_request(tree: Tree, command: bytes, is_pending: bool) -> Asked:
 
 
 def check_rights(tree: Tree, identities: bytes) -> None:
-    """Refuse who may not write CONFIG. ZooKeeper looks at this last. Raises Refused, JuteError."""
+    """Raise Refused unless `identities` may write CONFIG, or JuteError if malformed. ZooKeeper checks this last."""
     if CONFIG in tree.acls and not allowed(tree.acls[CONFIG], WRITE, cached_identities(identities)):
         raise Refused(ErrorCode.NO_AUTH)
 
 
 def original(command: bytes) -> bytes:
-    """The command that a leader decided, for one who proposed it and waits for it; any other command as it is."""
+    """Unwrap the client's command from a DECIDED_RECONFIG, so its proposer can match it. Others pass unchanged."""
     if not is_decided(command):
         return command
     reader = Reader(command, HEAD_BYTES)
@@ -114,17 +113,17 @@ def original(command: bytes) -> bytes:
 
 
 def is_decided(command: bytes) -> bool:
-    """Whether the command is a reconfig that its leader decided."""
+    """Return whether the command is a DECIDED_RECONFIG: a reconfig with the leader's decision."""
     return len(command) >= HEAD_BYTES and HEAD.unpack_from(command)[4] == Command.DECIDED_RECONFIG
 
 
 def _is_next(session: Session, attach: int, sequence: int) -> bool:
-    """Whether a command would be admitted now. One that would not was applied before, or comes out of turn."""
+    """Return whether a command is the next that its session expects, and not a duplicate or out of order."""
     return attach == session.attach and sequence == session.sequence + 1
 
 
 def _show(tree: Tree, time_ms: int, membership: bytes, text: bytes) -> bytes:
-    """Let CONFIG say who is a member from this zxid on: the znode."""
+    """Store the membership and write it to /zookeeper/config with the current zxid as version. Return that znode."""
     tree.membership = membership
     tree.config_version = tree.zxid
     return _set_config(tree, time_ms, b"%sversion=%x" % (text, tree.zxid))

@@ -1,7 +1,7 @@
-"""The fields of write requests, taken straight from their bytes: records as objects would cost as much as the writes.
+"""Fast decoders for write requests. They return tuples, since record objects would cost as much as the writes.
 
-Each function decodes what begins at `at`, and gives where it ends last. None stands for null. Data stays an encoded
-buffer, which is how a znode holds it. All raise JuteError, for the same bytes as the records of `jute` do.
+Each decoder starts at offset `at`, and returns null as None. Data stays an encoded buffer, as a znode stores it. They
+raise JuteError for the same inputs as the record classes in `jute`.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from znoded.jute.primitives import INT, JuteError, Reader
 from znoded.jute.records import ACL_VECTOR
 from znoded.tree.acl import OPEN_ACL, OPEN_ACL_RECORD, Acls
 
-#: Path, data, ACL, flags, time to live in ms, end.
+#: Path, data, ACL, flags, TTL in ms, end offset.
 CreateFields: TypeAlias = tuple[bytes | None, bytes, Acls | None, int, int | None, int]
-#: Each op with its fields, the path first. Those of a setData are the path and where its request begins.
+#: (op, fields) for each operation, with the path as first field. A setData has only its path and its start offset.
 MultiOps: TypeAlias = list[tuple[int, Any]]
 
 DELETE, SET_DATA, CHECK, CREATE_TTL = map(int, (Op.DELETE, Op.SET_DATA, Op.CHECK, Op.CREATE_TTL))
 _CREATES_WITHOUT_TTL = frozenset(map(int, (Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER)))
 _CONTAINER_FLAGS = int(CreateFlags.CONTAINER)
-#: The flags of a create by the bytes of an open ACL and these flags.
+#: The encoded open ACL followed by encoded create flags -> those flags.
 _OPEN_ACL_FLAGS = {OPEN_ACL_RECORD + INT.pack(flags): int(flags) for flags in CreateFlags}
 _OPEN_ACL_AND_FLAGS_BYTES = len(OPEN_ACL_RECORD) + INT.size
-#: An application sends the same few ACLs with every create. Those up to this size are decoded once.
+#: Decoded ACLs up to this encoded size are cached: an application sends the same few with every create.
 _CACHED_ACL_BYTES = 4096
 _unpack_int, _unpack_header = INT.unpack_from, MULTI_HEADER.unpack_from
 _unpack_two_ints = struct.Struct(">ii").unpack_from
@@ -35,7 +35,7 @@ _HEADER_BYTES = MULTI_HEADER.size
 
 
 def path_and_version(record: bytes, at: int) -> tuple[bytes | None, int, int]:
-    """A delete or a check."""
+    """Decode a delete or check request into (path, version, end offset)."""
     try:
         (size,) = _unpack_int(record, at)
         at += 4
@@ -48,7 +48,7 @@ def path_and_version(record: bytes, at: int) -> tuple[bytes | None, int, int]:
 
 
 def create_fields(record: bytes, at: int) -> CreateFields:
-    """A create without a time to live. With valid flags, an open ACL is the object `OPEN_ACL`."""
+    """Decode a create request without a TTL. If the flags are valid, an open ACL is the `OPEN_ACL` object itself."""
     try:
         (size,) = _unpack_int(record, at)
         at += 4
@@ -66,7 +66,7 @@ def create_fields(record: bytes, at: int) -> CreateFields:
             return path, data, OPEN_ACL, flags, None, end
         (entries,) = _unpack_int(record, acl_at)
         end = acl_at + 4
-        for _ in range(entries):  # each has its rights, a scheme and an id
+        for _ in range(entries):  # skip each entry's permissions, scheme and id
             _, size = _unpack_two_ints(record, end)
             end += 8 + size if size > 0 else 8
             (size,) = _unpack_int(record, end)
@@ -78,15 +78,15 @@ def create_fields(record: bytes, at: int) -> CreateFields:
 
 
 def create_ttl_fields(record: bytes, at: int) -> CreateFields:
-    """A createTTL."""
+    """Decode a createTTL request."""
     path, data, acl, flags, _, end = create_fields(record, at)
     return path, data, acl, flags, Reader(record, end).long(), end + 8
 
 
 def multi_ops(record: bytes, at: int) -> MultiOps:
-    """The operations of a multi. As in ZooKeeper, a null path makes all of it malformed (protocol facts 8).
+    """Decode the operations of a multi. As in ZooKeeper, a null path makes it all malformed (protocol facts 8).
 
-    So does a create with a null ACL, or with flags that its op cannot have; a createTTL only fails for these.
+    So does a create with a null ACL or invalid flags, except a createTTL, where only that operation fails.
     """
     ops: MultiOps = []
     fields: tuple[Any, ...]
@@ -127,6 +127,7 @@ _cached_acl = lru_cache(128)(_acl)
 
 
 def _null(size: int) -> bytes | None:
+    """Return None for the length -1, and raise JuteError for any other length."""
     if size != -1:
         raise JuteError(f"a length of {size}: only -1 (null) may be negative")
     return None

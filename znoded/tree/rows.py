@@ -1,4 +1,4 @@
-"""A copy of the tree in the rows of its tables, for a proxy. Taking it is quick; the rows are encoded when read."""
+"""A snapshot of the tree for a proxy, as table rows. Taking it is fast, because the rows are encoded lazily."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _WHOLE = slice(None)
 
 
 def copy_rows(tree: Tree, history_bytes: int) -> Iterator[Row]:
-    """The state as it is now, for `Tree.load`, with about so much of the newest history."""
+    """Return a snapshot of the tree as rows for `Tree.load`, with about `history_bytes` of the newest history."""
     sessions = list(map(_SESSION_FIELDS, tree.sessions.values()))
     return chain(
         zip(repeat(tables.NODES), list(tree.nodes), list(tree.nodes.values())),
@@ -43,7 +43,7 @@ def _encoded(table: bytes, values: Mapping[bytes, V], encode: Callable[[V], byte
 
 
 def _history_rows(tree: Tree, limit_bytes: int) -> Iterator[Row]:
-    """Newest first, so that the history simply begins later if a stored segment is dropped before it is read."""
+    """Return the history's rows, newest first: if a segment is dropped before it is read, the copy is just shorter."""
     history = tree.history
     (segments, blocks), oldest = history.log.kept(), history.oldest
 

@@ -1,4 +1,4 @@
-"""Sessions: how they begin and end in the replicated state. That one was silent too long is the server's to decide."""
+"""Sessions in the replicated state: creation, reconnection, close and expiry. The server detects the timeouts."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ if TYPE_CHECKING:
 
 
 _SECRET = 0xB3415C00
-#: Of the linear congruential generator that Java's `Random` is specified to be.
+#: The parameters of the linear congruential generator in Java's `Random`.
 _MULTIPLIER, _INCREMENT, _MASK = 0x5DEECE66D, 11, (1 << 48) - 1
 _WORDS = 4
 
 
 def zookeeper_password(session_id: int) -> bytes:
-    """The 16 bytes that open this session at any ZooKeeper server: no secret, as they follow from its id alone."""
+    """Return the 16-byte password that ZooKeeper uses for a session. It depends only on the id, so it is no secret."""
     state = (session_id ^ _SECRET ^ _MULTIPLIER) & _MASK
     password = b""
     for _ in range(_WORDS):
@@ -34,25 +34,26 @@ def zookeeper_password(session_id: int) -> bytes:
 
 
 PASSWORD_BYTES = 16
-#: The low bits of an attach, which tell the member that the connection came to, and those above, which are its mark.
+#: An attach (see `Session`) holds, from the low bits up: the member number, its process' random mark, and a counter.
 MEMBER_BITS = 8
 MARK_BITS = 24
-#: The low bits of a session id, which count; the byte above them is the member's number.
+#: The width of the counter in a session id. The byte above the counter is the member's number.
 SESSION_NUMBER_BITS = 56
-#: Stands for the member in the attach of a connection to a proxy. No member has this number.
+#: The member number in the attach of a connection to a proxy. No member has this number.
 AT_A_PROXY = 255
 
 
 @lru_cache(maxsize=256)
 def shared(number: int) -> int:
-    """One object for a number that many sessions have. Every member and proxy keeps every session."""
+    """Intern an int that many sessions share. This saves memory, as every member and proxy holds every session."""
     return number
 
 
 class Session:
-    """A session. `attach` grows each time a connection takes it over; `sequence` counts its commands within an attach.
+    """The replicated state of a client session. `timeout_ms` is the last negotiated timeout; `password` has 16 bytes.
 
-    `timeout_ms` is what was granted last; `password` is the 16 bytes that open it.
+    `attach` identifies the connection that owns the session, and grows with each reconnect. `sequence` is the number
+    of that connection's last applied command. Together they reject stale and duplicate commands.
     """
 
     __slots__ = ("attach", "ephemeral_bytes", "ephemerals", "id", "password", "sequence", "timeout_ms")
@@ -65,67 +66,65 @@ class Session:
         self.sequence = sequence
         #: The paths of its ephemerals; None until it has had one, to keep idle sessions small.
         self.ephemerals: set[bytes] | None = None
-        #: The length of those paths together.
+        #: The total length of those paths.
         self.ephemeral_bytes = 0
 
     def own(self, path: bytes) -> None:
-        """It has an ephemeral more."""
         if self.ephemerals is None:
             self.ephemerals = set()
         self.ephemerals.add(path)
         self.ephemeral_bytes += len(path)
 
     def disown(self, path: bytes) -> None:
-        """One of its ephemerals is gone."""
         assert self.ephemerals is not None, "what it disowns, it owned"
         self.ephemerals.discard(path)
         self.ephemeral_bytes -= len(path)
 
 
 def as_long(number: int) -> int:
-    """The 64 bits of `number` as the wire's signed long."""
+    """Reinterpret an unsigned 64-bit number as a signed long."""
     return number - (1 << 64) if number >> 63 else number
 
 
 def split_id(session_id: int) -> tuple[int, int]:
-    """The number of the member that made a session's id, and the part that only grows with each one it makes."""
+    """Split a session id into the number of the member that issued it and that member's increasing counter."""
     return (session_id >> SESSION_NUMBER_BITS) & 0xFF, session_id & (1 << SESSION_NUMBER_BITS) - 1
 
 
 def next_attach(attach: int, member: int, mark: int) -> int:
-    """What a connection to `member` takes a session over with, `attach` being the greatest known there.
+    """Return the attach (connection number) for a session that reconnects to `member`, given the highest known one.
 
-    No two members make the same one, and of two connections that want a session at the same time, the first or the
-    greater gets it. `mark` is a random number that the member's process drew when it began: what an earlier one
-    proposed may be on its way still, and must not be taken for this one's.
+    The result is unique across members. If two connections race for a session, the higher attach ends up owning it.
+    `mark` is a random number chosen at process start: a proposal from before a restart may still be in flight, and must
+    not be mistaken for this process' own.
     """
     return ((attach >> MARK_BITS + MEMBER_BITS) + 1) << MARK_BITS + MEMBER_BITS | mark << MEMBER_BITS | member
 
 
 def attach_member(attach: int) -> int:
-    """The member that the connection came to."""
+    """Extract from an attach (connection number) the number of the member that accepted the connection."""
     return attach & (1 << MEMBER_BITS) - 1
 
 
 def attach_mark(attach: int) -> int:
-    """The mark of the process that the connection came to."""
+    """Extract from an attach (connection number) the random id of the process that accepted the connection."""
     return attach >> MEMBER_BITS & (1 << MARK_BITS) - 1
 
 
 def session_password(cell_secret: bytes, session_id: int) -> bytes:
-    """The password of a session of this cell: an HMAC of its id under the cell's secret."""
+    """Derive a session's password: an HMAC of its id, keyed with the cluster's secret."""
     mac = _keyed(cell_secret).copy()
     mac.update(LONG.pack(session_id))
     return mac.digest()[:PASSWORD_BYTES]
 
 
 def _new_password(tree: Tree, session_id: int) -> bytes:
-    """Until a migration is finished, a session has to be able to go back to ZooKeeper."""
+    """Derive a new session's password. A migration uses ZooKeeper's formula, so that the session can move back."""
     return zookeeper_password(session_id) if tree.migration else session_password(tree.cell_secret, session_id)
 
 
 def password_if_not_over(tree: Tree, session_id: int) -> bytes | None:
-    """The password of a session that is there, or that may have begun behind this state; None if it has ended."""
+    """Return a session's password, or None if it has ended. An id too new for this tree counts as not ended."""
     session = tree.sessions.get(session_id)
     if session is not None:
         return session.password
@@ -135,14 +134,14 @@ def password_if_not_over(tree: Tree, session_id: int) -> bytes | None:
 
 @lru_cache(maxsize=1)
 def _keyed(cell_secret: bytes) -> hmac.HMAC:
-    """An HMAC to be copied: to set one up takes longer than to use it."""
+    """Return a cached HMAC keyed with the secret, for callers to copy: keying one is slower than using it."""
     return hmac.new(cell_secret, digestmod="sha256")
 
 
 def create_session(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """The internal op createSession. Refused for an id that is not the newest of its member, or 0, that of no owner.
+    """Apply a createSession command. Refuses the id 0 (no owner), and an id that is not above its member's last.
 
-    A command may come to the log more than once: a copy that comes when the session is over must not bring it back.
+    A command can be logged twice, and a late duplicate must not revive a session that has ended.
     """
     reader = Reader(record)
     timeout_ms = reader.int()
@@ -158,9 +157,9 @@ def create_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """The internal op ATTACH. Refused if a connection with a later attach has the session, or this one has it.
+    """Apply an ATTACH command, which moves a session to a new connection.
 
-    Also refused for a session that a tenant's move is ending.
+    Refused if this connection or a newer one already owns the session, or if a tenant's move is ending the session.
     """
     timeout_ms = Reader(record).int()
     session = tree.sessions.get(session_id)
@@ -175,14 +174,14 @@ def attach_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def close_session(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """op closeSession, asked for by the client: a clean end, after which no lock is kept."""
+    """Apply a client's closeSession. No lock-delay follows such a clean close."""
     tree.author = with_cause(tree.author, Cause.CLOSE, session.id)
     end_session(tree, session)
     return b""
 
 
 def expire_session(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """The internal op closeSession. Refused if a connection took the session over since, or another leader did."""
+    """Apply a session's expiry. Refused if the client has reconnected or the term has changed since it was proposed."""
     term = Reader(record).long()
     session = tree.sessions.get(session_id)
     if session is None:
@@ -194,7 +193,7 @@ def expire_session(tree: Tree, session_id: int, attach: int, record: bytes) -> N
 
 
 def end_session(tree: Tree, session: Session, kept: Set[bytes] = frozenset()) -> None:
-    """The session goes, and its ephemerals but those kept. Sorted: every member must fire the same events."""
+    """Remove a session and its ephemerals, in sorted order for determinism. Those in `kept` stay for a lock-delay."""
     del tree.sessions[session.id]
     tree.receipts.pop(session.id, None)
     tree.moves.ending.discard(session.id)
@@ -208,7 +207,7 @@ def end_session(tree: Tree, session: Session, kept: Set[bytes] = frozenset()) ->
             lock_delay.keep(tree, path)
         else:
             remove_node(tree, path)
-        # They may be the whole tree, so what is noted of each has to take less memory than it frees.
+        # The ephemerals may be most of the tree, so each one's history and events must take less memory than it frees.
         tree.history.log.pack_if_long()
         if len(events) > 2 and events[-1] == events[-3]:
             events[-1] = events[-3]

@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 
 _unpack_int, _unpack_kept, _pack_stat = INT.unpack_from, KEPT_WITH_DATA.unpack_from, DATA_FIELDS.pack
 _STAT_AT = -STAT_BYTES
-#: The quotas, and behind them the tenants' policies, sort from here on.
+#: The start of the range of paths that covers quotas and tenant policies.
 _FIRST_RESERVED = quota.ROOT_SLASH
 
 
 def set_data(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """op setData: the reply is the Stat. Raises Refused, in the order of protocol facts 3, or JuteError.
+    """Apply a setData and return the new Stat. Raises JuteError, or Refused in ZooKeeper's order (protocol facts 3).
 
-    A null path is a bad path here, like an empty one. The request is decoded in place: this is the most common write.
+    A null path is invalid, like an empty path. The request is decoded inline, because this is the most common write.
     """
     try:
         (path_bytes,) = _unpack_int(command, at)

@@ -1,26 +1,26 @@
-"""Sums up a walk over a subtree for `znoded du`, whether a server or a client does the walk."""
+"""Accumulates subtree sizes for `znoded du`, from a tree walk by either a server or a client."""
 
 from __future__ import annotations
 
 from typing import Any
 
-#: What rows can be sorted by. Ties are decided by the other two, and then by the path.
+#: The sort keys for rows. Ties are broken by the other two keys, and then by the path.
 ORDERS = ("bytes", "znodes", "ephemerals")
 ROWS_MOST = 10_000
 DEPTH_MOST = 1_000
-#: So many unreadable znodes are named; the others are only counted.
+#: The maximum number of unreadable znodes that a report lists. The rest are only counted.
 DENIED_MOST = 1_000
-#: Each list of a report ends when its paths are this long together.
+#: Each list in a report is cut off at this total length of paths.
 PATHS_BYTES_MOST = 2 * 1024 * 1024
 
-#: The negated sums in the order of the sort, and the path.
+#: A subtree's three sums, negated and in sort key order, and its path.
 _Row = tuple[int, int, int, bytes]
 
 
 class Sizes:
-    """The total of `root`, and the `limit` largest subtrees down to `depth` levels below it. It keeps no others.
+    """Accumulates the total size of `root`, and of the `limit` largest subtrees at most `depth` levels below it.
 
-    Bytes are those of values, as quotas count them. No subtree is larger than its parent, so a row's parent has a row.
+    As in quotas, only data bytes count. No subtree is larger than its parent, so each row's parent also has a row.
     """
 
     def __init__(self, root: bytes, depth: int, limit: int, order: str) -> None:
@@ -28,17 +28,17 @@ class Sizes:
         self._limit = limit
         self._order = (order, *(each for each in ORDERS if each != order))
         self._places = [ORDERS.index(each) for each in self._order]
-        #: From the root down, the subtrees that the walk is in: their sums as in `ORDERS`, and their paths.
+        #: The stack of subtrees that the walk is in, root first: (sums in the order of `ORDERS`, path).
         self._open: list[tuple[list[int], bytes]] = [([0, 0, 0], root)]
         self._rows: list[_Row] = []
-        self._cutoff: _Row = (1, 0, 0, b"")  # only what sorts before this can be among the largest
+        self._cutoff: _Row = (1, 0, 0, b"")  # only rows that sort before this can be among the largest
         self._row_count = 0
         self._denied: list[bytes] = []
         self._denied_count = 0
         self.znode_count = 0
 
     def add(self, level: int, path: bytes, size_bytes: int, is_ephemeral: bool) -> None:
-        """Count a znode `level` levels below the root. All that is below it has to come next."""
+        """Count a znode that is `level` levels below the root. Znodes must be added in depth-first preorder."""
         self.znode_count += 1
         if 0 < level <= self._depth:
             self._close_to(level)
@@ -50,7 +50,7 @@ class Sizes:
             sums[2] += is_ephemeral
 
     def deny(self, path: bytes) -> None:
-        """A znode could not be read, so neither it nor anything below it is counted."""
+        """Record that a znode was unreadable, so that its subtree is missing from the sums."""
         self._denied_count += 1
         if len(self._denied) < DENIED_MOST:
             self._denied.append(path)
@@ -75,7 +75,7 @@ class Sizes:
         del self._rows[self._limit :]
 
     def report(self) -> dict[str, Any]:
-        """At the end of the walk: the total, and `children`, largest first. `omitted` rows count in the total."""
+        """Finish the walk and return the totals, with `children` largest first. The totals include `omitted` rows."""
         self._close_to(1)
         self._keep_largest()
         (size_bytes, znodes, ephemerals), root = self._open[0]

@@ -1,6 +1,6 @@
-"""Sweeping (protocol facts 5.2): containers go once they were used and emptied, TTL nodes once their time is up.
+"""The sweep, which deletes emptied containers and expired TTL nodes (protocol facts 5.2).
 
-What a lock-delay keeps goes the same way.
+The same command deletes the ephemerals whose lock-delay has ended.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 def sweep_candidates(
     tree: Tree, paths: Iterable[bytes], is_older: Callable[[int, int, int], bool]
 ) -> list[tuple[bytes, int, int]]:
-    """Those of the paths that are to be deleted, each as (path, mzxid, pzxid) for its command.
+    """Return the emptied containers and expired TTL nodes among `paths`, each as (path, mzxid, pzxid).
 
-    `is_older(mzxid, mtime, ttl_ms)` tells whether a node's last change is older than its time to live. Nobody could
-    refresh a node while its tenant was moving, so the end of the move counts as a change.
+    `is_older(mzxid, mtime, ttl_ms)` returns whether a znode's last change is older than its TTL. Clients cannot
+    refresh a znode while its tenant is moving, so the end of a move counts as a change.
     """
     found: list[tuple[bytes, int, int]] = []
     for path in paths:
@@ -43,9 +43,9 @@ def sweep_candidates(
 
 
 def delete_container(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """The internal op deleteContainer, for TTL nodes and kept ephemerals as well.
+    """Apply a deleteContainer command, which deletes a container, a TTL node or an ephemeral kept by a lock-delay.
 
-    Refused if the node changed since this was decided.
+    Refused if the znode has changed since the command was proposed.
     """
     reader = Reader(record)
     path, mzxid, pzxid = reader.ustring(), reader.long(), reader.long()

@@ -1,7 +1,7 @@
-"""The tree as tables of keys and values: how the checkpoint sees it.
+"""Converts the tree to and from the checkpoint's key-value tables, and tracks which keys are dirty.
 
 nodes      path -> the znode as it is stored
-created    path -> int: creations of children ever
+created    path -> int: the number of children ever created
 acls       path -> vector of ACL entries; absent for the open ACL
 kinds      path -> long: 0 for a container, the time to live in ms for a TTL node; absent for others
 sessions   id -> int timeout_ms, long attach, long sequence, then the password
@@ -12,7 +12,7 @@ meta       zxid, term, cell_secret, options, session_numbers, history_oldest, ro
            alarms, from feature level 4, while there is one;
            from feature level 5, history_time, and voter_memory while a voter has any
 
-The history has tables of its own (`history_log`, `history_segment`).
+The history has its own tables (see `history.log` and `history.segment`).
 """
 
 from __future__ import annotations
@@ -47,28 +47,28 @@ SESSIONS, META = b"sessions", b"meta"
 COMPARED = (NODES, CREATED, ACLS, KINDS, SESSIONS)
 HISTORY_OLDEST, HISTORY_TIME = b"history_oldest", b"history_time"
 
-#: Keys and their new values, None for what is deleted.
+#: Key -> new value, or None for a deleted key.
 Changed: TypeAlias = dict[bytes, bytes | None]
-#: What changed, by table.
+#: Table name -> its changed keys.
 Changes: TypeAlias = Mapping[bytes, Mapping[bytes, bytes | None]]
-#: Gives all of a table, by its name.
+#: Takes a table's name and returns all its (key, value) pairs.
 ReadTable: TypeAlias = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
 
 SESSION = struct.Struct(">iqq")
 _SESSION_NUMBER = struct.Struct(">Bq")
-#: The limit in force and the default.
+#: The keyspace limit in force, and its default.
 _KEYSPACE = struct.Struct(">qq")
 #: Keys of `meta` that may differ between members with the same state. The zxid at a given index implies the base.
 _NOT_COMPARED = (HISTORY_OLDEST, HISTORY_TIME, b"base", b"jumps")
 
-#: Who sent a command: its encoded identities, the same decoded or None, and the author for the history.
+#: A command's sender: (encoded identities, decoded identities or None, encoded author for the history).
 Writer: TypeAlias = tuple[bytes, Identities | None, bytes]
 
 
 class Dirty:
-    """What changed since the last checkpoint, by key, with the values as they are stored (None: deleted).
+    """The keys that changed since the last checkpoint, with their encoded values (None: deleted).
 
-    So it costs nothing to take it, however much it is. Sessions change with each write, and are encoded when taken.
+    A checkpoint can thus take them in constant time. Only sessions are encoded then, as they change with every write.
     """
 
     __slots__ = (
@@ -81,32 +81,32 @@ class Dirty:
         self.acls: Changed = {}
         self.kinds: Changed = {}
         self.sessions: set[int] = set()
-        #: For some of these, the result of `add_writer`, so that their next commands need not call it.
+        #: Session id -> the cached result of `add_writer`, for some of the dirty sessions.
         self.writers: dict[int, Writer] = {}
-        #: The size of the large znodes that are in `nodes` for a change of their children.
+        #: The total size of the large znodes that are dirty because their children changed.
         self.parent_bytes = 0
         self._last_acl: Acls | None = None
         self._last_encoded = b""
 
     def add_writer(self, session_id: int, encoded: bytes) -> Writer:
-        """Mark the session of a client's command, which has these encoded identities."""
+        """Mark a session dirty, and return the `Writer` (sender details) for its encoded identities."""
         self.sessions.add(session_id)
         author = client_author(session_id, encoded)
         if len(self.writers) < CACHED_SHORT_IDENTITIES and len(encoded) <= SHORT_IDENTITIES_BYTES:
-            with suppress(JuteError):  # which only a command that needs the identities is refused for
+            with suppress(JuteError):  # malformed identities fail only a command that needs them
                 writer = self.writers[session_id] = encoded, cached_identities(encoded), author
                 return writer
         return encoded, None, author
 
     def put_acl(self, path: bytes, acl: Acls | None) -> None:
-        """Paths that get the same ACL in a row share its bytes."""
+        """Mark a znode's ACL dirty. Consecutive calls with the same ACL share one encoding."""
         if acl is not None and acl is not self._last_acl:
             self._last_acl, self._last_encoded = acl, encode_acl(acl)
         self.acls[path] = None if acl is None else self._last_encoded
 
 
 def mark_all_dirty(tree: Tree) -> None:
-    """For an empty checkpoint."""
+    """Mark the whole state dirty, so that it can be written to an empty checkpoint."""
     dirty = tree.dirty = Dirty()
     dirty.nodes.update(tree.nodes)
     dirty.created.update(zip(tree.created, map(INT.pack, tree.created.values()), strict=True))
@@ -117,35 +117,35 @@ def mark_all_dirty(tree: Tree) -> None:
 
 
 def take_changes(tree: Tree, dirty: Dirty) -> Changes:
-    """The new values of everything in `dirty`, the history that is not stored yet, and `meta`."""
+    """Return the changes for a checkpoint to write: the entries in `dirty`, the unstored history, and `meta`."""
     return {**_state_changes(tree, dirty), **tree.history.log.take(tree.time_ms), META: meta_of(tree)}
 
 
 def take_everything(tree: Tree) -> Changes:
-    """All tables, for an empty checkpoint. The history begins anew, since most of it was in the old one only."""
+    """Return all tables, to fill an empty checkpoint. Resets the history, which was mostly in the old checkpoint."""
     mark_all_dirty(tree)
     tree.history.log.reset(tree.zxid)
     return tree.take_changes()
 
 
 def digest_input(tree: Tree) -> tuple[dict[bytes, Changed], bytes]:
-    """What all members have in common, for the state digest: the tables' unstored changes, and `meta` as bytes.
+    """Return the input for the state digest: the dirty entries by table, and the compared part of `meta` as bytes.
 
-    The changes are a copy and stay dirty. The cost follows their number, not the size of the tree. Members of
-    different versions compare digests, so a new key or table must stay absent until the cell has reached its level.
+    The entries are copied and stay dirty. The cost depends on their number, not on the size of the tree. Members of
+    different versions compare digests, so a new key or table must stay absent until the cluster reaches its level.
     """
     changes = _state_changes(tree, tree.dirty)
     return {table: values.copy() for table, values in changes.items()}, compared_meta(tree)
 
 
 def take_compared(tree: Tree) -> dict[bytes, Changed]:
-    """For a tree without a checkpoint: what has changed in the `COMPARED` tables since the last time."""
+    """Return and clear the dirty entries of the tables in the state digest. For a tree without a checkpoint."""
     dirty, tree.dirty = tree.dirty, Dirty()
     return _state_changes(tree, dirty)
 
 
 def compared_meta(tree: Tree) -> bytes:
-    """What the state digest covers of `meta`."""
+    """Encode the part of the `meta` table that the state digest covers."""
     meta = sorted(
         (key, value) for key, value in meta_of(tree).items() if value is not None and key not in _NOT_COMPARED
     )
@@ -165,7 +165,7 @@ def _state_changes(tree: Tree, dirty: Dirty) -> dict[bytes, Changed]:
 
 
 def meta_of(tree: Tree) -> Changed:
-    """The table `meta`."""
+    """Build the `meta` table from the tree. A value of None means that the key is absent."""
     return {
         b"zxid": LONG.pack(tree.zxid),
         b"term": LONG.pack(tree.term),
@@ -188,7 +188,7 @@ def meta_of(tree: Tree) -> Changed:
 
 
 def _zxid_mapping(tree: Tree) -> Changed:
-    """No keys while format 1 describes the state, so that members of that format store the same."""
+    """Return the `base` and `jumps` entries of `meta`. They are absent if format 1 implies them, for compatibility."""
     if not tree.base and tree.jumps in (Jumps(), Jumps.of_format_1(tree.zxid)):
         return {b"base": None, b"jumps": None}
     return {b"base": LONG.pack(tree.base), b"jumps": tree.jumps.encode()}
@@ -214,7 +214,7 @@ def _load_level(tree: Tree, meta: Mapping[bytes, bytes]) -> None:
 
 
 def restore_changes(tree: Tree, changes: Changes) -> None:
-    """These were taken but could not be stored: they are dirty again."""
+    """Mark `changes` dirty again after a checkpoint failed to store them."""
     dirty = tree.dirty
     dirty.nodes = {**changes[NODES], **dirty.nodes}
     dirty.created = {**changes[CREATED], **dirty.created}
@@ -228,9 +228,9 @@ def restore_changes(tree: Tree, changes: Changes) -> None:
 
 
 def load(tree: Tree, read_table: ReadTable) -> None:
-    """Replace the state of `tree` by that in the tables. Tables without a zxid are those of a new cell.
+    """Replace the state of `tree` with the contents of the tables. Does nothing if they have no zxid (a new cluster).
 
-    The old znodes are dropped before the new ones are read: the memory may not hold both.
+    The old znodes are dropped before the new ones are read, because both may not fit in memory.
     """
     meta = dict(read_table(META))
     if b"zxid" not in meta:
@@ -254,7 +254,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.nodes = dict(read_table(NODES))
     tree.created = {path: INT.unpack(value)[0] for path, value in read_table(CREATED)}
     tree.acls = {path: shared.add(ACL_VECTOR.read(Reader(value)) or ()) for path, value in read_table(ACLS)}
-    if kinds := dict(read_table(KINDS)):  # by the keys of `nodes`, which spares a copy of each path
+    if kinds := dict(read_table(KINDS)):  # reuse the key objects of `nodes`, to save a copy of each path
         tree.kinds = {path: LONG.unpack(kinds[path])[0] for path in filter(kinds.__contains__, tree.nodes)}
     tree.sessions = {session.id: session for session in map(_decode_session, read_table(SESSIONS))}
     tree.receipts = receipts.decode(meta.get(b"receipts", b""))
@@ -263,7 +263,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
     tree.history.log.dropped_time_ms = (
         tree.history.log.dropped_time_ms or LONG.unpack(meta.get(HISTORY_TIME, bytes(8)))[0]
     )
-    tree.history.acl_changed(tree.zxid)  # maybe
+    tree.history.acl_changed(tree.zxid)  # unknown, so assume the latest zxid
     tree.dirty_bytes = 0
     _find_children_and_owners(tree)
     tree.keyspace_bytes = keyspace.measure(tree)
@@ -276,7 +276,7 @@ def load(tree: Tree, read_table: ReadTable) -> None:
 
 
 def _find_children_and_owners(tree: Tree) -> None:
-    """Both follow from the znodes. This loop sees every one of them, and a start waits for it."""
+    """Rebuild the child lists and the ephemerals of each session. This visits every znode and delays startup."""
     children: dict[bytes, dict[bytes, None]] = {}
     tree.kept = {}
     last_parent = None
@@ -293,7 +293,7 @@ def _find_children_and_owners(tree: Tree) -> None:
                 session.own(path)
             else:
                 tree.kept[path] = owner
-    del children[b"/"][b"/"]  # the loop took the root for a child of itself
+    del children[b"/"][b"/"]  # the loop added the root as its own child
     tree.children = {parent: paths for parent, paths in children.items() if paths}
     tree.children_bytes = {parent: names_bytes(parent, paths) for parent, paths in tree.children.items()}
 

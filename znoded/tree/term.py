@@ -1,4 +1,4 @@
-"""The command NEW_TERM: a leader puts its term, its options and the cluster's feature level in force."""
+"""The command NEW_TERM, by which a leader sets the term, the replicated options and the cluster's feature level."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class _Start(NamedTuple):
-    """The fields that every level has in common. `version` is the leader's."""
+    """The fields of a NEW_TERM record that do not depend on the level. `version` is the leader's znoded version."""
 
     term: int
     cell_secret: bytes
@@ -24,7 +24,7 @@ class _Start(NamedTuple):
 
 
 def begin_term(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
-    """The internal op NEW_TERM. A leader repeats it within its term to raise the level, which never goes down."""
+    """Apply a NEW_TERM command. A leader also sends one mid-term to raise the feature level, which never drops."""
     reader = Reader(record)
     start = _read_start(reader)
     if start.level > CURRENT:

@@ -1,7 +1,7 @@
-"""The tree: the state that every member of a cell has alike, and the commands that change it.
+"""`Tree`, the state that is identical at every member, and the dispatch of the commands that change it.
 
-`Tree.apply` is total and deterministic: whatever the bytes of a command, it returns, and every member that applies the
-same commands holds the same state, gives the same replies and fires the same events.
+`Tree.apply` is total and deterministic: it never raises, whatever the bytes of a command, and all members that apply
+the same commands hold the same state, return the same replies and fire the same events.
 """
 
 from __future__ import annotations
@@ -63,14 +63,14 @@ from znoded.tree.txn import txn
 from znoded.tree.undo import Undo
 from znoded.tree.znode import data_bytes_of, parsed_stat
 
-#: An event type, the path, and the ACL that a watcher needs READ by (None: the open one).
+#: A watch event: (type, path, the ACL that must grant the watcher READ, or None for the open ACL).
 Event: TypeAlias = tuple[int, bytes, Acls | None]
-#: Session id, attach, sequence, error code, reply record (empty if there was an error).
+#: A command's result: (session id, attach, sequence, error code, reply record or empty on an error).
 Applied: TypeAlias = tuple[int, int, int, int, bytes]
 
-#: In one multi or TXN, from feature level 5. Each `auth` entry becomes one entry for each of the sender's identities.
+#: The limit on ACL entries that expanding `auth` entries may add in one multi or TXN, from feature level 5.
 MAX_ADDED_ACL_ENTRIES = 100_000
-# Looked up once: every command comes by.
+# Looked up once, because they are on the path of every command.
 _CLOSE_SESSION = int(Op.CLOSE_SESSION)
 _BY_SERVER = encode_author(Cause.SERVER, 0)
 _ZNODE_BYTES, _PARENT_BYTES = memory.ZNODE_BYTES, memory.PARENT_BYTES
@@ -78,7 +78,7 @@ unpack_head = HEAD.unpack_from
 
 
 class Tree:
-    """znodes, sessions, ACLs and quotas. Paths are bytes; the root is b"/"."""
+    """The replicated state machine: znodes, sessions, ACLs and quotas. Paths are bytes; the root is b"/"."""
 
     def __init__(
         self,
@@ -87,19 +87,19 @@ class Tree:
         read_stored: ReadStored = nothing_stored,
     ) -> None:
         self.options = options
-        #: Path -> the znode, in the form that getData answers.
+        #: Path -> the znode, encoded as a getData reply.
         self.nodes: dict[bytes, bytes] = {}
         self.large = LargeZnodes(self)
-        #: No znode and no ACL has been larger since the tree was loaded; not replicated.
+        #: An upper bound on the size of any znode or ACL since the tree was loaded; not replicated.
         self.largest_bytes = 0
-        #: Path -> the full paths of its children; no entry for those without.
+        #: Path -> the full paths of its children; no entry for a leaf.
         self.children: dict[bytes, dict[bytes, None]] = {}
-        #: Path -> the bytes of the names of its children; no entry for those without.
+        #: Path -> the total length of its children's names; no entry for a leaf.
         self.children_bytes: dict[bytes, int] = {}
         self.child_lists = ChildLists(self, options.child_lists_bytes)
-        #: Path -> how many children were ever created, which numbers sequential ones; no entry for none.
+        #: Path -> the number of children ever created, which is the next sequence number; no entry for 0.
         self.created: dict[bytes, int] = {}
-        #: Path -> its ACL; no entry for the open one.
+        #: Path -> its ACL; no entry for the open ACL.
         self.acls: dict[bytes, Acls] = {}
         self.shared_acls = SharedAcls()
         #: Path -> 0 for a container, the time to live in ms for a TTL node; no entry for others.
@@ -108,28 +108,28 @@ class Tree:
         self.quotas: dict[bytes, HardLimits] = {}
         self.quota_paths = PathIndex()
         self.indexes = Indexes(self)
-        #: None until the superuser writes the first policy.
+        #: None until the superuser writes the first tenant policy.
         self.tenants: Tenants | None = None
         self.moves = Moves(self)
         self.sessions: dict[int, Session] = {}
-        #: The paths of ephemerals that outlive their session (see `lock_delay`), with the session's id.
+        #: Path -> session id, for the ephemerals that outlive their session (see `lock_delay`).
         self.kept: dict[bytes, int] = {}
         #: Session id -> the zxid up to which its client has received its watch events (see `receipts`).
         self.receipts: dict[int, int] = {}
-        #: By subject: who was found with a different state.
+        #: Divergence alarms, by the name of the process whose state differed.
         self.alarms: dict[bytes, alarms.Alarm] = {}
-        #: Called from loops that can take long (see `pulse`).
+        #: Called from long loops, so that the member keeps sending heartbeats.
         self.pulse = pulse
-        #: What clients are shown of CONFIG in place of the znode, at a proxy; not replicated.
+        #: At a proxy, the znode that clients see in place of /zookeeper/config; not replicated.
         self.shown_config: bytes | None = None
-        #: By the key of another limit, the writes that this process saw refused for it; not replicated.
+        #: Limit name -> count of refused writes, except for quotas and the keyspace limit; not replicated.
         self.refusals: Counter[str] = Counter()
-        #: By the name of a top-level znode, those that it saw refused by a hard quota; not replicated.
+        #: Top-level znode name -> count of writes refused by a hard quota; not replicated.
         self.quota_refusals: Counter[bytes] = Counter()
         #: The zxids of the last refused transactions, with the rule that each broke (see `Refused`); not replicated.
         self.txn_refusals: deque[tuple[int, tuple[str, int] | tuple[()]]] = deque(maxlen=1024)
         self.history = History(self, read_stored)
-        #: The events of what was applied, in firing order; whoever delivers them clears the list.
+        #: The watch events of applied commands, in firing order. The caller clears the list after delivering them.
         self.events: list[Event] = []
         #: The zxid of the last command applied, and its time.
         self.zxid = 0
@@ -137,35 +137,35 @@ class Tree:
         #: The zxid of a command is its log index plus this. It is 0 until `move_zxid` changes it.
         self.base = 0
         self.jumps = Jumps()
-        #: While the cell takes over from a running ZooKeeper. Its log is applied by `migration.apply.runs`.
+        #: Set during a live migration from ZooKeeper. The log must then be applied by `migration.apply.runs`.
         self.migration: Migration | None = None
         self.term = 0
-        #: The cell's feature level, and the version of znoded that raised it.
+        #: The cluster's feature level, and the version of znoded that raised it.
         self.level: int = Level.BASE
         self.level_version = ""
-        #: The size of all znodes, the limit in force, and the cell's default for it (see `keyspace`).
+        #: The size of all znodes, the limit in force, and the cluster's default limit (see `keyspace`).
         self.keyspace_bytes = 0
         self.keyspace_limit_bytes = keyspace.NO_LIMIT
         self.keyspace_default_bytes = 0
-        #: Writes that this process saw refused for that limit; not replicated.
+        #: The count of writes refused by the keyspace limit; not replicated.
         self.keyspace_refusals = 0
-        #: What the tree takes in memory beside `keyspace_bytes` (see `memory`).
+        #: The tree's estimated memory use in addition to `keyspace_bytes` (see `memory`).
         self.overhead_bytes = 0
-        #: Member number -> the bytes that this voter has for the tree; and the smallest of these.
+        #: Member number -> that voter's memory capacity for the tree. The smallest capacity is the limit.
         self.voter_memory: dict[int, int] = {}
         self.memory_limit_bytes = memory.NO_LIMIT
         self.cell_secret = b""
         #: The encoded `Membership`, opaque here, and the zxid of its last change; empty and 0 if standalone.
         self.membership = b""
         self.config_version = 0
-        #: Member -> the number in the id of the last session that it made.
+        #: Member number -> the counter in the last session id that the member issued.
         self.session_numbers: dict[int, int] = {}
         self.dirty = tables.Dirty()
-        #: The bytes of the commands applied since the last checkpoint, which is about what it will write.
+        #: The size of the commands applied since the last checkpoint, as an estimate of the next checkpoint's size.
         self.dirty_bytes = 0
-        #: What a multi under way has to put back if it fails.
+        #: The undo log of the multi or TXN in progress.
         self.undo: Undo | None = None
-        #: Who the history names for the command that is being applied (see `authors`).
+        #: The encoded author that the history records for the current command (see `history.authors`).
         self.author = UNKNOWN
         #: The identities of the client's command that is being applied; None until `sender` has decoded them.
         self._sender: Identities | None = ()
@@ -173,7 +173,7 @@ class Tree:
         self._make_reserved_nodes()
 
     def _make_reserved_nodes(self) -> None:
-        """The znodes of a new server. No command created them, and no parent counted them (protocol facts 4)."""
+        """Create the built-in znodes. They have zxid 0 and use no sequence numbers (protocol facts 4)."""
         for path, aversion, children in (
             (b"/", 0, (b"/zookeeper",)),
             (b"/zookeeper", 0, (CONFIG, b"/zookeeper/quota")),
@@ -198,10 +198,10 @@ class Tree:
 
     @property
     def has_writes(self) -> bool:
-        """Whether a client has ever written, also before a restore or an import. A migration counts as a write."""
+        """Whether a client has ever written, even before a restore or an import. A migration counts as a write."""
         if self.migration is not None:
             return True
-        for path, node in self.nodes.items():  # a deleted znode has left its zxid in its parent
+        for path, node in self.nodes.items():  # a deletion shows in the parent's pzxid
             stat = parsed_stat(node)
             if path != CONFIG:
                 is_written = stat.mzxid or stat.aversion
@@ -214,19 +214,19 @@ class Tree:
     # ---- commands
 
     def apply(self, index: int, command: bytes) -> Applied:
-        """Carry out the command at a log index. Its events are appended to `events`, and its changes to `history`."""
+        """Apply the command at a log index. Its watch events are appended to `events`, and its changes to `history`."""
         return next(self._apply_each(index, (command,), stops_at_unknown=False))
 
     def apply_batch(self, first_index: int, commands: Iterable[bytes]) -> Iterator[Applied]:
-        """What `apply` makes of each command. One is carried out when its result is asked for, not before.
+        """Apply consecutive commands lazily: each step of the iterator applies one command and yields its result.
 
-        In between, the tree may be read and its events cleared; it must not be changed, nor its changes taken.
-        Raises UpgradeNeeded at a command of a later version: the state must not be served or stored after that.
+        Between steps, the caller may read the tree and clear `events`, but not modify it or call `take_changes`.
+        Raises UpgradeNeeded at a command from a newer version: the state must not be served or stored after that.
         """
         return self._apply_each(first_index, commands, stops_at_unknown=True)
 
     def _apply_each(self, index: int, commands: Iterable[bytes], stops_at_unknown: bool) -> Iterator[Applied]:
-        session: Session | None = None  # kept for the next command, since those of a session often come together
+        session: Session | None = None  # cached, since consecutive commands often share a session
         writer: tables.Writer | None = None
         for command in commands:
             self.zxid = self.base + index
@@ -242,7 +242,7 @@ class Tree:
                 if identities_bytes < 0 or record_at > command_bytes:
                     raise Refused(ErrorCode.MARSHALLING_ERROR)
                 if op not in CLIENT_OPS or sequence == EXPIRY_SEQUENCE:
-                    session, body = None, b""  # it may end the session
+                    session, body = None, b""  # an internal op may end the cached session
                     self.author = _BY_SERVER
                     INTERNAL_OPS.get(op, _unknown)(self, session_id, attach, command[record_at:])
                 else:
@@ -270,9 +270,9 @@ class Tree:
             yield session_id, attach, sequence, err, body
 
     def require_known(self, command: bytes) -> None:
-        """Raise UpgradeNeeded if `apply` answered Unimplemented because the command is of a later version.
+        """Raise UpgradeNeeded if `apply` returned UNIMPLEMENTED because the command needs a newer znoded.
 
-        Other members carried it out, so this one must not go on without it.
+        Other members have applied the command, so this member must not skip it.
         """
         *_, op, identities_bytes = unpack_head(command)
         if op not in CLIENT_OPS and op not in INTERNAL_OPS:
@@ -284,25 +284,25 @@ class Tree:
             require_known_level(command[HEAD_BYTES + identities_bytes :])
 
     def move_zxid(self, zxid: int) -> None:
-        """Give the command that is being applied, or was applied last, this zxid. Later ones count on from it."""
+        """Set the zxid of the current or last applied command. Later commands count up from it."""
         self.base += zxid - self.zxid
         self.zxid = zxid
 
     @property
     def orders_writes(self) -> bool:
-        """Whether the log decides what is written, and not ZooKeeper or nobody."""
+        """Whether this cluster orders writes itself. False while a migration follows ZooKeeper or blocks writes."""
         return self.migration is None or self.migration.phase is Phase.OWN
 
-    # ---- rights
+    # ---- permissions
 
     def sender(self) -> Identities:
-        """The identities of the client's command that is being applied. Most commands never ask. Raises JuteError."""
+        """Return the identities of the client whose command is being applied, decoded lazily. Raises JuteError."""
         if self._sender is None:
             self._sender = cached_identities(self._encoded_sender)
         return self._sender
 
     def require(self, perm: int, path: bytes) -> None:
-        """Refuse a sender who lacks the right `perm` on a znode."""
+        """Raise Refused unless the znode's ACL grants `perm` to the sender of the current command."""
         acl = self.acls.get(path)
         if acl is None:
             return
@@ -312,7 +312,7 @@ class Tree:
             raise Refused(ErrorCode.NO_AUTH)
 
     def requested_acl(self, acl: Acls | None) -> Acls | None:
-        """What is stored for the ACL of a request. Raises Refused or JuteError."""
+        """Validate a request's ACL and return the ACL to store; None for the open ACL. Raises Refused or JuteError."""
         undo, sender = self.undo, self.sender()
         if acl is OPEN_ACL and self.options.acl_entries > 0:
             return None
@@ -328,9 +328,9 @@ class Tree:
             raise
 
     def require_role(self, perm: int, path: bytes) -> None:
-        """Refuse a sender who lacks a role with the right `perm`, and writes to a frozen tenant.
+        """Raise Refused if the sender has no tenant role with `perm` at `path`, or writes to a tenant frozen by a move.
 
-        This comes first, so that no error tells what exists.
+        Call this before other checks, so that the error does not reveal which znodes exist.
         """
         if self.tenants is not None:
             is_allowed = self.tenants.allows(perm, path, self.sender())
@@ -343,23 +343,23 @@ class Tree:
             check_frozen(self, perm, path)
 
     def roles_let_read(self, path: bytes, identities: Identities) -> bool:
-        """Whether the present roles let `identities` read at `path`, or learn that nothing is there."""
+        """Return whether the current tenant roles let `identities` read `path`, or learn that it does not exist."""
         return self.tenants is None or self.tenants.allows(READ, path, identities)
 
     def may_see_hashes(self, path: bytes, acl: Acls | None, identities: Identities) -> bool:
-        """Whether both the roles and `acl` give ADMIN, without which an ACL is shown without its digest hashes."""
+        """Return whether `identities` may see an ACL's password hashes: both `acl` and the roles must grant ADMIN."""
         return allowed(acl, ADMIN, identities) and (
             self.tenants is None or self.tenants.allows(ADMIN, path, identities)
         )
 
     def may_read(self, path: bytes, acl: Acls | None, identities: Identities) -> bool:
-        """Whether both the roles and `acl`, the present or a past one of the znode, let `identities` read it."""
+        """Return whether both the tenant roles and `acl`, a znode's current or past ACL, grant `identities` READ."""
         return allowed(acl, READ, identities) and self.roles_let_read(path, identities)
 
-    # ---- small changes of the state, which the operations are made of
+    # ---- primitive updates, used by the operations
 
     def replace(self, path: bytes, node: bytes) -> None:
-        """Put other bytes in the place of a znode's."""
+        """Store `node` at `path`, and update the undo log, the dirty set and the size counters."""
         before = self.nodes.get(path)
         if self.undo is not None:
             self.undo.nodes.setdefault(path, before)
@@ -370,7 +370,7 @@ class Tree:
             self.indexes.changed(path, before is None, len(node) - len(before) if before else data_bytes_of(node))
 
     def replace_acl(self, path: bytes, acl: Acls | None) -> None:
-        """Store a znode's ACL. None is the open one, or that the znode is gone."""
+        """Store a znode's ACL. Pass None for the open ACL or a deleted znode."""
         before = self.acls.pop(path, None)
         if self.undo is not None and path not in self.undo.acls:
             self.undo.acls[path] = before, path in self.dirty.acls
@@ -391,7 +391,7 @@ class Tree:
             self.tenants.count_overhead(path, 0, added_bytes)
 
     def replace_created(self, path: bytes, count: int | None) -> None:
-        """Store how many children were ever created. None: none, or the znode is gone."""
+        """Store the number of children ever created below `path`. Pass None for zero or a deleted znode."""
         if self.undo is not None:
             self.undo.created.setdefault(path, self.created.get(path))
         if count is not None:
@@ -400,7 +400,7 @@ class Tree:
             self.dirty.created[path] = None
 
     def replace_kind(self, path: bytes, kind: int | None) -> None:
-        """Store that a znode is a container or has a time to live. None: neither, or the znode is gone."""
+        """Mark a znode as a container (0) or a TTL node (its TTL in ms). Pass None for a plain or deleted znode."""
         if self.undo is not None:
             self.undo.kinds.setdefault(path, self.kinds.get(path))
         if kind is not None:
@@ -409,7 +409,7 @@ class Tree:
             self.dirty.kinds[path] = None
 
     def link(self, path: bytes, parent: bytes, owner: int) -> None:
-        """A znode is a child of its parent, and an ephemeral of its owner if it has one."""
+        """Add `path` to its parent's children and, if `owner` is not 0, to that session's ephemerals."""
         name_bytes = len(path) - (len(parent) + 1 if parent != b"/" else 1)
         self.overhead_bytes += _ZNODE_BYTES + len(path)
         siblings = self.children.get(parent)
@@ -428,7 +428,7 @@ class Tree:
             self.kept[path] = owner
 
     def unlink(self, path: bytes, parent: bytes, owner: int) -> None:
-        """The opposite of `link`."""
+        """Remove `path` from its parent's children and from its owner's ephemerals."""
         self.overhead_bytes -= _ZNODE_BYTES + len(path)
         siblings = self.children[parent]
         del siblings[path]
@@ -449,27 +449,27 @@ class Tree:
 
     @property
     def unstored_bytes(self) -> int:
-        """The memory that the next checkpoint holds until it is stored: the history, and large parents."""
+        """The memory held by history and by copies of large parent znodes until the next checkpoint is stored."""
         return self.history.log.unstored_bytes + self.dirty.parent_bytes
 
     def take_changes(self) -> tables.Changes:
-        """Everything that changed since the last time, by table (see `tables`); a value of None is a deletion."""
+        """Return the changes since the last call, by table, for a checkpoint. A value of None is a deletion."""
         dirty, self.dirty = self.dirty, tables.Dirty()
         self.dirty_bytes = 0
         return tables.take_changes(self, dirty)
 
     def take_history(self) -> tables.Changes:
-        """For a tree without a checkpoint: what `take_changes` gives of the history. Other changes are forgotten."""
+        """Return the history's unstored changes, and discard all other dirty marks. For a tree without a checkpoint."""
         self.dirty = tables.Dirty()
         self.dirty_bytes = 0
         return self.history.log.take(self.time_ms)
 
     def restore_changes(self, changes: tables.Changes) -> None:
-        """What was taken could not be stored: it belongs to the next checkpoint, with the values it has by then."""
+        """Mark `changes` dirty again after a failed checkpoint. Values written since then take precedence."""
         tables.restore_changes(self, changes)
 
     def load(self, read_table: tables.ReadTable) -> None:
-        """Take over the state of a checkpoint."""
+        """Replace the tree's state with the contents of a checkpoint."""
         tables.load(self, read_table)
 
 
@@ -477,7 +477,7 @@ def _unknown(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
     raise Refused(ErrorCode.UNIMPLEMENTED)
 
 
-#: Takes the tree, the session, the command and where its request begins; gives the reply record.
+#: The handler of a client's op: (tree, session, command, offset of the request record) -> reply record.
 ClientOp: TypeAlias = Callable[[Tree, Session, bytes, int], bytes]
 CLIENT_OPS: Final[Mapping[int, ClientOp]] = {
     int(op): act
@@ -498,7 +498,7 @@ CLIENT_OPS: Final[Mapping[int, ClientOp]] = {
     }.items()
 }
 
-#: Takes the tree, the session id, the attach and the record.
+#: The handler of an op that a server proposes. It takes the tree, the session id, the attach and the record.
 InternalOp: TypeAlias = Callable[[Tree, int, int, bytes], None]
 INTERNAL_OPS: Final[Mapping[int, InternalOp]] = {
     Op.CREATE_SESSION: create_session,

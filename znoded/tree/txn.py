@@ -1,6 +1,6 @@
-"""TXN: compare, then carry out one list of ops or another, as one. What the HTTP API makes of each of its writes.
+"""The TXN command, used for all HTTP API writes: evaluate compares, then atomically apply one of two lists of ops.
 
-A command of a member's own session; the session that ephemerals belong to is named in the record.
+A member proposes it in its own session. The record names the session that will own any new ephemerals.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
 
-# What a short record could make very much of: every member carries it out, and everybody waits meanwhile.
-#: The levels, together, of the paths whose parents are to be created.
+# Limits on the work that a short request can cause, since applying it blocks every member.
+#: The limit on the total depth of all paths whose missing parents are created.
 LEVELS_MOST = 2000
-#: The znodes that GETs tell, together; one alone may be larger.
+#: The limit on the total size of the znodes that GETs return. A lone GET may exceed it.
 READ_BYTES = 4 * 1024 * 1024
 _EMPTY = encode_buffer(b"")
 _RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
@@ -57,15 +57,15 @@ _SEQUENTIAL = frozenset((CreateFlags.PERSISTENT_SEQUENTIAL, CreateFlags.EPHEMERA
 
 
 def txn(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """The reply is a TxnReply. An op that is refused undoes the others, and is a success of the command itself.
+    """Apply a TXN and return an encoded TxnReply. If an op is refused, all are rolled back and the reply says so.
 
-    A compare or a get needs READ. Raises Refused (SESSION_EXPIRED without the owner, NO_AUTH for a compare), JuteError.
+    Compares and GETs need READ. Raises JuteError, or Refused if the owner has expired or a compare lacks READ.
     """
     request = TxnRequest.decode(Reader(command, at))
     owner = tree.sessions.get(request.owner) if request.owner else None
     if request.owner and owner is None:
         raise Refused(ErrorCode.SESSION_EXPIRED)
-    # All of them, so that what may not be read is refused whatever the others say.
+    # No short circuit: an unreadable znode must be refused whatever the other compares return.
     verdicts = [_holds(tree, compare) for compare in request.compares or ()]
     holds = all(verdicts)
     results: list[OpResult] = []
@@ -117,14 +117,14 @@ def _holds(tree: Tree, compare: Compare) -> bool:
 
 
 def _stands(left: int | bytes, relation: int, right: int | bytes) -> bool:
-    """Whether two numbers, or two values, stand in a relation."""
+    """Compare `left` with `right` by a `Relation`. Raises JuteError for an unknown relation."""
     if relation not in _RELATIONS:
         raise JuteError(f"a compare by {relation}")
     return _RELATIONS[relation](left, right)
 
 
 def _carry_out(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -> OpResult:
-    """Carry out one op: its result. Raises Refused or JuteError."""
+    """Apply one op of a transaction and return its result. Raises Refused or JuteError."""
     path = op.path or b""
     if op.kind == Kind.GET:
         if path not in tree.nodes:
@@ -134,7 +134,7 @@ def _carry_out(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -
     if op.kind == Kind.SET or (op.kind == Kind.PUT and path in tree.nodes):
         set_data(tree, session, SetDataRequest(path, op.data, op.version).encode(), 0)
         is_bound = op.kind == Kind.PUT and op.flags in _EPHEMERAL and tree.level >= Level.LINEAGE
-        if is_bound and (owner is None or owner_of(tree.nodes[path]) != owner.id):  # after the checks of permission
+        if is_bound and (owner is None or owner_of(tree.nodes[path]) != owner.id):  # after the permission checks
             raise Refused(ErrorCode.BAD_ARGUMENTS if owner is None else ErrorCode.NODE_EXISTS)
         return OpResult(path, tree.nodes[path])
     if op.kind == Kind.DELETE:
@@ -149,11 +149,10 @@ def _carry_out(tree: Tree, owner: Session | None, session: Session, op: TxnOp) -
 
 
 def _create(tree: Tree, owner: Session, path: bytes, op: TxnOp) -> bytes:
-    """Create a znode: the path it got.
+    """Create a znode and return its final path. With `op.parents`, also create missing parents, with the same ACL.
 
-    The parents that are missing are created, if that is asked for, with the same ACL. An infix stands between the
-    number of a sequential znode and that number once more: so one name is in order for two recipes that look for it in
-    different places.
+    With `op.infix`, a sequential name ends in number + infix + number. One name thus sorts correctly for two lock
+    recipes that expect the number in different positions.
     """
     if op.parents:
         _create_parents(tree, owner, path, op.acl)

@@ -1,4 +1,4 @@
-"""The record of TXN, the command behind the HTTP API's writes, and of its reply. No client's request becomes one.
+"""The request and reply records of TXN, the command for HTTP API writes. ZooKeeper clients cannot send it.
 
 request   long owner, vector<compare>, vector<op> then, vector<op> otherwise
 compare   ustring path, int target, int relation, buffer value, long number
@@ -15,14 +15,14 @@ from typing import Annotated, TypeAlias
 from znoded.jute.fields import Boolean, Buffer, Codec, Int, Long, Record, UString, record, vector_of
 from znoded.jute.records import Acls
 
-#: A number of a compare that stands for no znode; versions leave it out when they wrap (`znode.next_version`).
+#: The version and revision of a missing znode in a compare. Real versions skip -1 (`znode.next_version`).
 NO_VERSION = -1
 NO_REVISION = 0
 NONE_FAILED = -1
 
 
 class Target(IntEnum):
-    """What of a znode is compared."""
+    """The field of a znode that a compare tests."""
 
     VALUE = 0
     VERSION = 1
@@ -31,7 +31,7 @@ class Target(IntEnum):
 
 
 class Relation(IntEnum):
-    """How it has to stand to the value or number that is given."""
+    """The operator of a compare, with the znode's field on the left."""
 
     EQUAL = 0
     NOT_EQUAL = 1
@@ -40,7 +40,7 @@ class Relation(IntEnum):
 
 
 class Kind(IntEnum):
-    """What an op does. PUT sets the data, or creates the znode; an ephemeral PUT sets only its owner's znode."""
+    """The type of a transaction op. PUT creates or sets a znode; an ephemeral PUT sets only its owner's znode."""
 
     GET = 0
     CREATE = 1
@@ -51,7 +51,7 @@ class Kind(IntEnum):
 
 @record
 class Compare(Record):
-    """A condition. `value` counts for Target.VALUE, `number` for the others."""
+    """A transaction's condition on one znode. The operand is `value` for Target.VALUE, and otherwise `number`."""
 
     path: UString
     target: Int
@@ -62,7 +62,7 @@ class Compare(Record):
 
 @record
 class TxnOp(Record):
-    """One op. Which fields count depends on its kind: `tree.txn` says so."""
+    """One operation of a transaction. `kind` determines which fields are used (see `tree.txn`)."""
 
     kind: Int
     path: UString
@@ -76,7 +76,7 @@ class TxnOp(Record):
 
 @record
 class OpResult(Record):
-    """The path of a znode, and the znode as it is stored; null if there is none, or none any more."""
+    """The result of one operation: the path and the stored znode, which is null if it is missing or was deleted."""
 
     path: UString
     node: Buffer
@@ -89,7 +89,7 @@ OpResults: TypeAlias = Annotated[tuple[OpResult, ...] | None, vector_of(Codec(Op
 
 @record
 class TxnRequest(Record):
-    """`owner` is the session that has to live, and that ephemerals belong to; 0: none."""
+    """A compare/then/otherwise transaction. `owner` is 0, or a session that must be alive and owns new ephemerals."""
 
     owner: Long
     compares: Compares
@@ -99,7 +99,10 @@ class TxnRequest(Record):
 
 @record
 class TxnReply(Record):
-    """`holds`: the ops of `then` were meant. With `failed` from 0 on, that op was refused, and all were undone."""
+    """The result of a transaction. `holds` is true if all compares passed, so that the `then` branch ran.
+
+    `failed` is -1, or the index of the op that was refused with `err`; all ops were then rolled back.
+    """
 
     holds: Boolean
     failed: Int

@@ -1,4 +1,4 @@
-"""Undoing what a multi or a TXN has done so far, when one of its operations is refused."""
+"""Rolls back a multi or a TXN when one of its operations is refused."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Undo:
-    """What a multi has changed, as it was before. Around its operations: if one raises, all of them are undone."""
+    """The undo log of a multi or TXN. As a context manager, it rolls back all changes if its block raises."""
 
     __slots__ = (
         "_first_event", "_tenants", "_tree", "acls", "added_acl_entries", "created", "keyspace_bytes", "kinds", "nodes",
@@ -26,13 +26,13 @@ class Undo:
         self._tree = tree
         #: The size of the tree before the multi.
         self.keyspace_bytes, self.overhead_bytes = tree.keyspace_bytes, tree.overhead_bytes
-        #: Whoever changes a table of the tree first calls `setdefault` here with the old value; None for no entry.
+        #: Old values by path; None for no entry. Code that changes a table of the tree must first `setdefault` here.
         self.nodes: dict[bytes, bytes | None] = {}
         self.created: dict[bytes, int | None] = {}
-        self.acls: dict[bytes, tuple[Acls | None, bool]] = {}  # and whether it was dirty
+        self.acls: dict[bytes, tuple[Acls | None, bool]] = {}  # the old ACL, and whether it was dirty
         self.kinds: dict[bytes, int | None] = {}
         self.quotas: dict[bytes, quota.HardLimits | None] = {}
-        #: The entries that `auth` has added to its ACLs so far.
+        #: The number of ACL entries added so far by expanding `auth` entries.
         self.added_acl_entries = 0
         self._tenants = tree.tenants
         self._first_event = len(tree.events)
@@ -48,7 +48,7 @@ class Undo:
         tree = self._tree
         tree.undo = None
         if kind is None:
-            self.nodes.clear()  # so that a znode is freed when it is copied
+            self.nodes.clear()  # so that each old znode is freed as soon as `commit` copies it
             tree.large.commit()
             return
         self._roll_back(tree)
@@ -59,7 +59,7 @@ class Undo:
         tree.large.roll_back()
 
     def _roll_back(self, tree: Tree) -> None:
-        """Put everything back. That it changed since the last checkpoint may stay noted."""
+        """Restore all saved values. The restored keys may stay marked dirty."""
         tree.tenants = tenants = self._tenants
         for path, before in self.nodes.items():
             node = tree.nodes.get(path)
@@ -84,7 +84,7 @@ class Undo:
         for path, (acl, was_dirty) in self.acls.items():
             tree.replace_acl(path, acl)
             if not was_dirty:
-                del tree.dirty.acls[path]  # an encoded copy, of what the checkpoint has
+                del tree.dirty.acls[path]  # free the encoded copy: the checkpoint already has this ACL
         for path, kind in self.kinds.items():
             tree.replace_kind(path, kind)
         for top, limits in self.quotas.items():
@@ -99,5 +99,5 @@ def _data_bytes(node: bytes | None) -> int:
 
 
 def _place(node: bytes | None) -> int | None:
-    """Whether a path is among its parent's children, and whose ephemeral it is."""
+    """Return a znode's ephemeral owner, 0 if it is persistent, or None if it does not exist."""
     return None if node is None else owner_of(node)

@@ -1,7 +1,7 @@
-"""Who or what made a change.
+"""The author of a change: the client or the server event that caused it.
 
-An author is stored as a byte for the cause, the session id or 0, and a vector of identities or nothing. It is empty
-where it is unknown: none is stored below feature level 5.
+An author is encoded as a byte for the cause, the session id or 0, and an optional vector of identities. An unknown
+author is empty: authors are stored only from feature level 5.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from znoded.tree.acl import login_texts, public_id
 from znoded.tree.commands import cached_by_identities, decode_identities, encode_identities
 
 UNKNOWN = b""
-#: Beside its address, so many identities of a client are kept, and so many bytes of each.
+#: The limits on the identities stored for an author in addition to its address: their number, and the bytes of each.
 MAX_LOGINS = 4
 MAX_LOGIN_BYTES = 256
 
@@ -24,7 +24,7 @@ _HEAD = struct.Struct(">Bq")
 
 
 class Cause(IntEnum):
-    """The numbers are stored."""
+    """The reason for a change. The numbers are stored, so they must not change."""
 
     #: A request over ZooKeeper's protocol, or through the HTTP API.
     CLIENT = 1
@@ -32,7 +32,7 @@ class Cause(IntEnum):
     #: The end of a session: its client closed it, or it expired.
     CLOSE = 3
     EXPIRY = 4
-    #: A sweep.
+    #: A deletion by the sweep: an expired TTL node, an emptied container, or the end of a lock-delay.
     TTL = 5
     CONTAINER = 6
     LOCK_DELAY = 7
@@ -43,7 +43,7 @@ class Cause(IntEnum):
 
 
 class Author(NamedTuple):
-    """`logins` are `scheme:name`. A digest name is what the client claimed: no server checks its password."""
+    """The decoded author of a change. `logins` are `scheme:name`; a digest name is the client's unverified claim."""
 
     cause: Cause
     session_id: int
@@ -55,18 +55,18 @@ encode_author = _HEAD.pack
 
 
 def with_cause(author: bytes, cause: Cause, session_id: int) -> bytes:
-    """The same identities, with another cause and session."""
+    """Return an encoded author with its cause and session replaced, keeping its identities."""
     return _HEAD.pack(cause, session_id) + author[_HEAD.size :]
 
 
 def client_author(session_id: int, identities: bytes) -> bytes:
-    """The author of a client's command that has these encoded identities."""
+    """Encode the author of a client's command from its session and its encoded identities."""
     return encode_author(Cause.CLIENT, session_id) + _without_secrets(identities)
 
 
 @cached_by_identities
 def _without_secrets(identities: bytes) -> bytes:
-    """What follows `encode_author` for a command with these encoded identities."""
+    """Re-encode a command's identities for the history: without secrets, and limited in number and length."""
     try:
         decoded = decode_identities(identities)
     except JuteError:
@@ -78,7 +78,7 @@ def _without_secrets(identities: bytes) -> bytes:
 
 
 def decode_author(author: bytes) -> Author | None:
-    """None if it is unknown."""
+    """Decode a stored author. Returns None if the author is unknown."""
     if not author:
         return None
     cause, session_id = _HEAD.unpack_from(author)

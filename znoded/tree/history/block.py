@@ -1,12 +1,12 @@
-"""Changes in a row, as columns: packed into bytes to be kept, or as they were recorded.
+"""History blocks: runs of consecutive changes, held in columns, either as recorded or packed into bytes.
 
 packed  int count, int length of the paths, int length of the ACLs
         longs: revisions · longs: times in ms · ints: lengths of the znodes before, then after · a byte each: kinds
-        shorts: 0 or the place of an ACL in the list, nothing if there are none · paths with NULs between them
-        ACLs, each as int length and vector of entries · 32 bytes for each creation and deletion
-        znodes before · znodes after, each of which may be left out if the next change of its path has it
+        shorts: 0 or the 1-based index of an ACL in the list, omitted without ACLs · paths with NULs between them
+        ACLs, each as int length and vector of entries · 32 bytes of the parent's Stat for each creation and deletion
+        znodes before · znodes after, each of which may be omitted if the next change of its path has it
         from level 5: short count of authors, short count of lifetimes · authors, each as int length and bytes
-        shorts: the place of each change's author, nothing if there is one · each lifetime as short place and long
+        shorts: the index of each change's author, omitted for a single author · each lifetime as short index and long
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from znoded.tree.quota import ROOT_SLASH
 
 
 class ChangeKind(IntEnum):
-    """What became of a znode; the numbers are those of the event types, as far as there is an event."""
+    """The type of a change to a znode. The numbers match `EventType`, except for ACL_CHANGED, which has no event."""
 
     CREATED = EventType.NODE_CREATED
     DELETED = EventType.NODE_DELETED
@@ -37,17 +37,17 @@ class ChangeKind(IntEnum):
     ACL_CHANGED = 16
 
 
-#: Revision, time in ms, kind, path, the znode before and after or nothing, its ACL (of one created, the new one; of an
-#: ACL that changed, the old one), and of a creation or deletion the end of the parent's Stat before, see PARENT_END.
-#: Then the author, and the lifetime of the znode before the change: its entry in `Tree.kinds`, if it had one.
+#: One change: (revision, time in ms, kind, path, znode before, znode after, ACL, parent end, author, lifetime).
+#: A missing znode is empty. The ACL is the one before the change, or the new one for a creation. The parent end is the
+#: parent's PARENT_END before a creation or deletion. The lifetime is the znode's previous entry in `Tree.kinds`.
 Record: TypeAlias = tuple[int, int, int, bytes, bytes, bytes, Acls | None, bytes, bytes, int | None]
 
-#: What of a parent's bytes the creation or deletion of a child changes, together with what lies between.
+#: The end of a znode's Stat, cversion to pzxid. It spans all fields that creating or deleting a child changes.
 PARENT_END = slice(-32, None)
-#: Stands for an ACL that is too long to be kept: whom it let read, nobody knows.
+#: The placeholder for an ACL that is too long to store. It grants nothing, since the real readers are unknown.
 NOBODY: Acls = ()
 ACL_BYTES_MOST = 64 * 1024
-#: Between the paths, since it cannot be in one.
+#: Separates paths, which cannot contain a NUL.
 SEPARATOR = b"\0"
 
 CREATED, DELETED, DATA_CHANGED, ACL_CHANGED = map(int, ChangeKind)
@@ -56,20 +56,21 @@ _HEAD = struct.Struct(">III")
 _COUNTS = struct.Struct(">HH")
 _LIFETIME = struct.Struct(">Hq")
 _END_BYTES = 32
-#: A longer path or ACL takes less memory as a piece of its own.
+#: Packing copies paths and ACLs up to this size. Longer ones take less memory if they are only referenced.
 _COPIED_BYTES = 256
-#: Unless one in so many changes of a block repeats a path, to find them takes longer than to store their znodes twice.
+#: Duplicate znodes are omitted only if at least 1 in this many changes repeats a path. Below that it is not faster.
 _CHANGES_PER_REPEAT = 4
 
 
 def kept_acl(acl: Acls | None) -> Acls | None:
-    """The ACL, or NOBODY for one that is too long to be kept."""
+    """Return the ACL to record in the history: `acl` itself, or NOBODY if it is too long."""
     if acl is None or size_bytes(acl) <= ACL_BYTES_MOST:
         return acl
     return NOBODY
 
 
 def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, list[bytes]]:
+    """Pack a block's ACLs. Return the column of ACL indexes, and the encoded distinct ACLs in pieces."""
     ids = list(map(id, acls))  # each object is hashed once, however many changes share it
     by_id = dict(zip(ids, acls, strict=True))
     distinct = [acl for acl in dict.fromkeys(by_id.values()) if acl is not None]
@@ -81,7 +82,7 @@ def _pack_acls(acls: Sequence[Acls | None]) -> tuple[bytes, list[bytes]]:
 
 
 def _acl_pieces(acl: Acls) -> list[bytes]:
-    """An ACL as a vector, with no copy of a long id. A `LongAcl` keeps its encoded form anyway."""
+    """Encode an ACL as pieces to concatenate, so that long ids are not copied. A `LongAcl` is already encoded."""
     if type(acl) is LongAcl or size_bytes(acl) <= _COPIED_BYTES:
         return [encode_acl(acl)]
     pieces = [encode_int(len(acl))]
@@ -100,7 +101,7 @@ def _pack_authors(authors: Sequence[bytes], lifetimes: Sequence[int | None]) -> 
 
 
 class Touched(NamedTuple):
-    """Paths: of znodes that were not there before, of others that changed, of those of which only the children did."""
+    """The paths that a block affects: `absent` before the block, otherwise `changed`, or changed only in children."""
 
     absent: Collection[bytes]
     changed: Collection[bytes]
@@ -108,7 +109,7 @@ class Touched(NamedTuple):
 
 
 class Block:
-    """Changes in the order of their revisions, to be looked into. This one is made of records."""
+    """A searchable run of changes in revision order, built from records. Methods address a change by its index."""
 
     def __init__(self, records: Sequence[Record]) -> None:
         self.revisions: Sequence[int]
@@ -119,7 +120,7 @@ class Block:
         self.kinds = bytes(kinds)
 
     def pack(self, with_authors: bool = True) -> list[bytes]:
-        """The packed form in pieces, which copy nothing large. Lifetimes are kept together with the authors."""
+        """Serialize the block as pieces to concatenate, copying nothing large. `with_authors` also adds lifetimes."""
         count = len(self.kinds)
         paths, acls = SEPARATOR.join(self.paths), self._block_acls
         numbers, acl_list = (b"", []) if acls.count(None) == count else _pack_acls(acls)
@@ -134,9 +135,9 @@ class Block:
         return [head, *columns, self.kinds, numbers, *path_list, *acl_list, parent_ends, *nodes, authors]
 
     def _kept_afters(self, changes_quotas: bool) -> tuple[bytes, ...]:
-        """The znodes after the changes. Those that a later change has are left out, if they are many.
+        """Return the "znode after" column to store. If paths repeat often, only each path's last value is kept.
 
-        Not if a quota's is among them: its usage changes with no record, so that a later change does not have it.
+        The other values can be rebuilt from the next change. That fails for quota stats, which change without a record.
         """
         count = len(self.paths)
         if changes_quotas or len(self._distinct_paths) > count - count // _CHANGES_PER_REPEAT:
@@ -152,25 +153,25 @@ class Block:
 
     @cached_property
     def parents(self) -> list[bytes]:
-        """For each change the path of the znode that got or lost a child by it, empty if none did."""
+        """For each change, the parent's path if the change is a creation or deletion, and otherwise empty bytes."""
         return [
             parent_of(path) if kind in (CREATED, DELETED) else b""
             for kind, path in zip(self.kinds, self.paths, strict=True)
         ]
 
     def first_after(self, revision: int) -> int:
-        """The place of the first change after a revision."""
+        """Return the index of the first change after `revision`, or the block's length if there is none."""
         return bisect_right(self.revisions, revision)
 
     def own(self, path: bytes, start: int) -> int | None:
-        """The place of the first change of `path` itself from `start` on."""
+        """Return the index of the first change to `path` itself at or after `start`, or None."""
         return _first(self._places, path, start)
 
     def of_children(self, path: bytes, start: int) -> int | None:
-        """The place of the first creation or deletion of a child of `path` from `start` on."""
+        """Return the index of the first creation or deletion of a child of `path` at or after `start`, or None."""
         return _first(self._child_places, path, start)
 
-    # There may be very many records: all of one revision are in the same block until it is packed.
+    # Indexed by path, because an unpacked block holds all changes of a revision and can be very long.
 
     @cached_property
     def _places(self) -> dict[bytes, list[int]]:
@@ -181,53 +182,53 @@ class Block:
         return _places_of(self.parents)
 
     def time_ms(self, place: int) -> int:
-        """When a change was made, by the clock of its leader."""
+        """Return the time of a change, by the wall clock of the leader at that time."""
         value: int = self._times[place]
         return value
 
     def before(self, place: int) -> bytes:
-        """The znode before a change; empty if there was none."""
+        """Return the znode as it was before a change; empty for a creation."""
         value: bytes = self._befores[place]
         return value
 
     def after(self, place: int) -> bytes:
-        """The znode after a change; empty if there was none."""
+        """Return the znode as it was after a change; empty for a deletion."""
         value: bytes = self._afters[place]
         return value
 
     def acl(self, place: int) -> Acls | None:
-        """The ACL of a change, see Record."""
+        """Return the znode's ACL before a change, or its first ACL for a creation. None is the open ACL."""
         value: Acls | None = self._block_acls[place]
         return value
 
     def parent_end(self, place: int) -> bytes:
-        """The end of the parent's Stat before a creation or deletion."""
+        """Return the end of the parent's Stat (cversion to pzxid) as it was before a creation or deletion."""
         value: bytes = self._parent_ends[place]
         return value
 
     def author(self, place: int) -> bytes:
-        """Who made a change, see `authors`."""
+        """Return the encoded author of a change."""
         value: bytes = self._authors[place]
         return value
 
     def lifetime(self, place: int) -> int | None:
-        """Whether the znode before a change was a container or had a time to live, see Record."""
+        """Return the znode's TTL in ms before a change, 0 if it was a container, or None if it was neither."""
         value: int | None = self._lifetimes[place]
         return value
 
     def with_acl(self, kind: int) -> Iterator[tuple[int, Acls]]:
-        """The place and the ACL of each change of this kind whose ACL is not the open one, the last one first."""
+        """Yield (index, ACL) for each change of this kind whose ACL is not open, newest first."""
         place = len(self.kinds)
         while (place := self.kinds.rfind(kind, 0, place)) >= 0:
             if (acl := self.acl(place)) is not None:
                 yield place, acl
 
     def touched(self) -> Touched:
-        """The paths whose znodes changed, their children included."""
+        """Return the paths that the block changes, and the parents that gain or lose a child."""
         if self.kinds.count(DATA_CHANGED) == len(self.kinds):
             return Touched((), self._distinct_paths, ())
         linked = set(compress(self.paths, self.kinds.translate(_IS_CREATED_OR_DELETED)))
-        parents = {path.rpartition(b"/")[0] or b"/" for path in linked}  # `parent_of`, without a call for each
+        parents = {path.rpartition(b"/")[0] or b"/" for path in linked}  # `parent_of`, inlined for speed
         if self.kinds.count(CREATED) == len(self.kinds):
             return Touched(linked, (), parents - linked)
         first_kinds = dict(zip(reversed(self.paths), reversed(self.kinds), strict=True))
@@ -236,10 +237,10 @@ class Block:
         return Touched(absent, others, parents.difference(first_kinds))
 
     def events(self, after: int, acls: dict[bytes, Acls | None]) -> Iterator[tuple[int, int, bytes, Acls | None]]:
-        """Revision, event type, path and the ACL to need READ by of the changes after a revision, the last one first.
+        """Yield the watch events after revision `after`, newest first, as (revision, type, path, ACL to check).
 
-        `acls` has ACLs as they were behind the block, and has them as they were before it when all is told. Of those
-        paths the changes of their children are told, too: which ACL another parent had is not known here.
+        `acls` maps paths to their ACLs at the end of the block, and is rewound in place as events are yielded. Child
+        events are yielded only for parents in `acls`, because the ACLs of other parents are unknown.
         """
         for place in range(len(self.paths) - 1, self.first_after(after) - 1, -1):
             revision, kind, path, acl = self.revisions[place], self.kinds[place], self.paths[place], self.acl(place)
@@ -340,7 +341,7 @@ class PackedBlock(Block):
 
 
 def with_end(node: bytes, end: bytes) -> bytes:
-    """The znode with another end of its Stat, if there are both."""
+    """Return the znode with the end of its Stat (cversion to pzxid) replaced; unchanged if either argument is empty."""
     return b"".join((memoryview(node)[: PARENT_END.start], end)) if node and end else node
 
 

@@ -1,8 +1,7 @@
-"""The history: what the tree was at earlier revisions, and what has changed since.
+"""Queries on the history: znodes and subtrees at past revisions, and the changes between revisions.
 
-A revision is the zxid of a change. Each change is recorded with the znode as it was before, so that the past is what
-there is now with the changes since taken back: a path is at a revision what it was before its first change after that,
-and what it is now if there was none.
+A revision is the zxid of a change. Each change is recorded with the znode's previous value. So a znode's value at
+revision R is the previous value in its first change after R, or its current value if there is no such change.
 """
 
 from __future__ import annotations
@@ -29,35 +28,35 @@ from znoded.tree.znode import mzxid_of, pzxid_of, stat_of
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: How much is done for one slice of a range: everybody waits for it. A path that was touched since, so that its
-#: block may have to be read, counts for many of those that were not, and each block that touches it for one more.
+#: The work budget for one slice of a range read, which blocks the reactor. An unchanged path costs 1. A changed path
+#: may need a block read, so it costs TOUCHED_PATH_WORK, plus 1 for each block that touches it.
 SLICE_WORK = 5_000
 TOUCHED_PATH_WORK = 20
-#: So many bytes of a path, or of a znode that is copied out of a block, take as long as one short path.
+#: The bytes of a path, or of a znode copied out of a block, that cost one unit of work.
 BYTES_PER_WORK = 256
-#: Changes are given in portions of about so many bytes, however many were asked for.
+#: The approximate size limit of one batch of changes, whatever count was requested.
 CHANGES_BYTES = 8 * 1024 * 1024
-#: To complete its last revision, a portion may have so many more changes, and twice its bytes.
+#: To complete its last revision, a batch may exceed its count by this many changes, and double its size limit.
 EXTRA_CHANGES = 1_500
-#: So many changes of a large revision are looked at in one step.
+#: The number of changes of a large revision that are scanned in one step.
 STEP_CHANGES = 500
-#: How far back persistent watches catch up: everybody waits for it.
+#: The maximum history to scan when persistent watches catch up, which blocks the reactor.
 CATCH_UP_BYTES = 64 * 1024 * 1024
-#: How far back deletions are looked for, which a client may ask for again and again.
+#: The maximum history to scan for deletions. Clients can trigger that scan repeatedly.
 LOOK_BACK_BYTES = 8 * 1024 * 1024
-#: So many blocks are searched for new znodes with an ACL.
+#: The maximum number of blocks to search for new znodes with an ACL.
 RECENT_BLOCKS = 4
 _BEHIND_SLASH = b"0"
-#: Above so many children, a range needs them sorted: sorting them takes longer than a slice may.
+#: For a znode with more children, the caller of a range read must sort them: that takes too long for one slice.
 WIDE = 2_000
-#: So many children that are sorted take as long as one path.
+#: Sorting this many children costs one unit of work.
 SORTED_PER_WORK = 10
-#: Marks a candidate of a range that is there now.
+#: Used in place of a block key, for a path that exists in the current tree.
 LIVE = b"live"
 
 
 class Compacted(Exception):
-    """The revision that was asked for is older than `oldest`, the lowest that can be."""
+    """The requested revision is no longer in the history. `oldest` is the lowest readable revision."""
 
     def __init__(self, oldest: int) -> None:
         super().__init__(f"the oldest revision that is kept is {oldest}")
@@ -65,7 +64,7 @@ class Compacted(Exception):
 
 
 class FutureRevision(Exception):
-    """The revision that was asked for is not reached here: `current` is."""
+    """The requested revision is newer than `current`, the last revision that this server has applied."""
 
     def __init__(self, current: int) -> None:
         super().__init__(f"the last revision is {current}")
@@ -73,7 +72,7 @@ class FutureRevision(Exception):
 
 
 class LargeRevision(Exception):
-    """The next revision is too large for one portion of changes. `History.changes_of` reads it in steps."""
+    """The next revision is too large for one batch of changes. `History.changes_of` reads it in steps."""
 
     def __init__(self, revision: int) -> None:
         super().__init__(f"revision {revision} is too large to be read at once")
@@ -81,10 +80,9 @@ class LargeRevision(Exception):
 
 
 class Change(NamedTuple):
-    """One change of one znode, as getData answered for it before and after (None: it was not there).
+    """One change to a znode. `previous` and `current` are encoded as getData replies, or None for a missing znode.
 
-    `acl` (None: the open one) is the one that a watcher needs READ by: of a deleted znode the last, of one whose ACL
-    changed that from before.
+    `acl` must grant a watcher READ; None is the open ACL. For a deletion or a setACL, it is the ACL before the change.
     """
 
     revision: int
@@ -97,12 +95,12 @@ class Change(NamedTuple):
 
     @property
     def size_bytes(self) -> int:
-        """The size of its path and both znodes."""
+        """The total size of the path and of the znode before and after the change."""
         return len(self.path) + len(self.previous or b"") + len(self.current or b"")
 
 
 class Deletion(NamedTuple):
-    """A znode as it was last, and when it went."""
+    """A deleted znode: its path, its last value, and the time of the deletion."""
 
     path: bytes
     node: bytes
@@ -110,7 +108,7 @@ class Deletion(NamedTuple):
 
 
 class PastNode(NamedTuple):
-    """A znode as it was: as getData answered then, and its ACL (None: the open one) and its entry in `Tree.kinds`."""
+    """A znode at some revision: its getData reply, its ACL (None: open), and its TTL in ms (0: a container)."""
 
     path: bytes
     node: bytes
@@ -119,9 +117,9 @@ class PastNode(NamedTuple):
 
 
 class RangeSlice(NamedTuple):
-    """A part of a range, and the path to go on after; None at its end.
+    """One page of a range read. The next page starts after `resume_after`, which is None on the last page.
 
-    `unsorted` is a znode whose children are to be sorted before it goes on, see `History.range_slice`.
+    If `unsorted` is set, the caller must sort that znode's children before it continues (see `History.range_slice`).
     """
 
     nodes: list[PastNode]
@@ -130,7 +128,7 @@ class RangeSlice(NamedTuple):
 
 
 class _Unsorted(Exception):
-    """The children of this znode are needed, sorted."""
+    """Raised when a range read reaches a znode with too many children to sort within one slice."""
 
     def __init__(self, parent: bytes) -> None:
         super().__init__(f"{len(parent)} bytes of a path whose children are many")
@@ -138,7 +136,7 @@ class _Unsorted(Exception):
 
 
 class History:
-    """The past of one tree. Its methods raise Unreadable while the checkpoint cannot be read."""
+    """Reads a tree's past revisions and changes. Methods raise Unreadable while the checkpoint cannot be read."""
 
     __slots__ = ("_tree", "last_acl_revision", "log")
 
@@ -162,41 +160,41 @@ class History:
         return self.log.oldest
 
     def record(self, kind: int, path: bytes, before: bytes, after: bytes, acl: Acls | None, end: bytes = b"") -> None:
-        """Add a change of the command that is being applied, see Record. The common writes call `log.add`."""
+        """Record a change by the current command (see `Record`). The most common writes call `log.add` directly."""
         tree = self._tree
         lifetime = tree.kinds.get(path) if before else None
         self.log.add((tree.zxid, tree.time_ms, kind, path, before, after, acl, end, tree.author, lifetime))
 
     def acl_changed(self, revision: int) -> None:
-        """An ACL changed: the zxids in a Stat do not tell."""
+        """Record that some ACL changed at `revision`, which the zxids in a Stat do not show."""
         self.last_acl_revision = revision
 
     # ---- times
 
     def expire(self, now_ms: int, aged_revision: int) -> None:
-        """End the retention, see `HistoryLog.expire`, and leave the next checkpoint something to store."""
+        """Drop changes past their retention (see `HistoryLog.expire`), and mark the tree dirty if any were dropped."""
         oldest = self.oldest
-        with suppress(Unreadable):  # the next call goes on
+        with suppress(Unreadable):  # the next call retries
             self.log.expire(now_ms, aged_revision)
         if self.oldest > oldest:
             self._tree.dirty_bytes += LONG.size
 
     def oldest_time_ms(self) -> int:
-        """Since when the tree is known."""
+        """Return the earliest wall clock time for which the tree's state can still be read."""
         first_ms = self.next_change_ms(self.oldest)
         if first_ms is None:
             return self.log.dropped_time_ms or self._tree.time_ms
         return min(self.log.dropped_time_ms or first_ms, first_ms)
 
     def next_change_ms(self, revision: int) -> int | None:
-        """When the tree first changed after a revision that is kept; None if it has not."""
+        """Return the time of the first change after `revision`, which must still be readable; None without one."""
         for block in self.log.blocks_after(revision):
             if (place := block.first_after(revision)) < len(block.kinds):
                 return block.time_ms(place)
         return None
 
     def revision_at(self, time_ms: int) -> int:
-        """The revision just before the first change that was made after `time_ms`, which is not too old."""
+        """Return the revision that was current at `time_ms`, which must be within the history."""
         for block in self.log.blocks_after(self.log.revision_before(time_ms)):
             for place, revision in enumerate(block.revisions):
                 if block.time_ms(place) > time_ms:
@@ -206,7 +204,7 @@ class History:
     # ---- one znode
 
     def node_at(self, path: bytes, revision: int) -> PastNode | None:
-        """The znode at `revision`, None if it was not there. Raises Compacted, FutureRevision."""
+        """Return the znode at `revision`, or None if it did not exist. Raises Compacted or FutureRevision."""
         self.check(revision, self._tree.moves.oldest_revision(path))
         live = self._tree.nodes.get(path)
         if live is not None and self._is_unchanged(live, revision):
@@ -214,11 +212,11 @@ class History:
         return self._taken_back(path, revision, self.log.touches_of(path, revision))
 
     def present(self, path: bytes, node: bytes) -> PastNode:
-        """A znode with the ACL and the kind that its path has now."""
+        """Wrap `node` in a `PastNode` with the current ACL and TTL or container kind of `path`."""
         return PastNode(path, node, self._tree.acls.get(path), self._tree.kinds.get(path))
 
     def check(self, revision: int, oldest: int = 0) -> None:
-        """Raise Compacted or FutureRevision unless a revision can be read, and is not before `oldest`."""
+        """Raise Compacted if `revision` precedes the history or `oldest`, and FutureRevision if it is too new."""
         if revision < (oldest := max(oldest, self.oldest)):
             raise Compacted(oldest)
         if revision > self._tree.zxid:
@@ -231,7 +229,7 @@ class History:
         return mzxid_of(live) <= revision and self.last_acl_revision <= revision
 
     def _taken_back(self, path: bytes, revision: int, touches: Iterable[Touch]) -> PastNode | None:
-        """The znode without its changes after `revision`, given who tells of them."""
+        """Reconstruct a znode at `revision` from the blocks in `touches`. Returns None if it did not exist then."""
         live = self._tree.nodes.get(path)
         end = b""
         for touch in touches:
@@ -261,12 +259,12 @@ class History:
         limit: int,
         sorted_children: Mapping[bytes, Sequence[bytes]],
     ) -> RangeSlice:
-        """`prefix` and its descendants at `revision`, sorted by path, as far as that takes no long time.
+        """Return the next page of the subtree `prefix` at `revision`, sorted by path, doing a bounded amount of work.
 
-        Those after `start_after` (empty: all), at most `limit`, maybe none. Raises Compacted, FutureRevision.
+        The page has 0 to `limit` znodes after `start_after` (empty: from the start). Raises Compacted, FutureRevision.
 
-        `sorted_children` has the children of znodes with more than WIDE of them, sorted, as they were at `revision` or
-        at any time since: what has changed is known from the history.
+        `sorted_children` holds the sorted children of znodes with more than MAX_SORTED_CHILDREN. The lists may date
+        from `revision` or any later time, because the history supplies the differences.
         """
         self.check(revision, self._tree.moves.oldest_revision(prefix, with_descendants=True))
         nodes: list[PastNode] = []
@@ -293,7 +291,7 @@ class History:
     def _candidates(
         self, prefix: bytes, revision: int, start_after: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]
     ) -> Iterator[Touch]:
-        """Each path of the range that is there now, and each that was touched after `revision`, sorted by path."""
+        """Yield, sorted by path, the paths in the range that exist now or were changed after `revision`."""
         low = start_after + b"\0" if start_after else b""
         exact = self.log.touches(max(low, prefix), prefix + b"\0", revision)
         below = prefix.rstrip(b"/")
@@ -302,8 +300,8 @@ class History:
         return merge(self._live(prefix, low, sorted_children), *touches, key=attrgetter("path"))
 
     def _live(self, prefix: bytes, low: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]) -> Iterator[Touch]:
-        """What of the range is there now, sorted. A child comes after its parent, but not always next to it."""
-        # Of each znode that was met, the children that are still to come, by the first of them.
+        """Yield the subtree's current paths from `low` on, in byte order, which differs from depth-first order."""
+        # A heap with an entry for each visited parent: (its next child, an iterator over its remaining children).
         waiting: list[tuple[bytes, Iterator[bytes]]] = [(prefix, iter(()))] if prefix in self._tree.nodes else []
         while waiting:
             path, siblings = waiting[0]
@@ -320,7 +318,7 @@ class History:
                 heappush(waiting, (first, children))
 
     def _children(self, path: bytes, low: bytes, sorted_children: Mapping[bytes, Sequence[bytes]]) -> Iterator[bytes]:
-        """The children of a znode that are from `low` on or have descendants there, sorted. Raises _Unsorted."""
+        """Return, sorted, the children of `path` whose subtrees can hold paths from `low` on. Raises _Unsorted."""
         children = self._tree.children.get(path)
         if not children:
             return iter(())
@@ -346,10 +344,10 @@ class History:
     # ---- changes
 
     def changes(self, after: int, up_to: int, limit: int) -> list[Change]:
-        """The changes after the revision `after` up to `up_to`, all of them in order, about `limit` in one portion.
+        """Return the first batch of about `limit` changes in the revisions (`after`, `up_to`], oldest first.
 
-        A portion ends with a revision, and its size in bytes is limited too: the next one begins after its last
-        change, and only an empty one says that there are no more. Raises Compacted, FutureRevision, LargeRevision.
+        A batch holds whole revisions and is also limited in bytes. Continue after its last revision: only an empty
+        batch means that there are no more changes. Raises Compacted, FutureRevision or LargeRevision.
         """
         self.check(after)
         self.check(up_to)
@@ -371,10 +369,10 @@ class History:
         return changes
 
     def changes_of(self, revision: int, path: bytes, is_wanted: Callable[[bytes], bool]) -> Iterator[list[Change]]:
-        """The changes of one revision in short steps, the last change first. Their `previous` is only the Stat.
+        """Yield the changes of one revision in small batches, last change first. `previous` holds only the Stat.
 
-        `is_wanted` chooses among the paths at or below `path`. The tree may change between two steps.
-        Raises Compacted and Unreadable while it is iterated.
+        `is_wanted` filters the paths at or below `path`. The tree may change between batches.
+        Raises Compacted or Unreadable during iteration.
         """
         nodes = self._tree.nodes
         for block in self.log.newest_first(path, revision + 1):
@@ -393,7 +391,7 @@ class History:
         self.check(revision - 1)
 
     def may_have_protected(self, after: int, is_wanted: Callable[[bytes], bool]) -> bool:
-        """Whether a wanted path may have got an ACL after a revision. It reads only a few blocks."""
+        """Return whether a wanted path may have gained an ACL after a revision. True if a short scan cannot tell."""
         if after < max(self.last_acl_revision, self.oldest):
             return True
         for count, block in enumerate(self.log.blocks_after(after)):
@@ -403,9 +401,9 @@ class History:
         return False
 
     def deletions_below(self, parent: bytes, revision: int) -> Iterator[Deletion] | None:
-        """The deletions of children of `parent` after `revision`, the last one first, as far back as they are kept.
+        """Return the recorded deletions of children of `parent` after `revision`, newest first.
 
-        None if more than LOOK_BACK_BYTES would have to be looked through. Raises Unreadable, also while it is iterated.
+        Returns None if the scan would exceed DELETION_SCAN_BYTES. Raises Unreadable, also during iteration.
         """
         keys = self.log.blocks_about([parent], revision, LOOK_BACK_BYTES)
         if keys is None:
@@ -420,10 +418,10 @@ class History:
     def since(
         self, revision: int, paths: Collection[bytes] = (b"/",), identities: Identities = ()
     ) -> list[tuple[int, int, bytes, bool | None]] | None:
-        """Revision, event type and path of the changes after `revision`, and whether `identities` might read that then.
+        """Return the watch events after `revision`, oldest first, including at least all those at or below `paths`.
 
-        (None: the ACL was too long to be kept.) All those of `paths`, of their children and of what lies below are
-        among them. None if they are not all kept, cannot be read for now or are too many.
+        Each is (revision, type, path, whether `identities` could read it then, or None if its ACL was not stored).
+        Returns None if the events are compacted, temporarily unreadable or too many.
         """
         if revision < self.oldest:
             return None
@@ -433,7 +431,7 @@ class History:
             keys = self.log.blocks_about(paths, revision, CATCH_UP_BYTES)
             if keys is None:
                 return None
-            # Backwards, since a change tells which ACL its znode had before.
+            # Newest first, because each change records its znode's previous ACL.
             for key in reversed(keys):
                 self.log.pulse()
                 might_read = _Verdicts(identities)
@@ -447,15 +445,15 @@ class History:
 
 
 class _Verdicts:
-    """What `identities` might read. An ACL can be long, and most are the very same object: none is compared."""
+    """Caches READ checks for one client. The key is `id(acl)`: ACLs are slow to compare, and mostly shared."""
 
     def __init__(self, identities: Identities) -> None:
         self._identities = identities
-        #: By the identity of the ACL, which is kept with it: else another one could come to have it.
+        #: id(acl) -> (the ACL, held so that its id is not reused; the result).
         self._known: dict[int, tuple[Acls, bool | None]] = {}
 
     def by(self, acl: Acls) -> bool | None:
-        """Whether they might; None if nobody knows."""
+        """Return whether `acl` grants the client READ; None if the real ACL was too long to store."""
         if id(acl) not in self._known:
             might_read = allowed(acl, Perm.READ, self._identities)
             self._known[id(acl)] = acl, None if acl == NOBODY and not might_read else might_read
@@ -463,7 +461,7 @@ class _Verdicts:
 
 
 def _beginnings(paths: Sequence[bytes], path: bytes) -> Iterator[bytes]:
-    """Those of the sorted paths that `path` begins with, but for itself, the longest first."""
+    """Yield the entries of the sorted list `paths` that are proper prefixes of `path`, longest first."""
     at = bisect_left(paths, path) - 1
     while at >= 0:
         before = paths[at]
@@ -475,13 +473,13 @@ def _beginnings(paths: Sequence[bytes], path: bytes) -> Iterator[bytes]:
 
 
 def shared_start(paths: Collection[bytes]) -> bytes:
-    """The longest common prefix, by binary search: paths can be very long."""
+    """Return the longest common prefix of `paths`. Uses binary search, because paths can be very long."""
     one, other = min(paths), max(paths)
     return one[: bisect_left(range(len(one)), True, key=lambda last: not other.startswith(one[: last + 1]))]
 
 
 def _change(block: Block, place: int, part: Callable[[bytes], bytes] = bytes) -> Change:
-    """The change at a place, with this `part` of the znode as it was before."""
+    """Build the `Change` at an index of a block. `part` selects how much of the previous znode to include."""
     kind, path = ChangeKind(block.kinds[place]), block.paths[place]
     previous, current = part(block.before(place)) or None, block.after(place) or None
     return Change(block.revisions[place], kind, path, previous, current, block.time_ms(place), block.acl(place))

@@ -1,9 +1,9 @@
-"""The history's storage: changes are packed into blocks, gathered into segments, searched, and dropped when old.
+"""The history's storage: changes are packed into blocks, grouped into segments, searched, and dropped when old.
 
-What is newer than the last checkpoint is in memory, older segments are in the checkpoint only:
+Changes since the last checkpoint are in memory. Older segments are only in the checkpoint. From oldest to newest:
 
-    segments in the checkpoint        segments not there yet        blocks of no segment yet        newest, not packed
-    `_stored`                         `_sealed`                     the others of `_tail`           `_newest`
+    segments in the checkpoint        full segments, not stored     blocks of the open segment      unpacked changes
+    `_stored`                         `_sealed`                     the rest of `_tail`             `_newest`
 """
 
 from __future__ import annotations
@@ -41,42 +41,42 @@ from znoded.tree.history.tail import BlockChanges, SealedSegment, TailBlock
 from znoded.tree.keyspace import acl_bytes
 from znoded.tree.tables import Changed, Changes
 
-#: The blocks of no segment, which a start reads into memory.
+#: The checkpoint table of the blocks that are not in a segment yet. It is loaded into memory at startup.
 TAIL = b"history_tail"
 
-#: So many changes are kept as they are, to be cheap to append to, before they are packed; or so many bytes of them.
+#: Changes are buffered unpacked, which makes appending cheap, until they reach this count or size.
 BLOCK_CHANGES = 512
 BLOCK_BYTES = 128 * 1024
-#: A longer ACL takes this much of a block, however long it is: the changes that share it there store it once.
+#: A longer ACL counts as this many bytes of a block, whatever its size: a block stores each ACL only once.
 LONG_ACL_BYTES = 4096
-#: So much of a block is worth packing when there is time to spare. The rest is room for the next large batch, so that
-#: `pack_ahead` mostly comes first.
+#: In idle time, a block is packed early once it is this full. The rest is headroom for the next large batch, so that
+#: `add` rarely has to pack.
 AHEAD_SHARE = 2 / 3
-#: Small blocks are joined, which frees their many znodes early, until they take this share of the history's memory.
+#: Small blocks are joined into one `bytes`, which frees their znodes early, up to this share of the history's memory.
 JOINED_SHARE = 1 / 4
-#: A segment is about so large, unless so much of history is kept that there would be only few of them.
+#: The target size of a segment. It is reduced if the history's size limit would hold fewer than MIN_SEGMENTS.
 SEGMENT_BYTES = 1024 * 1024
 SEGMENTS_LEAST = 8
 LAST_REVISION = (1 << 63) - 1
-#: Unpacked blocks that are kept for the next reader: neighbours are asked for together.
+#: The size of the cache of unpacked blocks. Neighbouring changes tend to be read together.
 UNPACKED_BLOCKS = 16
 MAX_UNPACKED_BYTES = 4 * BLOCK_BYTES
-#: With more paths than this to look for, all blocks are read rather than searched for each of them.
+#: A search for more paths than this reads all blocks, instead of looking up each path.
 SEARCHED_PATHS = 16
-#: Stands for the key of the changes that are in no block yet.
+#: The pseudo block key of the changes that are not packed yet.
 NEWEST = b""
 
-#: The ACLs that a block's znodes were deleted with, but for the open one, each with the common start of their paths.
+#: For each non-open ACL of the znodes that a block deletes: that ACL, and the common prefix of their paths.
 DeletionSummary = tuple[tuple[Acls, bytes], ...]
 
 
 def nothing_stored(table: bytes, key: bytes, part: slice) -> bytes | None:
-    """The checkpoint of a tree that has none."""
+    """Return None for every key. This is the `ReadStored` of a tree without a checkpoint."""
     return None
 
 
 class HistoryLog:
-    """All changes after the revision `oldest`, at most about `limit_bytes` of them."""
+    """Stores all changes after the revision `oldest`, and drops the oldest when they exceed about `limit_bytes`."""
 
     def __init__(
         self,
@@ -87,54 +87,54 @@ class HistoryLog:
         keeps_authors: Callable[[], bool],
         spare_bytes: Callable[[], int],
     ) -> None:
-        #: Called for each block that is packed: one revision can have very many.
+        #: The heartbeat callback, called for each packed block: one revision can have very many blocks.
         self.pulse = pulse
         self.read_stored = read_stored
         self.keeps_authors = keeps_authors
         self._limit_bytes = limit_bytes
         self._retention_ms = retention_ms
-        #: Backpressure keeps the blocks in memory below this. Should they also use up `spare_bytes()`, the oldest go.
+        #: Backpressure keeps in-memory blocks below this size. Beyond it plus `spare_bytes()`, the oldest are dropped.
         self.memory_bytes = limit_bytes
         self._spare_bytes = spare_bytes
-        #: When a block and a segment are full.
+        #: The thresholds at which a block and a segment are full.
         self.block_changes = BLOCK_CHANGES
         self.segment_bytes = min(SEGMENT_BYTES, limit_bytes // SEGMENTS_LEAST)
-        #: The size of all blocks so far, also of those that were dropped.
+        #: The total size of all blocks ever packed, including dropped blocks.
         self.packed_bytes = 0
         self.reset(0)
 
     def reset(self, oldest: int) -> None:
-        """Forget everything up to the revision `oldest`, and that anything was stored."""
+        """Restart with an empty history at the revision `oldest`, assuming an empty checkpoint."""
         self.oldest = oldest
-        #: No change that is dropped was made later than this; 0 while that is unknown.
+        #: An upper bound on the time of the dropped changes; 0 if unknown.
         self.dropped_time_ms = 0
-        #: What the blocks and directories take, wherever they are.
+        #: The total size of the blocks and directories, in memory and in the checkpoint.
         self.size_bytes = 0
-        self._untaken_bytes = 0  # of the blocks that no checkpoint has taken
+        self._untaken_bytes = 0  # the memory of the blocks that `take` has not returned yet
         self._newest: list[Record] = []
         self._newest_bytes = 0
-        self._newest_acls: dict[int, int] = {}  # their sizes, by id
+        self._newest_acls: dict[int, int] = {}  # id(acl) -> size, for the ACLs in `_newest`
         self._last_key = b""
         self._tail: deque[TailBlock] = deque()
         self._tail_bytes = 0
         self._sealed: deque[SealedSegment] = deque()
         self._stored: list[Segment] = []
         self._unsealed_bytes = 0
-        self._marks: dict[bytes, bytes] = {}  # the directory of what will be the next segment
-        self._unsealed: list[bytes] = []  # the keys of its blocks
-        #: The keys in the tail's table, or that may be there; and whether it has the right value.
+        self._marks: dict[bytes, bytes] = {}  # the directory of the open segment
+        self._unsealed: list[bytes] = []  # the block keys of the open segment
+        #: Each key that may be in the TAIL table -> whether its stored value is up to date.
         self._tail_keys: dict[bytes, bool] = {}
-        self._newest_stored = 0  # up to which revision that table has those that are not packed
-        self._dropped: list[Segment] = []  # which the checkpoint may still have
-        # What was taken the last time, and is stored if it is not restored.
+        self._newest_stored = 0  # the last unpacked revision that is in the TAIL table
+        self._dropped: list[Segment] = []  # dropped segments that the checkpoint may still hold
+        # The contents of the last `take`. They count as stored unless `restore` is called.
         self._sealed_in_flight = self._bytes_in_flight = 0
-        self._pinned_bytes = 0  # of segments that were dropped since, but are not freed yet
+        self._pinned_bytes = 0  # the size of dropped segments that the checkpoint in flight still references
         self._dropped_in_flight: list[Segment] = []
         self._deleted_in_flight: list[bytes] = []
-        # For the next search.
+        # Caches for searches.
         self._unpacked: OrderedDict[bytes, Block] = OrderedDict()
         self._newest_block: Block | None = None
-        #: By key, of the blocks that `PastRights` has read.
+        #: Block key -> summary, cached for the blocks that `PastRights` has read.
         self.deletion_summaries: dict[bytes, DeletionSummary] = {}
 
     @property
@@ -148,10 +148,10 @@ class HistoryLog:
     # ---- recording
 
     def add(self, record: Record) -> None:
-        """Append a change; revisions do not go down."""
+        """Append a change. Revisions must not decrease."""
         newest = self._newest
         if (self._newest_bytes >= BLOCK_BYTES or len(newest) >= self.block_changes) and newest[-1][0] != record[0]:
-            self._close_newest()  # all changes of a revision are together until they are packed
+            self._close_newest()  # only between revisions, so that a revision's unpacked changes stay together
         newest.append(record)
         self._newest_bytes += len(record[3]) + len(record[4]) + len(record[5])
         if (acl := record[6]) and id(acl) not in self._newest_acls:
@@ -159,7 +159,7 @@ class HistoryLog:
             self._newest_bytes += _room_for(acl)
 
     def forget(self, revision: int) -> None:
-        """Take back the changes of `revision`, which are the last."""
+        """Remove the changes of the newest revision, `revision`, when its multi is rolled back."""
         newest = self._newest
         while newest and newest[-1][0] == revision:
             path, before, node, acl = newest.pop()[3:7]
@@ -170,17 +170,17 @@ class HistoryLog:
             self._clear_newest()
 
     def pack_ahead(self) -> None:
-        """Pack the newest changes now, unless they are few, so that `add` need not soon.
+        """Pack the buffered changes early if they nearly fill a block, so that `add` does not have to.
 
-        Not within a multi: `forget` cannot take back what is packed.
+        Do not call this during a multi: `forget` cannot remove packed changes.
         """
         if self._newest_bytes >= BLOCK_BYTES * AHEAD_SHARE or len(self._newest) >= self.block_changes * AHEAD_SHARE:
             self._close_newest()
 
     def pack_if_long(self) -> None:
-        """Pack the newest changes if they need several blocks. Not within a multi either.
+        """Pack the buffered changes if they need several blocks. Do not call this during a multi.
 
-        They stay beyond the size limit for now, since streams have yet to read them.
+        The size limit is not enforced yet, because streams still have to read these changes.
         """
         if self._has_long_revision:
             self._pack_newest()
@@ -205,7 +205,7 @@ class HistoryLog:
         self._newest_bytes, self._newest_block = 0, None
 
     def _newest_blocks(self) -> Iterator[tuple[bytes, Block]]:
-        """The newest changes as one block, but for a revision of very many or large ones, with the keys."""
+        """Yield the unpacked changes as (key, block): one block, or several if a revision is very large."""
         key = self._last_key
         for records in _runs(self._newest) if self._has_long_revision else [self._newest]:
             revision = records[0][0]
@@ -238,6 +238,7 @@ class HistoryLog:
             self._seal()
 
     def _seal(self) -> None:
+        """Close the open segment: build its directory, and queue it for the next checkpoint."""
         blocks = list(islice(reversed(self._tail), len(self._unsealed)))[::-1]
         block_ends = list(accumulate(CHECKSUM_BYTES + block.size_bytes for block in blocks))
         pages = make_directory(self._marks)
@@ -268,10 +269,10 @@ class HistoryLog:
         return self._tail_bytes > self.memory_bytes + max(0, self._spare_bytes() - self._pinned_bytes)
 
     def expire(self, now_ms: int, aged_revision: int) -> None:
-        """End the retention of the changes that are too old. Raises Unreadable.
+        """Drop the changes that are older than the retention period. Raises Unreadable.
 
-        Those after `aged_revision` stay, whatever their times say: a leader's clock may be wrong. `oldest` becomes the
-        revision of a change, so whoever has seen the last change can still go on from it.
+        Changes after `aged_revision` stay whatever their timestamps, since a leader's clock may be wrong. `oldest` only
+        advances to the revision of a change, so a reader that has seen the last change can still resume from it.
         """
 
         def is_expired(revision: int, time_ms: int) -> bool:
@@ -286,14 +287,14 @@ class HistoryLog:
         )
         for revision, time_ms in takewhile(lambda change: is_expired(*change), changes):
             self.oldest, self.dropped_time_ms = revision, time_ms
-        # Only a whole segment is deleted, so one that has an expired change takes no more.
+        # Only whole segments are deleted, so seal the open segment once it holds an expired change.
         if self._newest and self._newest[0][0] <= self.oldest:
             self._close_newest()
         if self._unsealed and first_revision(self._unsealed[0]) <= self.oldest:
             self._seal()
 
     def compact(self) -> None:
-        """Drop the oldest segments while there is too much."""
+        """Drop the oldest segments while they are expired, or the size or memory limit is exceeded."""
         while (last := self._oldest_end()) is not None and (
             self.size_bytes > self._limit_bytes
             or last.last_revision <= self.oldest  # expired, or the rest of a revision that is dropped
@@ -302,7 +303,7 @@ class HistoryLog:
             self._drop_oldest()
 
     def drop_all(self, oldest: int) -> None:
-        """Keep no change up to the revision `oldest`, which is the last. The checkpoint's are deleted."""
+        """Drop all changes, and delete them at the next checkpoint. `oldest` must be the current revision."""
         if self._newest:
             self._close_newest()
         while self._oldest_end() is not None:
@@ -335,7 +336,7 @@ class HistoryLog:
             self.oldest, self.dropped_time_ms = segment.last_revision, segment.last_time_ms
 
     def _take_from_memory(self) -> Segment:
-        """The first of the segments that are in memory, which is there no longer."""
+        """Remove the oldest sealed segment and its blocks from memory, and return its metadata."""
         segment = self._sealed.popleft().segment
         for _ in segment.keys:
             self._tail_bytes -= self._tail.popleft().memory_bytes
@@ -345,12 +346,12 @@ class HistoryLog:
 
     @property
     def unstored_bytes(self) -> int:
-        """The memory of what the next `take` gives."""
+        """The memory held by the changes that the next checkpoint will store."""
         newest_bytes = self._newest_bytes + sum(self._newest_acls.values()) if self._has_long_revision else 0
         return min(self._untaken_bytes, self._tail_bytes) + newest_bytes
 
     def take(self, now_ms: int) -> Changes:
-        """What the checkpoint does not have, by table. What was taken before is stored, unless it was `restore`d."""
+        """Return the table updates for the next checkpoint. The previous ones count as stored, unless `restore` ran."""
         self.stored()
         self.pack_if_long()
         self.compact()
@@ -367,26 +368,26 @@ class HistoryLog:
         }
 
     def stored(self) -> None:
-        """Free the segments that were taken the last time: the checkpoint has them."""
+        """Free the segments that the last `take` returned, now that the checkpoint has stored them."""
         for _ in range(self._sealed_in_flight):
             self._stored.append(self._take_from_memory())
         self._sealed_in_flight = self._pinned_bytes = 0
 
     def kept(self) -> tuple[list[Segment], list[TailBlock]]:
-        """The stored segments, and the later blocks. Nothing counts as taken."""
+        """Return the whole history as (stored segments, newer blocks), without affecting the next checkpoint."""
         newest = self._newest_blocks() if self._newest else ()
         packed = [TailBlock.of(key, block.pack(self.keeps_authors()), block, block.touched()) for key, block in newest]
         return list(self._stored), [*self._tail, *packed]
 
     def restore(self) -> None:
-        """What was taken the last time could not be stored, or not all of it."""
+        """Queue the result of the last `take` again, after the checkpoint failed to store some or all of it."""
         self._sealed_in_flight = self._pinned_bytes = self._newest_stored = 0
         self._dropped[:0] = self._dropped_in_flight
         self._untaken_bytes += self._bytes_in_flight
         self._tail_keys = dict.fromkeys((*self._tail_keys, *self._deleted_in_flight), False)
 
     def load(self, read_table: Callable[[bytes], Iterable[tuple[bytes, bytes]]], oldest: int) -> None:
-        """Begin with what a checkpoint has."""
+        """Replace the history with the one in a checkpoint."""
         self.reset(oldest)
         self._stored = [decode_segment(value) for _, value in sorted(read_table(SEGMENTS))]
         self.size_bytes = sum(segment.size_bytes for segment in self._stored)
@@ -397,6 +398,7 @@ class HistoryLog:
         self.compact()
 
     def _take_tail(self) -> Changed:
+        """Return the updates for the TAIL table: write the blocks that are in no segment, and delete the others."""
         keys = self._tail_keys
         self._tail_keys = dict.fromkeys(self._unsealed, True)
         unsealed = islice(self._tail, len(self._tail) - len(self._unsealed), None)
@@ -404,16 +406,16 @@ class HistoryLog:
         if self._newest:
             before, self._newest_stored = self._newest_stored, self._newest[-1][0]
             for key, block in self._newest_blocks():
-                self._tail_keys[key] = False  # it may be another block when there are more
+                self._tail_keys[key] = False  # this block can still grow
                 if self._newest_stored > before:
                     taken[key] = b"".join(block.pack(self.keeps_authors()))
         self._deleted_in_flight = [key for key in keys if key not in self._tail_keys]
         return taken | dict.fromkeys(self._deleted_in_flight)
 
-    # ---- searching: each method may give more than was asked for, and raises Unreadable if the checkpoint fails
+    # ---- searching: results may include extra items; each method raises Unreadable if the checkpoint cannot be read
 
     def blocks_after(self, revision: int) -> Iterator[Block]:
-        """The blocks that may hold changes after `revision`, in order."""
+        """Yield the blocks that may hold changes after `revision`, oldest first."""
         for segment in self._stored_after(revision):
             for key in segment.keys_after(revision):
                 yield self._stored_block(key)
@@ -423,12 +425,12 @@ class HistoryLog:
             yield self._of_newest()
 
     def revision_before(self, time_ms: int) -> int:
-        """A revision that no change made after `time_ms` precedes, and that few earlier changes follow."""
+        """Return a revision shortly before the first change after `time_ms`, as the starting point for a scan."""
         ends = takewhile(lambda end: end.last_time_ms <= time_ms, chain[Segment | TailBlock](self._stored, self._tail))
         return max((end.last_revision for end in ends), default=self.oldest)
 
     def touches_of(self, path: bytes, revision: int) -> Iterator[Touch]:
-        """How `path` is touched after `revision`, and maybe before, in order."""
+        """Yield a `Touch` for each block that may change `path` or its child list after `revision`, oldest first."""
         for segment in self._stored_after(revision):
             yield from segment.touches_of(path, self.read_stored)
         needle = SEPARATOR + path + SEPARATOR
@@ -439,7 +441,7 @@ class HistoryLog:
             yield Touch(path, NEWEST, CHANGED)
 
     def blocks_about(self, paths: Collection[bytes], revision: int, max_bytes: int) -> list[bytes] | None:
-        """The keys of the blocks that touch `paths` or what is below after `revision`; None if they are too large."""
+        """Return the keys of the blocks after `revision` that affect these subtrees; None if over `max_bytes`."""
         searched = [path.rstrip(b"/") for path in paths] if len(paths) <= SEARCHED_PATHS else [b""]
         found: list[bytes] = []
         size_bytes = 0
@@ -460,15 +462,18 @@ class HistoryLog:
         return found if size_bytes <= max_bytes else None
 
     def newest_first(self, path: bytes, before: int) -> Iterator[Block | None]:
-        """The blocks that may touch `path` or what is below it before a revision. None comes after each search.
+        """Yield the blocks that may affect the subtree at `path` before the revision `before`, newest first.
 
-        Others may have their turn between two items: it ends where the history has been dropped meanwhile.
+        Also yields None between searches. The caller may pause at any item; blocks dropped meanwhile are skipped.
         """
         for key in self.keys_newest_first(path, self.oldest, lambda key: first_revision(key) < before):
             yield None if key is None else self.block(key)
 
     def keys_newest_first(self, path: bytes, after: int, is_wanted: Callable[[bytes], bool]) -> Iterator[bytes | None]:
-        """As `newest_first`, but the keys, and back to a revision. `is_wanted` chooses among those of packed blocks."""
+        """Yield the keys of the blocks that may affect the subtree at `path` after a revision, newest first.
+
+        Also yields None between searches, so that the caller can pause. `is_wanted` filters the keys of packed blocks.
+        """
         below, stored, tail = path.rstrip(b"/"), self._stored_after(after), self._tail_after(after)
         if self._newest:
             yield NEWEST
@@ -484,16 +489,16 @@ class HistoryLog:
                 yield None
 
     def author_at(self, revision: int) -> bytes | None:
-        """The author of a revision's changes; None if none of them is kept."""
+        """Return the encoded author of a revision, or None if the history has no change at that revision."""
         for block in self.blocks_after(revision - 1):
             if (place := block.first_after(revision - 1)) < len(block.kinds):
                 return block.author(place) if block.revisions[place] == revision else None
         return None
 
     def touches(self, low: bytes, high: bytes, revision: int) -> list[Iterator[Touch]]:
-        """Who of the paths from `low` on and below `high` is touched after `revision`, and maybe before.
+        """Return iterators over the paths in [`low`, `high`) that may have changed after `revision`.
 
-        Each of the iterators is sorted, and what it tells comes before what the next ones tell of the same path.
+        There is one iterator for each stored segment and each block in memory, oldest first. Each is sorted by path.
         """
         found = [segment.touches(low, high, self.read_stored) for segment in self._stored_after(revision)]
         tail = self._tail_after(revision)
@@ -503,7 +508,7 @@ class HistoryLog:
         return found
 
     def block(self, key: bytes) -> Block:
-        """The block that a `Touch` names."""
+        """Return the block with this key, from memory or from the checkpoint."""
         if key == NEWEST:
             return self._of_newest()
         if key in self._unpacked:
@@ -514,7 +519,7 @@ class HistoryLog:
         return self._stored_block(key)
 
     def _of_newest(self) -> Block:
-        """The changes that are in no block yet."""
+        """Return the unpacked changes as a `Block`, which is cached until they change."""
         block = self._newest_block
         if block is None or (len(block.paths), block.revisions[-1]) != (len(self._newest), self._newest[-1][0]):
             block = self._newest_block = Block(self._newest)
@@ -545,17 +550,17 @@ class HistoryLog:
 
 
 def _touches(paths: Iterable[bytes], key: bytes, low: bytes, high: bytes) -> Iterator[Touch]:
-    # Made one by one: few of them are looked at before the slice of a range is full.
+    # Lazy, because a slice of a range read uses only the first few.
     return (Touch(path, key, CHANGED) for path in sorted([path for path in paths if low <= path < high]))
 
 
 def _room_for(acl: Acls) -> int:
-    """What an ACL takes of `BLOCK_BYTES`."""
+    """Return the bytes that an ACL counts towards a block's size limit."""
     return LONG_ACL_BYTES if acl_bytes(acl) > LONG_ACL_BYTES else 0
 
 
 def _runs(records: list[Record]) -> Iterator[list[Record]]:
-    """Records in pieces for a block each."""
+    """Split records into runs that each fit in one block."""
     run: list[Record] = []
     acls: set[int] = set()
     run_bytes = 0

@@ -1,7 +1,7 @@
-"""Who may read the past, which is never more open than the present.
+"""Access control for past versions of znodes, which is at least as strict as for the current version.
 
-A version of a znode needs READ by the present roles, by the ACL that it had, by the present ACL of its path, and by
-each ACL that its path has been deleted with since. So neither an edit, a deletion nor a new znode uncovers it.
+Reading a version needs READ from the current tenant roles, the version's own ACL, the path's current ACL, and the ACL
+at each later deletion of the path. So editing, deleting or recreating a znode never exposes its past.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from znoded.tree.znode import czxid_of
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: One step of a search reads so many blocks, or directories of segments.
+#: The number of blocks or segment directories that one step of a search reads.
 STEP_READS = 8
-#: The summary of a block has at most so many entries of ACLs, so many bytes of them, and so much of each path.
+#: Limits for a block's deletion summary: ACL entries, bytes of ACLs, and bytes of each path prefix.
 SUMMARY_ENTRIES, SUMMARY_ACL_BYTES, SUMMARY_PATH_BYTES = 16, 1024, 128
 
 #: A path, and a revision at which its znode is read.
@@ -31,29 +31,30 @@ Version = tuple[bytes, int]
 
 
 class PastRights:
-    """What some identities may read of the versions that were given to `look_up`."""
+    """Decides which past versions of znodes a client may read. Run `look_up` on the versions, then call `allow`."""
 
     def __init__(self, tree: Tree, identities: Identities) -> None:
         self._tree = tree
         self._identities = identities
-        #: By path, the revision before which nothing may be read.
+        #: Path -> the revision before which reading is denied.
         self._closed_before: dict[bytes, int] = {}
 
     def allow(self, path: bytes, revision: int, acl: Acls | None) -> bool:
-        """Whether a version may be read, given the ACL that it had."""
+        """Return whether the client may read `path` at `revision`, where `acl` is the ACL that it had then."""
         return revision >= self._closed_before.get(path, revision) and self._tree.may_read(path, acl, self._identities)
 
     def look_up(self, versions: Iterable[Version]) -> Generator[None, None, None]:
-        """Find what has protected these versions since, in short steps. Only a deleted znode needs a search.
+        """Find the later ACLs that deny reading these versions, for `allow`. Yields between short steps.
 
-        The tree may change between two steps. A deleted version that has left the history is closed. Raises Unreadable.
+        Only deleted znodes need a search, and the tree may change between its steps. A deleted version that is no
+        longer in the history is denied. Raises Unreadable.
         """
         tree, deleted, after = self._tree, set(), LAST_REVISION
         for path, revision in () if SUPER in self._identities else versions:
             if not self._lets_read(tree.acls.get(path)):
                 self._close(path, LAST_REVISION)
             elif tree.moves.by_name and revision < tree.moves.oldest_revision(path):
-                self._close(path, tree.moves.oldest_revision(path))  # a move deletes without a record
+                self._close(path, tree.moves.oldest_revision(path))  # a tenant move's deletions are not recorded
             elif path not in tree.nodes or czxid_of(tree.nodes[path]) > revision:
                 deleted.add(path)
                 after = min(after, revision)
@@ -61,7 +62,7 @@ class PastRights:
             yield from self._search(deleted, after)
 
     def _search(self, paths: set[bytes], after: int) -> Generator[None, None, None]:
-        """Close each path before its last deletion with an ACL that denies READ."""
+        """Find each path's last deletion under an ACL that denies READ, and deny all versions before it."""
         log, nodes = self._tree.history.log, self._tree.nodes
         prefix = shared_start(paths)
 
@@ -86,7 +87,7 @@ class PastRights:
             self._close(path, log.oldest)
 
     def _read_block(self, key: bytes, paths: set[bytes]) -> None:
-        """Take the paths that a block closes out of `paths`."""
+        """Deny the versions that one block deletes under an unreadable ACL, and remove their paths from `paths`."""
         log = self._tree.history.log
         block = log.block(key)
         if key != NEWEST and key not in log.deletion_summaries:
@@ -104,8 +105,8 @@ class PastRights:
 
 
 def _summary(block: Block) -> DeletionSummary:
-    """Summarize a block's deletions. NOBODY stands for ACLs that are too many or too long, so that it is read."""
-    acls: dict[int, Acls] = {}  # by id, since a long one is slow to hash
+    """Summarize the ACLs of a block's deletions. If too many or too long, use NOBODY, so searches read the block."""
+    acls: dict[int, Acls] = {}  # by id, since a long ACL is slow to hash
     paths: dict[int, list[bytes]] = {}
     for place, acl in block.with_acl(DELETED):
         acls[id(acl)] = acl
@@ -118,5 +119,5 @@ def _summary(block: Block) -> DeletionSummary:
 
 @lru_cache(maxsize=256)
 def _shared(acl: Acls) -> Acls:
-    """One object for the equal ACLs of many blocks."""
+    """Intern an ACL, so that the summaries of many blocks share one object."""
     return acl

@@ -1,11 +1,11 @@
-"""A segment of the history: some blocks in a row that are in the checkpoint, and a directory of whom they are about.
+"""History segments: consecutive blocks in the checkpoint, with a directory that indexes them by path.
 
-The directory is the sorted list of the paths that the blocks touch, each with its marks: two bytes for each of these
-blocks, its number and how it touches the znode. It lies in the checkpoint too, cut into pages; the first path of each
-page is kept here.
+A block "touches" a path if it changes that znode or its child list. The directory is the sorted list of touched paths.
+Each path has a two-byte mark per block that touches it: the block's number and the kind of touch. The directory is also
+in the checkpoint, split into pages; only the first path of each page stays in memory.
 
-All blocks of a segment are one value of the checkpoint, and so are all pages: what a store costs is counted by values
-more than by bytes. Readers want a part of them, a block or a page, which has its own checksum.
+A segment's blocks form one checkpoint value, and so do its pages, because the cost of storing depends more on the
+number of values than on their size. Readers fetch a single block or page, so each has its own checksum.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ from znoded.jute.checksum import crc32c
 from znoded.jute.primitives import Reader, encode_strings
 from znoded.tree.history.block import SEPARATOR
 
-#: The table, the key and where in the value: that part, None if the value is not there or cannot be read now.
+#: Reads part of a checkpoint value: (table, key, slice) -> bytes, or None if it is missing or unreadable now.
 ReadStored: TypeAlias = Callable[[bytes, bytes, slice], bytes | None]
 
 BLOCKS, DIRECTORIES, SEGMENTS = b"history", b"history_paths", b"history_segments"
-#: Those whose items only the segments refer to: they can be stored before them.
+#: Tables whose values are reachable only through SEGMENTS, so they can safely be written ahead of it.
 LOOSE_TABLES = (BLOCKS, DIRECTORIES)
 
-#: A block in its segment is told by a byte that cannot be the one between paths and marks.
+#: The limit on blocks per segment. A mark holds the block number in one byte, offset to avoid the NUL separator.
 BLOCKS_MOST = 200
 _FIRST_NUMBER = 32
-#: About so long are the pages of a directory.
+#: The approximate size of a directory page.
 PAGE_BYTES = 3_900
-#: So much of the first path of a page is kept.
+#: The first path of each page is kept in memory, truncated to this length.
 TOP_BYTES = 200
-#: How a block touches a path: it was not there before, it changed itself, only its children did.
+#: How a block touches a path: the znode did not exist before, the znode changed, or only its child list changed.
 ABSENT, CHANGED, OF_CHILDREN = b"-+."
 
 _KEY = struct.Struct(">qI")
@@ -43,39 +43,39 @@ _FIGURES = struct.Struct(">qqq")
 
 
 class Unreadable(Exception):
-    """The checkpoint cannot be read now, or does not hold what was stored in it."""
+    """Stored history cannot be read: the checkpoint is unavailable, or the data is missing or corrupt."""
 
 
 def with_checksum(data: bytes) -> bytes:
-    """How blocks and directories are stored: the rest of the checkpoint is checked when it is loaded, these are not."""
+    """Prefix a block or page with its CRC. Unlike other tables, these are not verified when a checkpoint loads."""
     return _CHECKSUM.pack(crc32c(data)) + data
 
 
 def without_checksum(stored: bytes) -> bytes:
-    """What `with_checksum` was given."""
+    """Strip the CRC that `with_checksum` added, without verifying it."""
     return stored[_CHECKSUM.size :]
 
 
 def block_key(revision: int, part: int) -> bytes:
-    """The key of a block by its first revision. `part` tells blocks apart that begin with the same."""
+    """Build a block's key from its first revision. `part` numbers the blocks that start with the same revision."""
     return _KEY.pack(revision, part)
 
 
 def first_revision(key: bytes) -> int:
-    """The first revision in the block with that key."""
+    """Return the first revision of the block with this key."""
     revision: int = _KEY.unpack(key)[0]
     return revision
 
 
 def mark(marks: dict[bytes, bytes], paths: Iterable[bytes], number: int, how: int) -> None:
-    """Note in the `marks` of a segment, which are by path, how its block of that number touches these paths."""
+    """Record in a segment's directory, `marks`, that its block `number` affects `paths` in the way `how`."""
     new = bytes((_FIRST_NUMBER + number, how))
     for path in paths:
         marks[path] = marks.get(path, b"") + new
 
 
 class Touch(NamedTuple):
-    """A path that a block touches, the key of the block, and how."""
+    """An index entry: the block with `key` affects `path`. `how` is ABSENT, CHANGED or OF_CHILDREN."""
 
     path: bytes
     key: bytes
@@ -83,10 +83,9 @@ class Touch(NamedTuple):
 
 
 class Segment(NamedTuple):
-    """What is kept of a segment in memory.
+    """The in-memory metadata of a segment, used to locate its blocks and directory pages in the checkpoint.
 
-    `keys` are those of its blocks, `block_ends` where they end in the value; of the pages there are the first paths,
-    `tops`, and `page_ends`.
+    `keys` and `block_ends` hold each block's key and end offset; `tops` and `page_ends` each page's first path and end.
     """
 
     keys: list[bytes]
@@ -99,24 +98,24 @@ class Segment(NamedTuple):
 
     @property
     def key(self) -> bytes:
-        """The key of the segment, its blocks and its directory: that of its first block."""
+        """The segment's key in the checkpoint tables, which is the key of its first block."""
         return self.keys[0]
 
     def encode(self) -> bytes:
-        """As it is stored, under its key."""
+        """Encode the metadata for the SEGMENTS table."""
         figures = _FIGURES.pack(self.last_revision, self.last_time_ms, self.size_bytes)
         ends = _ends(len(self.keys) + len(self.tops)).pack(*self.block_ends, *self.page_ends)
         return b"".join((figures, encode_strings(self.keys), encode_strings(self.tops), ends))
 
     def block(self, key: bytes, read: ReadStored) -> bytes:
-        """The block with that key. Raises Unreadable."""
+        """Read the packed block with this key from the checkpoint. Raises Unreadable."""
         number = bisect_left(self.keys, key)
         if self.keys[number : number + 1] != [key]:
             raise Unreadable(f"there is no block {key.hex()} any more")
         return self._part(read, BLOCKS, self.block_ends, number)
 
     def check(self, read: ReadStored) -> None:
-        """Raise Unreadable unless all its blocks and pages are whole."""
+        """Raise Unreadable unless all of the segment's blocks and pages match their checksums."""
         for table, ends in ((BLOCKS, self.block_ends), (DIRECTORIES, self.page_ends)):
             for number in range(len(ends)):
                 self._part(read, table, ends, number)
@@ -132,20 +131,20 @@ class Segment(NamedTuple):
         return data
 
     def keys_after(self, revision: int) -> list[bytes]:
-        """The blocks that may hold a change after `revision`."""
-        # The last block that begins no later may go on after it.
+        """Return the keys of the blocks that may hold a change after `revision`."""
+        # The last block that starts at or before `revision` may extend past it.
         start = bisect_left(self.keys, block_key(revision + 1, 0))
         return self.keys[max(0, start - 1) :]
 
     def touches_of(self, path: bytes, read: ReadStored) -> Iterator[Touch]:
-        """How the blocks touch `path`, in order. Raises Unreadable."""
+        """Yield a `Touch` for each block that affects `path`, oldest first. Raises Unreadable."""
         needle = path + SEPARATOR
         for page in self._pages(path, read):
             if needle in page:
                 yield from self._touches_in(page, path, needle)
 
     def touches(self, low: bytes, high: bytes, read: ReadStored) -> Iterator[Touch]:
-        """What the directory has of the paths from `low` on and below `high`, sorted. Raises Unreadable."""
+        """Yield the directory's entries for the paths in [`low`, `high`), sorted. Raises Unreadable."""
         if low >= high:
             return
         for page in self._pages(low, read, high):
@@ -158,10 +157,7 @@ class Segment(NamedTuple):
                 yield Touch(paths[at], self.keys[number - _FIRST_NUMBER], how)
 
     def blocks_about(self, path: bytes, read: ReadStored) -> set[bytes]:
-        """The keys of the blocks that touch `path`, given without a slash at the end, or what is below it.
-
-        Raises Unreadable.
-        """
+        """Return the keys of the blocks that affect the subtree at `path` (no trailing slash). Raises Unreadable."""
         numbers: set[int] = set()
         for low, high in ((path, path + SEPARATOR), (path + b"/", path + b"0")):
             for page in self._pages(low, read, high):
@@ -172,7 +168,7 @@ class Segment(NamedTuple):
         return {self.keys[number - _FIRST_NUMBER] for number in numbers}
 
     def _pages(self, low: bytes, read: ReadStored, high: bytes | None = None) -> Iterator[bytes]:
-        """The pages that may hold paths from `low` on; those of `low` alone if there is no `high`."""
+        """Yield the directory pages that may hold paths in [`low`, `high`), or just `low` if `high` is None."""
         tops = self.tops
         start = max(0, bisect_left(tops, low[:TOP_BYTES]) - 1)
         for number in range(start, len(tops)):
@@ -183,7 +179,7 @@ class Segment(NamedTuple):
 
 
 def decode_segment(value: bytes) -> Segment:
-    """A segment as it is stored."""
+    """Decode a segment's metadata from its value in the SEGMENTS table."""
     reader = Reader(value)
     last_revision, last_time_ms, size_bytes = reader.unpack(_FIGURES)
     keys, tops = reader.strings() or [], reader.strings() or []
@@ -192,7 +188,7 @@ def decode_segment(value: bytes) -> Segment:
 
 
 def find_damage(read_table: Callable[[bytes], Iterable[tuple[bytes, bytes]]], read: ReadStored) -> str:
-    """Check every stored block and page against its checksum; what is wrong with the first that fails, if any."""
+    """Verify the checksum of every stored block and page. Return the first error's message, or "" if all pass."""
     try:
         for _, value in read_table(SEGMENTS):
             decode_segment(value).check(read)
@@ -206,7 +202,7 @@ def _ends(count: int) -> struct.Struct:
 
 
 def make_directory(marks: dict[bytes, bytes]) -> list[bytes]:
-    """The pages of a directory, made of what `mark` noted of all blocks."""
+    """Encode a segment's directory (path -> block marks) as pages, sorted by path."""
     paths = sorted(marks)
     pieces = [b""] * (2 * len(paths))
     pieces[::2], pieces[1::2] = paths, map(marks.__getitem__, paths)
@@ -215,7 +211,7 @@ def make_directory(marks: dict[bytes, bytes]) -> list[bytes]:
 
 
 def tops_of(pages: Iterable[bytes]) -> list[bytes]:
-    """The beginnings of the first paths of pages."""
+    """Return the first path of each directory page, truncated to TOP_BYTES."""
     return [page[: page.index(SEPARATOR)][:TOP_BYTES] for page in pages]
 
 

@@ -1,7 +1,7 @@
-"""The history's blocks and segments while they are in memory.
+"""The history's blocks and segments while they are still in memory.
 
-They may refer to the znodes that they record, and are joined one at a time when they are stored or read. So the history
-of a deletion takes the memory that the deleted znodes had, and no more.
+A block may reference the recorded znodes instead of copying them, and is concatenated only when it is stored or read.
+So the history of a deletion needs no more memory than the deleted znodes did.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from znoded.tree.history.segment import Segment, with_checksum
 
 
 class TailBlock(NamedTuple):
-    """A block in memory. `touched` are the paths of its znodes, each between two NULs."""
+    """A packed block in memory. `touched` holds the paths that it affects, each between two NULs."""
 
     key: bytes
     pieces: Sequence[bytes]
@@ -25,23 +25,23 @@ class TailBlock(NamedTuple):
 
     @classmethod
     def of(cls, key: bytes, pieces: Sequence[bytes], block: Block, touched: Touched) -> TailBlock:
-        """The block whose packed form is `pieces`."""
+        """Create a `TailBlock` from a block and its packed `pieces`."""
         paths = SEPARATOR.join((b"", *touched.absent, *touched.changed, *touched.of_children, b""))
         return cls(key, pieces, sum(map(len, pieces)), paths, block.revisions[-1], block.time_ms(len(block.paths) - 1))
 
     @property
     def memory_bytes(self) -> int:
-        """About what it takes here. Its paths are also in `touched` and in its segment's directory."""
+        """The block's approximate memory use, including the copies of its paths in `touched` and the directory."""
         return self.size_bytes + 2 * len(self.touched)
 
     @property
     def data(self) -> bytes:
-        """The packed form."""
+        """The packed block as one `bytes`."""
         return b"".join(self.pieces)
 
 
 class SealedSegment(NamedTuple):
-    """A segment that the checkpoint does not have for sure. Its `blocks` are also the first ones of the tail."""
+    """A complete segment that is not yet known to be in the checkpoint. Its `blocks` are also in the log's tail."""
 
     segment: Segment
     blocks: Sequence[TailBlock]
@@ -49,7 +49,7 @@ class SealedSegment(NamedTuple):
 
 
 class BlockChanges(Mapping[bytes, bytes | None]):
-    """The changes of the checkpoint's table of blocks. Each value is built when it is read, in any thread."""
+    """The updates for the checkpoint's BLOCKS table. Each value is built lazily on access, which any thread may do."""
 
     def __init__(self, added: Iterable[SealedSegment], deleted: Iterable[bytes]) -> None:
         self._blocks = {sealed.segment.key: sealed.blocks for sealed in added} | dict.fromkeys(deleted, ())
