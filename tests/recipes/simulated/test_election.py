@@ -7,7 +7,7 @@ import pytest
 
 from tests.recipes.simulated.conftest import LOCK
 from znoded.jute.ops import Op
-from znoded.recipes import AcquireCancelled, AcquireTimeout, FencedElection, Leader, Standing
+from znoded.recipes import AcquireCancelled, AcquireTimeout, FencedElection, FencedLock, Leader, Standing
 
 
 def test_leaders_follow_each_other_and_a_cancelled_leader_stays(sim, client):
@@ -92,5 +92,5 @@ def test_nobody_leads_behind_the_remains_of_a_leader(other, remains):
 
 def test_a_contender_with_null_data_has_an_empty_identifier(client, other):
     _, stat = other.create(f"{LOCK}/x__lock__", None, sequence=True, include_data=True)
-    election = FencedElection(client, LOCK)
-    assert (election.contenders(), election.leader()) == ([""], Leader("", stat.czxid))
+    assert FencedLock(client, LOCK).contenders() == [""]
+    assert FencedElection(client, LOCK).leader() == Leader("", stat.czxid)
