@@ -1,4 +1,4 @@
-"""The parts of a replica's `Application` beside its state machine: flows, costs and leadership."""
+"""The replica's `Application` hooks other than the state machine: command throttling, costs and leader events."""
 
 from __future__ import annotations
 
@@ -32,36 +32,37 @@ from znoded.zab_raft.replica.machine import Costs, Flow
 from znoded.zab_raft.replica.replica import Replica
 
 _OWN_FLOW = Flow(bytes(HEAD.size)[FLOW_KEY], is_write=True)
-_SET_MEMBERSHIP, _LEGACY_TXN = int(Command.SET_MEMBERSHIP), int(Command.LEGACY_TXN)  # every command comes by
+_SET_MEMBERSHIP, _LEGACY_TXN = int(Command.SET_MEMBERSHIP), int(Command.LEGACY_TXN)  # plain ints for the hot path
 _SESSION_OPS = frozenset({Op.CREATE_SESSION, ATTACH, Op.CLOSE_SESSION, Op.RECONFIG})
 SECRET_BYTES = 32
 
 
 def flow_of(command: bytes) -> Flow | None:
-    """A flow is one attach of one session; the servers' own commands are another.
+    """Return a command's throttling queue: one per client connection, and one for the servers' own commands.
 
-    Expiries and sweeps never wait. There is one for each session or znode, but a sweep is repeated until it is applied.
+    Session expiries and container sweeps return None, and never wait. Their number is bounded by the sessions and
+    znodes, although a sweep is repeated until it is applied.
     """
     _, _, _, sequence, op, _ = HEAD.unpack_from(command)
     if op == _SET_MEMBERSHIP:
         return Flow(b"roster", is_write=False)
     if op == _LEGACY_TXN:
-        return _OWN_FLOW  # ZooKeeper has ordered these, whichever sessions they answer
+        return _OWN_FLOW  # a single queue preserves ZooKeeper's order across sessions
     if op == Op.DELETE_CONTAINER or (op == Op.CLOSE_SESSION and sequence == EXPIRY_SEQUENCE):
         return None
     return Flow(command[FLOW_KEY], is_write=op not in _SESSION_OPS)
 
 
 def costs_of(tree: Tree) -> Costs:
-    """The costs of commands in this tree."""
+    """Return the functions that estimate a command's cost in `tree`, for scheduling writes."""
     costs = CommandCosts(tree)
     return Costs(costs.of, assumed_cost, costs.are_light)
 
 
 class Leadership:
-    """A `LeaderListener`: makes the commands of a new leader, and reacts to an election."""
+    """Builds a new leader's first commands, and reacts to leader changes. Implements `LeaderListener`."""
 
-    #: A command begins with its time.
+    #: The size of the timestamp at the start of each command.
     stamp_bytes = TIME_BYTES
 
     def __init__(
@@ -73,9 +74,10 @@ class Leadership:
         on_new_leader: Callable[[int], None],
         on_reached: Callable[[], None],
     ) -> None:
-        """`on_lead()`: this member begins to lead. `on_new_leader(now_ms)`: the cluster has elected one.
+        """Create the listener. `on_lead()` is called when this member becomes the leader.
 
-        `on_reached()` follows that, and each reconnect to the leader.
+        After any election, `on_new_leader(now_ms)` runs and then `on_reached()`, which also runs on each reconnect to
+        the leader.
         """
         self._state = state
         self._tree = state.tree
@@ -90,14 +92,14 @@ class Leadership:
         sessions, cell, now_ms = self._state.sessions, self._state.config.cell, self._state.monotonic_ms()
         sessions.restart_clock(now_ms)
         if now_ms - self._leases.confirmed_ms > SHORTEST_PAUSE * (cell.election_ms - cell.heartbeat_ms):
-            # The last leader fell silent, and may run on. Its own lease need not have waited for a heartbeat.
+            # The old leader went silent but may still run. It may have renewed its lease after its last heartbeat.
             sessions.expect_reports(sessions, self._leases.confirmed_ms + cell.heartbeat_ms)
         birth = []
-        if self._state.config.migrate is not None and is_unborn(self._tree):  # so it is never writable by itself first
+        if self._state.config.migrate is not None and is_unborn(self._tree):  # follow before accepting any write
             self._replica.require_level(Level.ONE_ENGINE)
             birth.append(begin(wall_ms(), Phase.FOLLOWING, term))
         if self._replica.standalone:
-            return [*birth, self.new_term()]  # and /zookeeper/config stays empty
+            return [*birth, self.new_term()]  # /zookeeper/config stays empty
         return [*birth, self.new_term(), show_membership_command(self._tree, wall_ms())]
 
     def probe(self) -> bytes:
@@ -113,9 +115,12 @@ class Leadership:
             self.leader_reached()
 
     def stamped(self, commands: Sequence[bytes]) -> Sequence[bytes]:
-        """Not below level 2, where a member recognises its own commands only if they are unchanged."""
+        """Set the timestamps of forwarded commands to this leader's time.
+
+        Skipped below feature level 2, where a member recognizes its own commands only if they are unchanged.
+        """
         return with_time(commands, wall_ms()) if self._replica.required_level >= Level.ONE_ENGINE else commands
 
     def count_clients(self, commands: list[bytes]) -> int:
-        """A client is a session."""
+        """Return the number of distinct sessions that sent `commands`."""
         return len({command[SESSION_SLICE] for command in commands})

@@ -1,7 +1,7 @@
-"""Keeps a cluster member from serving a tree that no client ever wrote while other data lies beside it.
+"""Stops a member from serving an empty tree while other data, such as ZooKeeper's, is in or near its directory.
 
-The member's own files cannot decide that, since it may only lag behind. So it votes and replicates, and serves no
-client, until it has applied a write or a leader has confirmed that there is none.
+An empty local tree may just be lagging. So the member votes and replicates, but serves no clients, until it has applied
+a client's write or a leader has confirmed that there was none.
 """
 
 from __future__ import annotations
@@ -20,14 +20,17 @@ from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.replica.replica import Replica
 
 RETRY_S = 0.05
-#: A shorter wait, as for an election, is not logged.
+#: The delay before the wait is logged, so that an ordinary election causes no warning.
 QUIET_S = 2.0
 
 log = Logger()
 
 
 class OtherData(NamedTuple):
-    """Files in or beside a member's directory. `has_writes` reads them, and blocks. `steps` would have them served."""
+    """Existing data files at `place` that an empty tree would hide.
+
+    `has_writes()` reads the files, and blocks. `steps` is the operator's instructions for serving their data.
+    """
 
     place: str
     has_writes: Callable[[], bool]
@@ -39,18 +42,18 @@ class OtherData(NamedTuple):
 
 
 class EmptyTreeGuard:
-    """`check` belongs between the start of the replica and the first client."""
+    """Blocks startup if an empty tree would hide other data. Run `check` once the replica runs, before serving."""
 
     def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, find: Callable[[], Iterable[OtherData]]) -> None:
         self._tree = tree
         self._replica = replica
         self._reactor = reactor
         self._find = find
-        #: Empty unless `check` waits.
+        #: The message for operators while `check` is waiting; otherwise empty.
         self.why_waiting = ""
 
     async def check(self) -> None:
-        """Return when the member may serve. Raises DirectoryError if that would hide data."""
+        """Wait until the member may serve clients. Raises DirectoryError if its empty tree would hide other data."""
         if self._tree.has_writes or not (found := list(self._find())):
             return
         self.why_waiting = (
@@ -80,5 +83,5 @@ class EmptyTreeGuard:
         return confirmed
 
     def _answer_later(self, confirmed: Deferred[bool], result: bool) -> None:
-        """The rest of the start must not run within the replica's loop."""
+        """Fire `confirmed` in the next reactor iteration, so that startup resumes outside the replica's loop."""
         self._reactor.callLater(0, confirmed.callback, result)

@@ -31,7 +31,7 @@ log = Logger()
 
 TICK_S = 0.5
 RETRY_S = 3.0
-#: After so long without a leader, a member whose file differs says why the file is not applied.
+#: After this long without a leader, a member whose file differs from the membership logs why it is not applied.
 NO_LEADER_S = 5.0
 
 _STALE = (
@@ -53,7 +53,7 @@ _NO_QUORUM = (
 
 
 class FileMembership:
-    """For a member that has entered its cluster. `zoo_cfg` is the path of its configuration if that is a zoo.cfg."""
+    """Syncs a joined member's configuration file with the membership. `zoo_cfg` is its path, if it is a zoo.cfg."""
 
     def __init__(
         self, state: ServerState, replica: Replica, changes: OperatorChanges, reactor: Reactor, zoo_cfg: str | None
@@ -67,7 +67,7 @@ class FileMembership:
         self._record = FileRecord(config.data_dir)
         self._dynamic = DynamicFile(zoo_cfg if config.tree.reconfig else None, config.cell.dynamic_file)
         self._report: FileReport | None = None
-        self._version = 0  # of the membership that the file was last compared with
+        self._version = 0  # the membership version that the file was last compared with
         self._is_confirming = False
         self._is_changing = False
         self._retry_s = 0.0
@@ -76,28 +76,27 @@ class FileMembership:
         self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
-        """Begin to compare and to report."""
+        """Start periodically comparing the file with the membership and reporting it to the leader."""
         self._started_s = self._reactor.seconds()
         founders = self._replica.founding_membership.by_number
-        # Only version 0.1 kept no record of its file. Later founders' files may have differed from the start.
+        # Only release 0.1 kept no record of its file. In later releases, files may have differed since bootstrap.
         is_edited = self._replica.directory.meta.level == Level.BASE and founders and differences(self._file, founders)
         if not self._record.exists() and not is_edited:
-            self._store(FileReport(self._file, frozenset(), 0))  # now: the member may restart before it meets a leader
+            self._store(FileReport(self._file, frozenset(), 0))  # now, in case of a restart before there is a leader
         self._timer.start(TICK_S)
 
     def stop(self) -> None:
-        """Report and change nothing more."""
         self._timer.stop()
 
     def _tick(self) -> None:
         if not self._replica.reaches_leader:
             is_late = self._report is None and self._reactor.seconds() - self._started_s > NO_LEADER_S
-            if is_late and not self._replica.placement.avoided:  # a copy must not be told to recover
+            if is_late and not self._replica.placement.avoided:  # never advise a copy of a member to recover
                 self._warn_of_differences(_NO_QUORUM)
             return
         if self._version != self._state.tree.config_version and not self._is_confirming:
             self._is_confirming = True
-            self._replica.confirm_reads(self._confirmed)  # a member that replays its log sees old memberships
+            self._replica.confirm_reads(self._confirmed)  # catch up first: log replay shows old memberships
         if self._report is None:
             return
         if self._replica.leads:
@@ -130,7 +129,10 @@ class FileMembership:
             self._warn_of_differences(_STALE)
 
     def _last_report(self, version: int) -> FileReport | None:
-        """Version 0.1 stored none. If its cluster never changed, the file must have listed the founding members."""
+        """Return the stored record of the members that the configuration file last listed, or None if unknown.
+
+        Release 0.1 stored no record. If its membership never changed, the file must have listed the initial members.
+        """
         try:
             last = self._record.read()
         except (DirectoryError, OSError) as error:
@@ -143,7 +145,10 @@ class FileMembership:
         return FileReport(members | fitting, frozenset(), version)
 
     def _store(self, report: FileReport) -> bool:
-        """An edit counts only once it is durable, or the next start would take it for a new one."""
+        """Persist the member list of the configuration file, and return whether that succeeded.
+
+        An edit counts only once it is recorded, or the next start would mistake it for a new edit.
+        """
         try:
             self._record.write(report)
         except OSError as error:
@@ -154,7 +159,7 @@ class FileMembership:
         return True
 
     def _rewrite(self, members: Members, version: int) -> bool:
-        """Bring the dynamic configuration file up to date, if there is one. A removed member keeps its own."""
+        """Update the dynamic configuration file, if any, and return True on success. A removed member skips this."""
         own = self._state.config.member
         if not self._dynamic.path or own not in members or self._replica.placement.avoided:
             return False
@@ -194,7 +199,7 @@ class FileMembership:
             return
         reports = {self._state.config.member: own}
         for number, text in self._replica.file_reports().items():
-            with suppress(ValueError):  # a later version's format
+            with suppress(ValueError):  # skip a report in a later release's format
                 reports[number] = decode_report(text)
         membership, tree = self._replica.membership, self._state.tree
         voters = {
@@ -219,8 +224,9 @@ class FileMembership:
 
 
 def _line(written: str, member: server_lines.Member) -> server_lines.Member:
-    """A line that still fits stays as written: its wildcards say where the member listens. So does a client address
-    that the membership lacks.
+    """Return the server line to write for `member`, reusing the existing line `written` if it still matches.
+
+    That preserves wildcards, which say where the member listens. A client address that `member` lacks is also kept.
     """
     with suppress(server_lines.BadServers):
         line = server_lines.parse_server(member.number, written)

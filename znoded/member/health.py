@@ -1,9 +1,9 @@
-"""A member's answers to readiness probes. With `?revision=`, `/readyz` lets an update go on where no member serves.
+"""Answers a member's readiness probes. `/readyz?revision=` lets a rolling update proceed during a total outage.
 
-A StatefulSet replaces its pods from the highest number down, and waits for each to be ready. If old pods cannot run,
-a new one has no quorum, and would block the update that repairs them. So it passes for ready while there is nothing to
-lose: every other member is down, or has had no leader since its start either. Only such a member tells its revision.
-One with a lower number must be down or of another revision, so the members are never all ready without a quorum.
+A StatefulSet replaces its pods from the highest number down, and waits for each to be ready. If the old pods cannot
+run, a new pod has no quorum and would block the update that repairs them. So it reports ready while there is nothing to
+lose: every other member is down or, like itself, has had no leader since it started. Only such members report their
+revision. Some lower-numbered member must be down or on another revision, so all are never ready without a quorum.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
 
-#: An outage counts after so long, since members that start together have to elect first. A survey counts for as long.
+#: How long an outage must last to count, as members that start together need an election. Also a survey's lifetime.
 OUTAGE_S = 5.0
 _REVISION = re.compile(rb"[\w.-]{1,64}")
 _PASSES = b"not serving, and no other member is: the rolling update may go on\n"
 
-#: `survey` with its first two arguments.
+#: `survey` with `config` and `reactor` already bound.
 Survey = Callable[[int, bool], Deferred[Mapping[int, RemoteReadiness]]]
 NOT_SERVING = "the member is starting or stopping"
 WAITING = "the member is waiting for the other members, to bootstrap or join the cluster"
@@ -48,7 +48,7 @@ FOUNDED_APART = (
 
 
 def survey(config: Config, reactor: Reactor, port: int, is_tls: bool) -> Deferred[Mapping[int, RemoteReadiness]]:
-    """Ask all members of the configuration, this one too. Fires with their answers by member number."""
+    """Probe the readiness of all configured members, including this one. Fires with results by member number."""
 
     def ask() -> Mapping[int, RemoteReadiness]:
         return {number: readiness_at(each.peer, port, is_tls) for number, each in config.cell.members.items()}
@@ -57,9 +57,10 @@ def survey(config: Config, reactor: Reactor, port: int, is_tls: bool) -> Deferre
 
 
 def blocks_repair(number: int, revision: str, answers: Mapping[int, RemoteReadiness]) -> bool:
-    """Whether nobody serves, and the update still has a member to replace.
+    """Return whether an unready member `number` would block a rolling update that may repair a total outage.
 
-    This member has to find itself: with a wrong domain or port, all others would seem to be down.
+    That is so if no member serves and a lower-numbered one still awaits the update. This member's own reply must be
+    present: with a wrong domain or port, all others would seem to be down.
     """
     is_found = answers.get(number) == RemoteReadiness(State.NOT_READY, revision)
     is_outage = all(each.revision or each.state is State.DOWN for each in answers.values())
@@ -67,7 +68,10 @@ def blocks_repair(number: int, revision: str, answers: Mapping[int, RemoteReadin
 
 
 class RolloutReadiness:
-    """A member that has had a leader shows that its revision works: an update must not replace it during an outage."""
+    """Serves `/readyz`, and reports ready during a total outage so that a rolling update can continue.
+
+    A member that has had a leader never does so: its revision works, and must not be replaced during an outage.
+    """
 
     def __init__(
         self,
@@ -85,11 +89,11 @@ class RolloutReadiness:
         self._revision = ""
         self._had_leader = False
         self._is_surveying = False
-        #: When the first and the latest survey of an unbroken series found an outage.
+        #: The times of the first and the latest of the consecutive surveys that found an outage.
         self._outage_s: tuple[float, float] | None = None
 
     async def readiness(self, call: Call) -> Reply:
-        """200 while clients are answered, 503 while something is missing for that."""
+        """Reply 200 if the member serves clients or must let a rolling update continue, else 503 with the reason."""
         if revision := call.text("revision"):
             if not _REVISION.fullmatch(revision):
                 raise bad_request("revision must be at most 64 letters, digits, dots and dashes", field="revision")
@@ -103,7 +107,7 @@ class RolloutReadiness:
         return replace(readiness_reply(missing), headers={REVISION_HEADER: self._revision} if self._revision else {})
 
     def _is_outage(self, port: int, is_tls: bool) -> bool:
-        """By earlier surveys, since a probe cannot wait for one."""
+        """Return whether past surveys show a lasting total outage, and start another. A probe cannot wait for it."""
         if not self._is_surveying:
             self._is_surveying = True
             self._survey(port, is_tls).addCallback(self._surveyed)
@@ -120,7 +124,7 @@ class RolloutReadiness:
 
 
 class MemberHealth:
-    """Says why the member is not ready."""
+    """Determines whether the member is ready and, if not, explains why."""
 
     def __init__(
         self, number: int, availability: Availability, replica: Replica, reactor: Reactor, guard: EmptyTreeGuard
@@ -133,7 +137,7 @@ class MemberHealth:
         self._loopback_warning = ""
 
     def readiness(self) -> Deferred[str]:
-        """Fires with what keeps the member from its role or from answering a linearizable read; empty if nothing."""
+        """Fire with why the member is not ready, or "" if it has its role and can serve a linearizable read."""
         if self._availability.is_draining:
             return succeed(DRAINING)
         fault = self._own_fault()
@@ -144,7 +148,7 @@ class MemberHealth:
         return self._readiness.look()
 
     def why_not_serving(self) -> str:
-        """All that is known of the cause, for a member that does not serve."""
+        """Return a message with all known reasons why this member is not serving clients."""
         replica = self._replica
         if replica.standalone:
             return self._own_fault() or replica.stall
@@ -156,7 +160,7 @@ class MemberHealth:
         return "; ".join(filter(None, (*causes, self._loopback_warning, *replica.obstacles)))
 
     def warn_of_loopback(self, warning: str) -> None:
-        """Log a `loopback_warning`, and name it from now on while the member lacks a leader."""
+        """Log a warning that the peer port is on loopback, and repeat it in `why_not_serving` while leaderless."""
         self._loopback_warning = warning
         if warning:
             log.warn("{warning}", warning=warning)

@@ -1,6 +1,6 @@
-"""The membership of the cluster: in the configuration, in the tree, and after what a client asks for.
+"""Reads the cluster's membership from the configuration or the tree, and plans reconfig requests.
 
-A change is planned on the state in which it will be applied: all that was proposed before it has to be applied.
+A change must be planned on the state that it will be applied to, so all earlier proposals must be applied first.
 """
 
 from __future__ import annotations
@@ -46,14 +46,14 @@ _CODES = {
 
 
 def configured_membership(config: Config) -> Membership:
-    """The membership that a new cluster of this configuration begins with. Raises BadServers."""
+    """Return the initial membership of a cluster bootstrapped from `config`. Raises BadServers."""
     roles = {"voter": Role.VOTER, "learner": Role.LEARNER}
     members = config.cell.members.items()
     return Membership.founding(Member(number, each.peer, each.client, roles[each.role]) for number, each in members)
 
 
 class ReconfigPlanner:
-    """A `MembershipPlanner` for ZooKeeper's reconfig. `may_log()` says whether a refusal is logged."""
+    """Turns ZooKeeper reconfig requests into Raft membership changes. Logs a refusal only if `may_log()`."""
 
     original = staticmethod(original)
 
@@ -65,7 +65,7 @@ class ReconfigPlanner:
         self._membership = Membership()
 
     def bootstrap(self, membership: Membership) -> None:
-        """The cluster was bootstrapped with these members. A snapshot that is loaded later may have others."""
+        """Store the cluster's initial membership in the tree. A snapshot loaded later may replace it."""
         self._tree.membership = membership.encode()
 
     @property
@@ -77,10 +77,10 @@ class ReconfigPlanner:
         return self._membership
 
     def plan_change(self, command: bytes) -> Plan | bytes:
-        """The change that a reconfig asks for, or the ordinary command to propose in its place, which refuses it.
+        """Return the membership change for a reconfig command, or a rejection command to propose instead.
 
-        The context of the change is a command too: the client's, decided. That a quorum stays is the replica's to
-        check, which knows who is connected. Raises JuteError for bytes that are no command.
+        The change's context is the client's command with its outcome filled in. The replica, which knows who is
+        connected, checks that a quorum remains. Raises JuteError if `command` is malformed.
         """
         tree, configuration, may_log = self._tree, self._configuration(), self._may_log
         try:
@@ -98,12 +98,12 @@ class ReconfigPlanner:
         return Plan(change(membership, configuration, context), membership, has_moved=wanted.operator == BY_FILES)
 
     def refused_change(self, command: bytes, refusal: Refusal) -> bytes:
-        """The ordinary command that refuses a reconfig which was planned and cannot be made."""
+        """Return the log command that rejects a planned reconfig with the error code for `refusal`."""
         return refused_reconfig(command, _CODES[refusal])
 
 
 def check_members(membership: Membership, level: int) -> None:
-    """Raises BadServers unless a cluster of this feature level can have these members."""
+    """Raise BadServers unless `membership` is valid for a cluster at feature level `level`."""
     if not membership.voters:
         raise BadServers("no participant would be left")
     for member in membership.members.values():
@@ -114,17 +114,20 @@ def check_members(membership: Membership, level: int) -> None:
 
 
 def show_membership_command(tree: Tree, time_ms: int) -> bytes:
-    """The command by which a new leader has /zookeeper/config show the membership that the tree has."""
+    """Return the command with which a new leader publishes the current membership in /zookeeper/config."""
     return new_roster(time_ms, tree.membership, Membership.decode(tree.membership).text.encode())
 
 
 def membership_command(tree: Tree, membership: Membership, term: int) -> bytes | None:
-    """A `MembershipCommand`. It must follow the term's `show_membership_command`, which would take it back."""
+    """Return a command that sets `membership`, or None until the tree has applied the start of `term`.
+
+    An earlier command would be undone by the term's `show_membership_command`.
+    """
     return new_roster(wall_ms(), membership.encode(), membership.text.encode()) if tree.term == term else None
 
 
 def members_report(config: Config, cluster: Replica) -> dict[str, object]:
-    """The members, the leader and the term, as the admin listener of this member reports them."""
+    """Return this member's view of the members, the leader and the term, for the admin listener."""
     try:
         members = [asdict(status) | {"zone": _zone_of(status, config)} for status in cluster.members()]
     except core_errors.Refused as refused:
@@ -133,13 +136,13 @@ def members_report(config: Config, cluster: Replica) -> dict[str, object]:
 
 
 def _zone_of(status: MemberStatus, config: Config) -> str:
-    """The zone that a member reports, or the one in this member's file if it has not reported."""
+    """Return the zone that a member reported or, if it has not reported, its zone in the local configuration."""
     listed = config.cell.members.get(status.number)
     return listed.zone if listed and status.priority is None else status.zone
 
 
 def _wanted_membership(tree: Tree, wanted: Asked, highest_id: int, may_log: Callable[[], bool]) -> Membership:
-    """The membership that is asked for. Raises BadServers, after telling the operator if he is the one who asks."""
+    """Return the membership that a reconfig requests. Raises BadServers, logged if the client is authorized."""
     membership = Membership.decode(tree.membership)
     request = wanted.request
     try:
@@ -153,14 +156,17 @@ def _wanted_membership(tree: Tree, wanted: Asked, highest_id: int, may_log: Call
             raise BadServers("no participant would be left")
     except BadServers as error:
         with suppress(Refused):
-            check_rights(tree, wanted.identities)  # else anybody could fill the log
+            check_rights(tree, wanted.identities)  # otherwise any client could flood the log
             _log_refusal(error, may_log)
         raise
     return membership
 
 
 def _check_numbers_last(tree: Tree, membership: Membership, may_log: Callable[[], bool]) -> None:
-    """ZooKeeper knows no greatest number, and its clients expect that rights are looked at before this one is."""
+    """Run `check_members`, and log a refusal. Call this after the permission check.
+
+    ZooKeeper has no maximum server id, so its clients expect a permission error first.
+    """
     try:
         check_members(membership, tree.level)
     except BadServers as error:
@@ -174,7 +180,7 @@ def _log_refusal(error: BadServers, may_log: Callable[[], bool]) -> None:
 
 
 def _text(value: bytes | None) -> str:
-    """Raises BadServers unless it is UTF-8."""
+    """Decode UTF-8, treating None as empty. Raises BadServers if it is invalid."""
     try:
         return (value or b"").decode()
     except UnicodeDecodeError as error:

@@ -13,7 +13,7 @@ from znoded.server.metrics import batch_delay, digest_metrics
 from znoded.zab_raft.replica.fitness.ranking import CAUSES
 from znoded.zab_raft.replica.replica import Replica
 
-#: What a member does, by its mode, in the words of ZooKeeper's `zk_peer_state`.
+#: A member's mode -> the value of ZooKeeper's `zk_peer_state` metric.
 PEER_STATES = {
     "leader": "leading - broadcast",
     "follower": "following - broadcast",
@@ -23,7 +23,7 @@ LOOKING = "looking - election"
 
 
 def log_metrics(replica: Replica) -> Iterator[Metric]:
-    """Of every member, a standalone one too."""
+    """Yield the log, checkpoint and election metrics, which standalone servers have too."""
     yield gauge("writes_accepted", int(replica.writable), "", "0 while the disk is full", PARENT)
     is_stalled = bool(replica.stall or replica.disk_fault)
     yield gauge("stalled", int(is_stalled), "", "1 while the disk hangs, or it is stalled or under repair", PARENT)
@@ -46,7 +46,7 @@ def log_metrics(replica: Replica) -> Iterator[Metric]:
 
 
 def disk_metrics(replica: Replica) -> Iterator[Metric]:
-    """Of the fuller one of the checkpoint's disk and the log's. A disk that hangs is not asked."""
+    """Yield the free and total space of the checkpoint's or log's disk, whichever is fuller, unless one hangs."""
     if replica.disk_fault:
         return
     directory = replica.directory
@@ -60,19 +60,19 @@ def disk_metrics(replica: Replica) -> Iterator[Metric]:
 
 
 def schedule_metric(backup: BackupConfig | None) -> Metric:
-    """Lets an alert expect backups before the first one has succeeded."""
+    """Return the backup interval as a gauge, so that an alert can fire even if no backup ever succeeded."""
     interval_s = backup.interval_ms / 1000 if backup else 0
     return gauge("backup_interval_seconds", interval_s, "seconds", "Between scheduled backups; 0 for none", PARENT)
 
 
 def upgrade_metrics(hold: int) -> Iterator[Metric]:
-    """With `feature_level`, these show whether an upgrade can be rolled back."""
+    """Yield the supported and the held feature level. With `feature_level`, they show if a rollback is possible."""
     yield gauge("feature_level_supported", int(CURRENT), "", "The highest feature level of this release", PARENT)
     yield gauge("feature_level_hold", hold, "", "The level at which this member holds the cluster; 0 for none", PARENT)
 
 
 def cluster_metrics(replica: Replica) -> Iterator[Metric]:
-    """Of every member of a cluster."""
+    """Yield a cluster member's metrics: peer state, voter count, fitness and tree digests."""
     yield info("peer_state", PEER_STATES[replica.mode] if replica.reaches_leader else LOOKING)
     yield gauge("quorum_size", len(replica.membership.voters), "members", "Voters", PARENT)
     for cause in CAUSES:
@@ -86,7 +86,7 @@ def cluster_metrics(replica: Replica) -> Iterator[Metric]:
 
 
 def leader_metrics(replica: Replica, uptime_ms: int, proposal_sizes: tuple[int, int, int]) -> Iterator[Metric]:
-    """Of the leader of a cluster."""
+    """Yield the metrics that only the leader has. `proposal_sizes` is (last, smallest, largest) in bytes."""
     last, smallest, largest = proposal_sizes
     others = [status for status in replica.members() if not status.leads]
     connected = sum(status.connected for status in others)

@@ -1,4 +1,4 @@
-"""The monitors that already run while a member of a cluster starts: of its volume, its peers and its catch-up."""
+"""Monitors that run from early in a member's startup: one watches its data volume, the other its catch-up."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from znoded.zab_raft.storage.files import Files
 
 VOLUME_CHECK_S = 0.25
 MARKER_CHECK_S = 0.1
-#: So long a member looks for its cluster before it takes it to be absent.
+#: How long a member tries to reach its cluster before it assumes that the cluster is down.
 SEARCH_S = 3.0
 
 
 class VolumeWatch:
-    """Restarts a member under which another volume is mounted, so that it never writes into another member's files.
+    """Restarts the member if another volume is mounted on its directory, so it never writes to another's files.
 
-    One that waits to rejoin thus also finds a log that was only missing. It reads in a thread: a volume may hang.
+    A member that waits to rejoin also notices when its missing log reappears. Checks run in a thread: volumes can hang.
     """
 
     def __init__(self, replica: Replica, reactor: Reactor) -> None:
@@ -54,17 +54,17 @@ class VolumeWatch:
 
 
 class StartMarker:
-    """Keeps `DATA/.catching-up` while the cluster is there, until the member has its role and a read was confirmed.
+    """Keeps the marker file `DATA/.catching-up` while a starting member catches up with a reachable cluster.
 
-    The file is for a health check that is a scheduler's only probe, as in a container image. That must hold a rolling
-    update back until the member votes. But it must pass without a quorum, and must not fail later: the scheduler would
-    restart the member.
+    Catch-up ends when the member has its role and a read is confirmed. The file serves a health check that is a
+    scheduler's only probe, as in a container image. That check must delay a rolling update until the member votes, but
+    must pass without a quorum and never fail later, or the scheduler would restart the member.
     """
 
     def __init__(
         self, data_dir: str, replica: Replica, reactor: Reactor, guard: EmptyTreeGuard, on_waiting: Callable[[], None]
     ) -> None:
-        """`on_waiting` is called once if a new member lacks only its peers, which may start after it, or never."""
+        """Create the monitor. It calls `on_waiting` once if startup waits only for peers, which may never start."""
         self._on_waiting = on_waiting
         self._guard = guard
         self._path = os.path.join(data_dir, CATCHING_UP_FILE)

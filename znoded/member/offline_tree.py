@@ -1,4 +1,4 @@
-"""The tree of a data directory on which no member serves: for bootstrap, recovery, import and export."""
+"""Loads a data directory's tree without a running server, for bootstrap, recovery, import and export."""
 
 from __future__ import annotations
 
@@ -43,15 +43,15 @@ US_PER_MS = 1000
 
 
 def wall_us() -> int:
-    """Microseconds since 1970."""
+    """Return the wall-clock time in microseconds since 1970."""
     return time.time_ns() // 1000
 
 
 class OfflineTree:
-    """The `OfflineMachine` of a member."""
+    """The tree as a state machine without clients, for offline work on stored data. Implements `OfflineMachine`."""
 
     def __init__(self, clock_us: Callable[[], int] = wall_us) -> None:
-        # All history is kept: the member drops what its configuration says at its next start.
+        # Keep all history. The member trims it to the configured limits at its next start.
         self.tree = Tree(TreeOptions(history_bytes=sys.maxsize, history_retention_ms=sys.maxsize))
         self._clock_us = clock_us
 
@@ -77,7 +77,7 @@ class OfflineTree:
 
     @property
     def history(self) -> bytes:
-        """The secret tells clusters apart, and the last jump their restores. An import has neither."""
+        """An id of the data's lineage: a hash of the cluster's secret and last restore. Imports have neither."""
         jumped_to = max((gap.first_new for gap in self.tree.jumps.gaps), default=0)
         return hashlib.blake2b(b"%d %s" % (jumped_to, self.tree.cell_secret), digest_size=HISTORY_BYTES).digest()
 
@@ -94,13 +94,14 @@ class OfflineTree:
         return self.tree.take_changes()
 
     def begin_cluster(self, index: int, membership: Membership, origin: Origin) -> None:
-        """Jump above every zxid that the old cluster may have given out, and show the new members."""
+        """Start a new cluster from this tree: set `membership`, and skip any zxids that the old cluster issued."""
         tree, now_us = self.tree, self._clock_us()
-        if origin is Origin.STANDALONE and tree.is_unused:  # like an empty member, it admits older ones and a hold
+        # Start at the same feature level as an empty member, which allows older members and a held level.
+        if origin is Origin.STANDALONE and tree.is_unused:
             tree.level = Level.SAFETY
             memory.load(tree, b"")
         if tree.migration is not None and not tree.orders_writes:
-            zxid = tree.zxid  # the zxids are ZooKeeper's for now, so the jump waits until the cluster orders writes
+            zxid = tree.zxid  # ZooKeeper still assigns the zxids, so defer the jump until the cluster takes over
             if origin is not Origin.STANDALONE:
                 tree.migration.restored_zxid, _ = tree.jumps.after_loss(zxid, now_us)
         elif origin is Origin.IMPORT:
@@ -120,7 +121,7 @@ class OfflineTree:
                     "is now writable in both: compare `znoded tenant list` of the clusters before clients connect"
                 )
         if origin is Origin.RESTORE and tree.cell_secret:
-            # A clock that is behind repeats the ids of lost sessions. Their clients must not know the new passwords.
+            # A slow clock can repeat the ids of lost sessions, whose clients must not know the new passwords.
             tree.cell_secret = hmac.digest(tree.cell_secret, b"restored at %d" % now_us, "sha256")
         tree.base = zxid - index
         tree.level = max(tree.level, Level.SAFETY)
@@ -135,7 +136,7 @@ class OfflineTree:
 
 
 def read_stopped(path: str) -> Tree:
-    """The tree of a stopped member or a seed, with its whole log applied. Raises StorageError or OSError."""
+    """Load the tree of a stopped or newly restored directory, with its log. Raises StorageError or OSError."""
     machine = OfflineTree()
     way_out = f"`znoded restore {shlex.quote(path)} --data-dir NEW --accept-loss` copies what is left"
     try:
@@ -151,7 +152,7 @@ def read_stopped(path: str) -> Tree:
 
 
 def may_have_writes(path: str) -> bool:
-    """False only if the data directory can be read, and no client ever wrote to its tree. Blocks."""
+    """Return whether a client ever wrote to the tree in a data directory; True if it is unreadable. Blocks."""
     try:
         return has_large_checkpoint(path) or read_stopped(path).has_writes
     except (StorageError, UpgradeNeeded, OSError):
@@ -159,9 +160,9 @@ def may_have_writes(path: str) -> bool:
 
 
 def read_copy(path: str, *, stores_log: bool = False) -> OfflineTree:
-    """The tree of the `state` and `log` that this process has put into `path`. Raises StorageError or OSError.
+    """Load the tree from a private copy of `state` and `log` in `path`. Raises StorageError or OSError.
 
-    `stores_log`: the checkpoint has all of it afterwards.
+    With `stores_log`, also write the replayed log's changes to the checkpoint.
     """
     machine = OfflineTree()
     with closing(Checkpoint(os.path.join(path, "state"), loose_tables=LOOSE_TABLES)) as store:
@@ -174,7 +175,7 @@ def read_copy(path: str, *, stores_log: bool = False) -> OfflineTree:
 
 
 def drop_history(state_path: str) -> None:
-    """Write a copied checkpoint again without its history. Raises CheckpointDamaged if another table is corrupt."""
+    """Rewrite a copied checkpoint without the change history. Raises CheckpointDamaged if the rest is corrupt."""
     tree, scratch = Tree(), os.path.join(state_path, SCRATCH)
     with closing(Checkpoint(state_path)) as store:
         with store.reading() as read_table:
@@ -188,9 +189,9 @@ def drop_history(state_path: str) -> None:
 
 
 def seed_from_import(path: str, tree: Tree, member: int | None = None, beside: Collection[str] = ()) -> None:
-    """Make a seed of a tree that was built from ZooKeeper's files; see `new_seed` for the other arguments.
+    """Write a tree imported from ZooKeeper's files to `path` as a seed, the initial data of a new cluster.
 
-    `tree.zxid` is ZooKeeper's last, by which seeds are compared.
+    `tree.zxid` must be ZooKeeper's last zxid, by which seeds are compared. See `new_seed` for the other arguments.
     """
     tree.base = tree.zxid - 1
     write_seed(path, tree.take_changes(), Origin.IMPORT, member, LOOSE_TABLES, beside)

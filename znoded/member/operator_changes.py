@@ -1,7 +1,7 @@
-"""Membership changes that need neither a superuser nor `tree.reconfig`: by the operator token, and by edited files.
+"""Makes membership changes requested with the operator token or by edited configuration files.
 
-Each is an ordinary reconfig in a short session of the member's own, under an identity that no client can have. So it is
-checked, forwarded and applied like any other, and the log holds nothing that an older member does not know.
+They need neither a superuser nor `tree.reconfig`. Each is an ordinary reconfig in a short-lived internal session, under
+an identity that no client can have. So it is checked, forwarded and applied as usual, and older members understand it.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ TIMEOUT_MS = 10_000
 
 
 class Cause(Enum):
-    """Why a change failed."""
+    """The reason why a membership change failed."""
 
     INVALID = auto()
-    #: The state of the cluster does not allow it now.
+    #: The cluster's current state does not allow the change.
     CONFLICT = auto()
     NO_LEADER = auto()
-    #: It may have been made.
+    #: The change may or may not have been made.
     UNKNOWN = auto()
 
 
 class ChangeFailed(Exception):
-    """The message says why, and what to do."""
+    """A membership change failed. The message says why, and what to do."""
 
     def __init__(self, cause: Cause, message: str) -> None:
         super().__init__(message)
@@ -71,11 +71,11 @@ class OperatorChanges:
         self._reactor = reactor
 
     async def by_token(self, add: Sequence[str], remove: Sequence[int], replace: Sequence[int]) -> list[str]:
-        """Make one change, and return the server lines after it.
+        """Change the membership for a holder of the operator token, and return the resulting server lines.
 
-        `add` are server lines, new or changed. A member in `replace` joins again as a new one with an empty data
-        directory, under its line in `add` or else its present one. If the leader has already replaced it at that
-        new address, only its line is set.
+        `add` has new or changed server lines. A member in `replace` rejoins as a new member with an empty data
+        directory, using its line in `add` or else its current line. If the leader has already replaced it at the new
+        address, only its line is updated.
         """
         replica = self._replica
         if not self._availability.serving or not replica.reaches_leader:
@@ -102,7 +102,7 @@ class OperatorChanges:
         return after.text.splitlines()
 
     async def by_files(self, members: Members, version: int) -> None:
-        """Set all members, unless the membership has changed since `version`."""
+        """Set the membership to `members` from edited configuration files. Fails if `version` is out of date."""
         replica = self._replica
         try:
             after = replica.membership.after(members.values(), replica.configuration.highest_id)
@@ -128,7 +128,7 @@ class OperatorChanges:
 
 
 def _parsed(lines: Sequence[str]) -> dict[int, server_lines.Member]:
-    """Raises BadServers."""
+    """Parse server lines into members by number. Raises BadServers for an invalid or duplicate line."""
     members: dict[int, server_lines.Member] = {}
     for member in map(parse_operator_line, lines):
         if members.setdefault(member.number, member) is not member:

@@ -1,4 +1,4 @@
-"""The messages between members that are not Raft's: surveys and session reports."""
+"""Non-Raft messages between members: surveys (cluster-wide status queries) and session reports."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from znoded.status.cluster_survey import NOT_CONNECTED, TOO_OLD, Neighbour, Plac
 from znoded.zab_raft.peers.wire import FRAME_LEVELS, FrameKind
 from znoded.zab_raft.replica.replica import Replica
 
-#: So many reports can wait for the leader to apply its log; beyond that the oldest are dropped.
+#: The maximum number of reports that wait for the leader to apply its log. Beyond it, the oldest are dropped.
 MAX_WAITING_REPORTS = 10_000
 
 
 def other_members(replica: Replica) -> list[Neighbour]:
-    """The other members, learners included. There are none while this member has not joined its cluster."""
+    """Return the other members, including learners, as survey targets. Empty until this member has joined."""
     if replica.standalone or not replica.has_entered:
         return []
     return [member_neighbour(replica, raft_id) for raft_id in replica.bus.recipients(FrameKind.SURVEY)]
 
 
 def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
-    """The neighbour for a raft id, which the membership may not have yet."""
+    """Return the survey target for the member `raft_id`, which need not be in the membership yet."""
     member, level = replica.membership.members.get(raft_id), replica.level_of(raft_id)
     number = member.number if member else None
     fault = NOT_CONNECTED if not level else TOO_OLD if level < FRAME_LEVELS[FrameKind.SURVEY] else ""
@@ -32,30 +32,30 @@ def member_neighbour(replica: Replica, raft_id: int) -> Neighbour:
 
 
 class HeardSessions:
-    """The leader's end of the members' session reports."""
+    """Receives, at the leader, other members' reports of active sessions and client addresses."""
 
     def __init__(self, state: ServerState, replica: Replica) -> None:
         self._state = state
         self._sessions = state.sessions
         self._replica = replica
-        #: The end of the log when a report came, and its addresses of sessions that were not applied here yet.
+        #: Per report: the last log index at its arrival, and its addresses for sessions not yet applied here.
         self._waiting: deque[tuple[int, list[tuple[int, int, str]]]] = deque(maxlen=MAX_WAITING_REPORTS)
 
     def reported(self, _raft_id: int, payload: bytes) -> None:
-        """A member heard these sessions, or reports the addresses of its clients."""
+        """Handle a member's report, which lists either recently active sessions or its clients' addresses."""
         if payload.startswith(ADDRESSES):
             if unknown := self._note(addresses_in(payload)):
                 self._waiting.append((self._replica.last_index, unknown))
-        elif self._sessions.leads():  # or it would give a connection here time that the leader does not know of
+        elif self._sessions.leads():  # a follower must not extend a session without the leader's knowledge
             self._sessions.reported(payload, self._state.monotonic_ms())
 
     def tick(self) -> None:
-        """Note the addresses that waited. A session that is still unknown has ended."""
+        """Store the client addresses that waited for the log to be applied. A session still unknown has ended."""
         while self._waiting and self._waiting[0][0] <= self._replica.applied_index:
             self._note(self._waiting.popleft()[1])
 
     def _note(self, entries: list[tuple[int, int, str]]) -> list[tuple[int, int, str]]:
-        """Returns those whose sessions are unknown."""
+        """Record each (session id, attach, client address), and return the entries whose session is unknown."""
         unknown = []
         for session_id, attach, address in entries:
             if (live := self._sessions.get(session_id)) is None:

@@ -1,4 +1,4 @@
-"""Makes the Raft replica, and its connections to the other members, that a configuration describes."""
+"""Builds the Raft replica and its peer connections from the configuration."""
 
 from __future__ import annotations
 
@@ -30,7 +30,6 @@ log = Logger()
 
 
 def storage_options(config: Config) -> StorageOptions:
-    """The part of the configuration that the storage needs."""
     return StorageOptions(
         data_dir=config.data_dir,
         member=config.member,
@@ -43,7 +42,6 @@ def storage_options(config: Config) -> StorageOptions:
 
 
 def replica_options(config: Config, is_installed: bool = False) -> ReplicaOptions:
-    """The part of the configuration that the replica needs."""
     membership = configured_membership(config)
     cluster = config.cell
     return ReplicaOptions(
@@ -71,7 +69,7 @@ def make_peers(
     handler: PeerHandler,
     proxies: Proxies | None,
 ) -> Peers:
-    """The connections to the other members that a configuration describes; a standalone member never opens them."""
+    """Build the connections to the other members. A standalone server never opens them."""
     cluster = config.cell
     if peer_port_is_open(config):
         log.warn(
@@ -100,12 +98,12 @@ def make_peers(
 
 
 def peer_port_is_open(config: Config) -> bool:
-    """Whether other machines can reach the peer port with neither a secret nor a certificate."""
+    """Return whether other machines can use the peer port without a secret or a certificate."""
     return bool(config.cell.members) and is_unprotected(config, config.peer_listen)
 
 
 def make_replica(
     config: Config, reactor: Reactor, environment: Environment | None = None, is_installed: bool = False
 ) -> Replica:
-    """The replica of this configuration, not started yet."""
+    """Build the Raft replica for `config`, without starting it."""
     return Replica(reactor, replica_options(config, is_installed), partial(make_peers, config, reactor), environment)

@@ -22,10 +22,10 @@ from znoded.zab_raft.replica.replica import Replica
 log = Logger()
 
 MAX_MEMBER = 255
-#: In one request of a rebalance.
+#: The limits of one rebalance request.
 MAX_CONNECTIONS = 500
 MAX_WITHIN_MS = 2_000
-#: For a client to come back after its connection was closed. One that tries a dead address first may need most of it.
+#: How long a disconnected client gets to reconnect. It may need most of this if it tries a dead address first.
 RETURN_S = 15.0
 _MOVE_FORM = (
     'expected a JSON object such as {"sessions": ["0x100..."], "api_connections": {"2": 5}}, '
@@ -34,14 +34,14 @@ _MOVE_FORM = (
 
 
 class Rebalance:
-    """The two steps that `znoded rebalance` repeats, at any member. No state is kept between them."""
+    """The two stateless routes that `znoded rebalance` calls on any member: count connections, and move some."""
 
     def __init__(self, reads: Reads, survey: ClusterSurvey) -> None:
         self._reads = reads
         self._survey = survey
 
     async def count(self, call: Call) -> Answer:
-        """Each member's connections, those of its workers included, and a sample of the sessions that may be moved."""
+        """Return each member's connection count, including its workers', and a sample of its movable sessions."""
         question = {"min_timeout_ms": call.number("min_timeout_ms") or 0}
         await self._require_quorum()
         by_member: dict[int, list[SurveyReply]] = {}
@@ -51,7 +51,7 @@ class Rebalance:
         return {"members": [_member(number, replies) for number, replies in by_member.items()]}
 
     async def move(self, call: Call) -> Answer:
-        """Close these connections evenly over `within_ms`, and answer when their sessions are back, or overdue."""
+        """Close the requested connections evenly over `within_ms`, then report where their sessions reconnected."""
         ids, api = _request_in(call.body)
         within_ms = call.number("within_ms", 1, MAX_WITHIN_MS) or 1
         await self._require_quorum()
@@ -70,7 +70,11 @@ class Rebalance:
         }
 
     async def _follow(self, away: dict[int, tuple[int, int]], began_s: float, deadline_s: float) -> Answer:
-        """`away` has each session's attach and timeout. One that ends in half its timeout was closed by its client."""
+        """Wait until `deadline_s` for sessions to reconnect, and return which are back and which are missing.
+
+        `away` maps session ids to (attach, timeout in ms). A session that ends within half its timeout was closed by
+        its client, and is not missing.
+        """
         back: dict[str, int | None] = {}
         missing: list[str] = []
         while away and (now_s := self._reads.clock.seconds()) < deadline_s:
@@ -95,7 +99,7 @@ class Rebalance:
 
 
 def _member(number: int, replies: list[SurveyReply]) -> Answer:
-    """The member's own reply is before those of its workers."""
+    """Combine the connection counts of a member and its workers. The member's own reply must come first."""
     for each in replies:
         if each.error or each.answer["fault"]:
             problem = f"{each.name} {each.error}" if each.error else f"{each.name}: {each.answer['fault']}"
@@ -110,7 +114,7 @@ def _member(number: int, replies: list[SurveyReply]) -> Answer:
 
 
 def _request_in(body: bytes) -> tuple[list[int], dict[str, int]]:
-    """The session ids, and the number of API connections by member."""
+    """Parse a rebalance request into session ids and API connection counts by member. Raises bad_request."""
     try:
         asked: Any = json.loads(body)
         sessions, api = asked.pop("sessions", []), asked.pop("api_connections", {})
@@ -127,21 +131,21 @@ def _request_in(body: bytes) -> tuple[list[int], dict[str, int]]:
 
 
 class Leader:
-    """Transfers leadership, at any member, and answers when this member knows the new leader."""
+    """The route that transfers leadership. Any member serves it, and responds once it knows the new leader."""
 
     def __init__(self, reads: Reads, replica: Replica) -> None:
         self._reads = reads
         self._replica = replica
 
     async def transfer(self, call: Call) -> Answer:
-        """To the member `to`, or to any other voter."""
+        """Transfer leadership to the member in the parameter `to`, or by default to any other voter."""
         replica, target = self._replica, call.number("to", most=MAX_MEMBER)
         if replica.standalone:
             raise conflict("a standalone server has no other member to transfer leadership to")
         await self._reads.barrier()
         before, term = replica.leader, replica.term
         if target == before:
-            replica.transfer_leadership(target)  # so that it keeps the leadership
+            replica.transfer_leadership(target)  # so that the current leader keeps the leadership
             return {"previous": before, "leader": before, "term": term}
         voters = [each for each in replica.members() if each.phase == "voter" and not each.leads]
         if target is not None and all(each.number != target for each in voters):
@@ -159,8 +163,8 @@ class Leader:
         return {"previous": before, "leader": replica.leader, "term": replica.term}
 
 
-#: The numbers of the member that is asked and of the leader (0: none is known), the term, a mapping for each member.
-#: Or an `error`, why there is nothing to tell yet.
+#: Returns this member's number, the leader's (0 if unknown), the term and a mapping per member, or only an `error` that
+#: says why these are not available yet.
 AskMembers = Callable[[], Mapping[str, object]]
 
 #: Key of a request -> the type of its list's items.
@@ -175,14 +179,14 @@ _ERRORS: dict[Cause, Callable[[str], RouteError]] = {
 
 
 class Members:
-    """The members of a cluster."""
+    """The `/members` routes, which show and change the cluster's membership."""
 
     def __init__(self, members: AskMembers, changes: OperatorChanges) -> None:
         self._members = members
         self._changes = changes
 
     async def show(self, call: Call) -> Reply:
-        """What this member knows, at once. `/cluster` also asks the others."""
+        """Return this member's local view of the membership. Unlike `/cluster`, this queries no other member."""
         members = dict(self._members())
         if "error" in members:
             raise unavailable(str(members.pop("error")), **members)
@@ -202,7 +206,7 @@ class Members:
 
 
 def _lists_in(body: bytes) -> dict[str, list[Any]] | None:
-    """The three lists of a request; None unless it is well-formed and asks for something."""
+    """Parse a request's `add`, `remove` and `replace` lists. Return None if it is malformed or all are empty."""
     try:
         asked = json.loads(body)
     except (ValueError, RecursionError):

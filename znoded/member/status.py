@@ -1,4 +1,4 @@
-"""A member's replica as the four-letter words, the admin commands and the web page show it."""
+"""Exposes a replica's status to the four-letter words, the admin commands and the web page."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from znoded.zab_raft.replica.replica import Replica
 
 #: The unit of `st_blocks`, whatever the file system's own blocks are (stat(2)).
 BLOCK_BYTES = 512
-#: Sizes of the last, the smallest and the largest command, before a leader has made one.
+#: The (last, smallest, largest) proposal sizes to report before a leader's first proposal.
 NO_PROPOSAL = (-1, -1, -1)
 
 
 class ReplicaStatus(TreeObserver):
-    """The `BackendView` of a member."""
+    """Provides the status and metrics of a member's Raft replica. Implements `BackendView`."""
 
     is_proxy = False
 
@@ -78,7 +78,7 @@ class ReplicaStatus(TreeObserver):
         }
 
     def proxies(self) -> list[dict[str, object]]:
-        """Those of the whole cluster. The proxies of a member that is out of reach may have moved, and are left out."""
+        """List the whole cluster's proxies. Omit those of unreachable members, since they may have moved."""
         if self._replica.standalone or not self._availability.serving:
             return listed_proxies(self._feed.proxies(), None)
         numbers = {each.raft_id: each.number for each in self._replica.members() if each.connected}
@@ -91,7 +91,7 @@ class ReplicaStatus(TreeObserver):
         return {"commits": timings.commits, "fsyncs": timings.syncs}
 
     def began_leading(self) -> None:
-        """What a leader counts begins anew."""
+        """Reset the leader's uptime and proposal sizes, when this member becomes the leader."""
         self._leads_since_ms = self._state.monotonic_ms()
         self._proposal_sizes = NO_PROPOSAL
 
@@ -103,7 +103,7 @@ class ReplicaStatus(TreeObserver):
             self._proposal_sizes = (len(commands[-1]), least, max(most, *sizes))
 
     def ensemble(self) -> Ensemble | None:
-        """The members of the cluster; None for a standalone server."""
+        """Return the cluster's members and leader, or None for a standalone server."""
         replica, membership = self._replica, self._replica.membership
         if replica.standalone:
             return None
@@ -128,7 +128,7 @@ class ReplicaStatus(TreeObserver):
         )
 
     def _own_client_address(self) -> str:
-        """Where clients connect, for a server line that does not say."""
+        """Return this member's first plaintext client address, or "". Used if its server line has none."""
         for address in self._listeners.plain_addresses:
             if isinstance(address, IPv4Address | IPv6Address):
                 return str(Address(address.host, address.port))
@@ -165,7 +165,7 @@ class ReplicaStatus(TreeObserver):
         return directory.state_path, directory.log_path
 
     def directory_bytes(self) -> tuple[int, int]:
-        """Sizes on disk of the checkpoint and of the log; the last known ones while the disk hangs."""
+        """Return the disk usage of the checkpoint and of the log, or the last known values if the disk hangs."""
         with suppress(TimeoutError):
             self._directory_bytes = ask_disk(_bytes_in_both, *self.directories)
         return self._directory_bytes
@@ -176,7 +176,7 @@ def _bytes_in_both(state_path: str, log_path: str) -> tuple[int, int]:
 
 
 def _bytes_in(path: str) -> int:
-    """What the files in a folder take on disk; one that vanishes meanwhile counts nothing."""
+    """Return the disk usage of a directory's files, skipping any that are deleted during the scan."""
     total_bytes = 0
     with os.scandir(path) as entries:
         for entry in entries:

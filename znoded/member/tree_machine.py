@@ -13,7 +13,7 @@ from znoded.tree.tree import Tree
 
 
 class TreeMachine:
-    """A `StateMachine`. Commands and snapshots reach the tree through the front end, which has clients to tell."""
+    """Adapts the tree to Raft's `StateMachine`. The front end applies commands and snapshots, to notify clients."""
 
     loose_tables = LOOSE_TABLES
     check_loose = staticmethod(find_damage)
@@ -53,13 +53,16 @@ class TreeMachine:
         return self._tree.has_writes
 
     def work_ahead(self) -> None:
-        """Pack the history, which is a fifth of the cost of applying a write."""
-        if not self._standalone:  # which has no moment to spare: it applies one batch while the next is synced
+        """Use idle time to pack the change history, which is a fifth of the cost of applying a write."""
+        if not self._standalone:  # a standalone server is never idle: it applies a batch while the next is fsynced
             self._tree.history.log.pack_ahead()
 
     def read_ahead(self, read_table: ReadTable) -> ReadTable:
-        """Of all tables that of the znodes is the one that takes long. It is left to `load` if both do not fit."""
-        nodes: Any = {}  # which a dict is made of faster than of its items
+        """Prefetch a snapshot's znode table, the only slow one, and return a reader that serves it from memory.
+
+        If the table does not fit in memory beside the current tree, return `read_table` unchanged.
+        """
+        nodes: Any = {}  # copying a dict is faster than building one from pairs
         spare_bytes = memory.spare_bytes(self._tree)
         for path, node in read_table(NODES):
             spare_bytes -= len(path) + len(node) + memory.ZNODE_BYTES
@@ -75,7 +78,7 @@ class TreeMachine:
         self._tree.history.log.stored()
 
     def digest_input(self) -> Any:
-        """All but the history, of which each member keeps what it likes."""
+        """Return the state that members' digests cover: all but the history, whose retention differs by member."""
         return digest_input(self._tree)
 
     def offline(self) -> OfflineTree:

@@ -1,4 +1,4 @@
-"""Members report their memory for the tree to the leader, which keeps that of the voters in the log."""
+"""Members report their memory capacity for the tree to the leader, which replicates the voters' capacities."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from znoded.zab_raft.replica.replica import Replica
 
 REPORT_INTERVAL_S = 0.5
 _REPORT_BYTES = 7
-#: A voter that sets no limit yet begins to when the tree takes less than this share of its room.
+#: A voter that was too small starts to limit the tree again once the tree fits in this fraction of its capacity.
 ENTRY_SHARE = 0.9
 
 
 def limiting(rooms: Mapping[int, int | None], logged: Collection[int], tree_bytes: int) -> dict[int, int]:
-    """Of all voters' rooms, those that limit the tree. A minority that is too small for it already limits nothing.
+    """Return the voters' memory capacities that limit the tree, ignoring a minority that it has outgrown.
 
-    A voter that has not reported (None) is no reason to set a limit, nor to lift one.
+    `logged` has the voters whose limit applies now. A voter with no report (None) neither causes nor lifts a limit.
     """
 
     def limits(size: int, is_logged: bool) -> bool:
@@ -32,16 +32,17 @@ def limiting(rooms: Mapping[int, int | None], logged: Collection[int], tree_byte
 
 
 class VoterMemory:
-    """A voter's figure stays in the tree, whoever leads, until it reports another, is too small or is no voter.
+    """Reports this member's memory capacity and, at the leader, proposes changes to `Tree.voter_memory`.
 
-    `room_bytes()` is this member's; 0 sets no limit.
+    An entry survives leader changes, and stays until its member reports a new value, is too small or stops being a
+    voter. `capacity_bytes()` returns this member's capacity, or 0 for no limit.
     """
 
     def __init__(self, tree: Tree, replica: Replica, reactor: Reactor, room_bytes: Callable[[], int]) -> None:
         self._tree = tree
         self._replica = replica
         self._room_bytes = room_bytes
-        #: By member number, what was reported in `_term`.
+        #: Member number -> the capacity that it reported in `_term`.
         self._reports: dict[int, int] = {}
         self._term = 0
         self._proposed: dict[int, int] | None = None

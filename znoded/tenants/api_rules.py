@@ -1,4 +1,4 @@
-"""Tenants in the HTTP API: rates, the quota of watch streams, and moves."""
+"""Enforces tenants' rate limits and watch quotas in the HTTP API, and explains errors caused by roles or moves."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ from znoded.tree.acl import READ, WRITE, Identities
 from znoded.tree.moves.state import Phase
 from znoded.tree.tree import Tree
 
-#: How long a call waits for a rate. With the 10 s that a write may take, this is within a client's 15 s.
+#: The longest that a call waits for rate tokens. Adding a write's 10 s stays within a client's 15 s timeout.
 MAX_WAIT_S = 4.0
-#: What the waiting calls of a connection may count for, so that it can still start a release or a keep-alive.
+#: The maximum size of a connection's throttled calls, so that it can still start a lock release or a keep-alive.
 WAITING_BYTES = ACTIVE_BYTES // 2
-#: Only a call of this size waits once half of the memory for calls is used. The rest is for other tenants.
+#: The same limit once half of the memory for calls is in use. The rest is left for other tenants.
 SMALL_BYTES = 2 * CALL_BYTES
 
 
 class ApiRules:
-    """The `TenantRules` of one front end."""
+    """Applies tenants' limits to one server's HTTP API calls. Implements `TenantRules`."""
 
     def __init__(self, tree: Tree, tenancy: Tenancy, waiting: Waiting) -> None:
         self._tree = tree
@@ -37,9 +37,9 @@ class ApiRules:
         self._waiting = waiting
 
     async def charge(self, call: Call, operation: str, asked: Fields, identities: Identities) -> None:
-        """Wait until the rates of the tenants that a call names allow it, or raise rate_limited.
+        """Charge a call to the rate limits of the tenants it touches. Wait for tokens, or raise rate_limited.
 
-        A transaction counts as its longer branch, and at least once for each tenant. A lock can always be released.
+        A transaction costs as much as its longer branch, and at least one token per tenant. Lock releases always pass.
         """
         tenancy = self._tenancy
         paths = Counter(asked[field].encode() for field in PATH_FIELDS if field in asked)
@@ -51,7 +51,7 @@ class ApiRules:
             costs |= writes + Counter({key: count for key, count in reads.items() if key[0] not in written})
         if operation == "lock_release":
             for usage, bucket in costs:
-                if bucket.level > -bucket.capacity:  # or a flood of releases would stop all other writes
+                if bucket.level > -bucket.capacity:  # cap the debt, or a flood of releases would block all writes
                     bucket.take(1)
                     tenancy.activate(usage)
                 else:
@@ -65,13 +65,13 @@ class ApiRules:
             asked["timeout_ms"] = max(0, asked["timeout_ms"] - int(waited_s * 1000))
 
     def charge_root_range(self, call: Call, items: list[Fields], identities: Identities) -> Deferred[float]:
-        """Charge a range of the root, which names no tenant, once to each that it returns. Fails with rate_limited."""
+        """Charge a range read of / as one read to each tenant in the result. May fail with rate_limited."""
         by_top = {item["key"].split("/")[1]: item["key"].encode() for item in items}
         costs = self._tenancy.costs(READ, Counter(by_top.values()), identities)
         return Deferred.fromCoroutine(self._pay(call, costs, identities))
 
     async def _pay(self, call: Call, costs: Costs, identities: Identities) -> float:
-        """Take the tokens, in the same queue as ZooKeeper clients. Returns how long that took."""
+        """Wait for rate tokens, in the same queue as ZooKeeper clients, and return the seconds waited."""
         flow = "HTTP", identities, call.channel
         for _, bucket in costs:
             if bucket.level < 1:
@@ -92,12 +92,12 @@ class ApiRules:
             channel.throttled_bytes -= call.size_bytes
             for claim in claims:
                 claim.bucket.withdraw(claim)
-        with channel.delayed():  # it goes on outside the refill, and before the later calls of its connection
+        with channel.delayed():  # resume outside the refill, but before the connection's later calls
             await self._waiting.sleep(0)
         return reactor.seconds() - began_s
 
     def count_stream(self, path: bytes, on_end: Callable[[Callable[[], object]], None]) -> None:
-        """Count a stream as a watch of its tenant until it ends, or raise quota_exceeded."""
+        """Count a watch stream against its tenant's `max_watches` until it ends, or raise quota_exceeded."""
         tenancy, tenants = self._tenancy, self._tree.tenants
         tenant = None if tenants is None else tenants.of(path)
         if tenant is None:
@@ -113,7 +113,7 @@ class ApiRules:
         on_end(ended)
 
     def explained(self, error: errors.ApiError, operation: str, identities: Identities) -> errors.ApiError:
-        """Name the cause of a no_auth that is not an ACL: a tenant that is leaving or arriving, or a missing role."""
+        """Return a more specific error for a no_auth caused by a tenant's move or a missing role, else `error`."""
         if error.code != "no_auth":
             return error
         key = str(error.body["key"])
@@ -122,7 +122,7 @@ class ApiRules:
         if placement.phase not in (Phase.SETTLED, Phase.FROZEN):
             told = errors.tenant_moved(key) if placement.has_left else errors.tenant_moving(key)
         elif "op" in error.body or self._tree.roles_let_read(path, identities):
-            return error  # the tree has named the cause for an op
+            return error  # for a transaction's op, the tree has already reported the cause
         else:
             told = errors.no_role(key, is_write=operation in WRITES and operation != "txn")
         told.body = error.body | told.body
@@ -138,7 +138,7 @@ async def _granted(claims: list[Claim]) -> None:
 
 
 def _has_room(call: Call) -> bool:
-    """Whether there is memory for a call to wait."""
+    """Return whether the memory limits allow a throttled call to wait."""
     site, waiting_bytes = call.channel.site, call.channel.throttled_bytes
     if site.bodies_bytes > site.bodies_limit_bytes // 2:
         return waiting_bytes + call.size_bytes <= SMALL_BYTES
@@ -146,7 +146,7 @@ def _has_room(call: Call) -> bool:
 
 
 def _rate_limited(costs: Costs, flow: Flow) -> errors.ApiError:
-    """The refusal by the rate that takes longest to serve what this flow has queued."""
+    """Build the rate_limited error for the bucket at which `flow` would have to wait longest."""
     usage, bucket = max(costs, key=lambda key: key[1].wait_s(flow))
     limit = "reads_per_second" if bucket is usage.reads else "writes_per_second"
     return errors.rate_limited(text_of(usage.name), limit, bucket.rate, bucket.wait_s(flow))

@@ -11,12 +11,12 @@ from znoded.tenants.tenancy import Tenancy
 from znoded.tree.tenants.state import Tenant
 from znoded.tree.tree import Tree
 
-#: Tenants with series of their own. Those that were throttled or refused come first, then the largest.
+#: The maximum number of tenants with their own series. Throttled or refused tenants come first, then the largest.
 TENANTS_EXPORTED = 200
 
 
 class TenantUsage(NamedTuple):
-    """`znodes` and `bytes` are the cluster's, the others this member's. Requests count only where there is a rate."""
+    """A tenant's metrics. Only `znodes` and `bytes` are cluster-wide. Requests count only under a rate limit."""
 
     znodes: int
     bytes: int
@@ -30,7 +30,7 @@ class TenantUsage(NamedTuple):
 
 
 def usage_of(tenancy: Tenancy, tenant: Tenant) -> TenantUsage:
-    """What is measured of a tenant."""
+    """Collect a tenant's current usage and throttling counters."""
     usage = tenancy.of(tenant)
     reads, writes = ((0, 0) if each is None else (each.served, each.throttled) for each in (usage.reads, usage.writes))
     sizes = tenant.znodes, tenant.data_bytes, tenancy.watches_here(tenant)
@@ -38,7 +38,7 @@ def usage_of(tenancy: Tenancy, tenant: Tenant) -> TenantUsage:
 
 
 def tenant_metrics(tree: Tree, tenancy: Tenancy) -> Iterator[Metric]:
-    """Nothing in a cluster that never had a tenant."""
+    """Yield the tenant metrics, or nothing if the cluster never had a tenant."""
     tenants = tree.tenants
     if tenants is None:
         return

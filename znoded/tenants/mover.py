@@ -1,10 +1,10 @@
-"""The order of a move's steps. It keeps no state: the next step follows from the records of the two clusters.
+"""Drives a tenant's move between two clusters. It stores nothing: each step follows from their move records.
 
     source: freeze                      release, drain              purge
     target:         receive, load, verify               activate
 
-The release is the point of no return. Each step names the state that it was decided on, so a step of a second operator,
-or a late one, is either the right one or refused. After a refusal the mover looks again.
+The release is the point of no return. Each step carries the state that it expects, so a concurrent or late step is
+either correct or refused. After a refusal, the mover rereads both records: `here` (source) and `there` (target).
 """
 
 from __future__ import annotations
@@ -26,35 +26,35 @@ class MoveFailed(Exception):
 
 
 class StepRefused(MoveFailed):
-    """A cluster did not take a step."""
+    """A cluster rejected a step of the move."""
 
 
 class Unreachable(MoveFailed):
-    """A cluster gave no answer. The step may still take effect."""
+    """A cluster did not respond. The step may still take effect."""
 
 
 class Cluster(Protocol):
-    """The routes of `tenants/routes.py` at one member of a cluster."""
+    """A client for one cluster's /tenant-move routes (see `tenants/routes.py`)."""
 
     url: str
 
     def call(self, route: str, **fields: object) -> Any:
-        """The response of a route. Raises StepRefused, Unreachable or another MoveFailed."""
+        """Call a route and return its JSON response. Raises StepRefused, Unreachable or another MoveFailed."""
 
 
 class Progress(Protocol):
-    """Tells the operator how far the move is."""
+    """Reports a move's progress to the operator."""
 
     def say(self, text: str) -> None: ...
 
     def copied(self, done: int, total: int) -> None: ...
 
     def waiting(self, text: str) -> None:
-        """Say what the move waits for, and let some time pass."""
+        """Report what the move is waiting for, then sleep briefly."""
 
 
 class View(NamedTuple):
-    """The response of the route `status`. `cell` is the cluster's id."""
+    """One cluster's view of a tenant, as returned by the `status` route. `cell` is the cluster's id."""
 
     cell: str
     obstacle: str
@@ -69,21 +69,21 @@ class View(NamedTuple):
 
 
 def view_of(cluster: Cluster, name: str) -> View:
-    """A linearizable read of what a cluster knows of a tenant."""
+    """Fetch a cluster's view of tenant `name` with a linearizable read."""
     response = cluster.call("status", name=name)
     response["placement"] = Placement.of_json(response["placement"])
     return View(*(response[key] for key in View._fields))
 
 
 def take_step(cluster: Cluster, route: str, name: str, placement: Placement, **fields: object) -> Any:
-    """Send a request that the cluster accepts only while `placement` is its record."""
+    """Call a move route with the move id and generation of `placement`, so that a stale step is refused."""
     return cluster.call(
         route, name=name, **{"move_id": placement.move_id, "generation": placement.generation, **fields}
     )
 
 
 class Mover:
-    """Moves one tenant, or resumes its move. `new_id` makes the id of a new move, above 0."""
+    """Moves one tenant to another cluster, or resumes its move. `new_id` returns a new, positive move id."""
 
     def __init__(
         self, name: str, source: Cluster, target: Cluster, progress: Progress, new_id: Callable[[], int]
@@ -95,7 +95,7 @@ class Mover:
         self._checksum = ""
 
     def run(self) -> tuple[Placement, Placement]:
-        """Finish the move. Returns the last records of the source and the target. Raises MoveFailed."""
+        """Run the move to completion, and return the source's and the target's final records. Raises MoveFailed."""
         source, target = self._look()
         if source.cell == target.cell:
             raise MoveFailed(f"{self._source.url} and {self._target.url} are the same cluster")
@@ -115,10 +115,10 @@ class Mover:
             if source.placement.move_id != move_id:
                 raise MoveFailed(f"another command ended this move, and a later one of {self._name} has begun")
             if source.placement.is_aborted:
-                self._abort(move_id)  # what was sent meanwhile
+                self._abort(move_id)  # discard any data sent to the target since the abort
                 raise MoveFailed(f"another command aborted the move; {self._name} stays at {self._source.url}")
             if source.placement.phase is Phase.SETTLED:
-                break  # finished and forgotten
+                break  # the move finished, and the source has since freed the name
             if refusal is not None and before == (source.placement, target.placement):
                 raise self._give_up(source.placement, refusal)
         return source.placement, target.placement
@@ -136,7 +136,7 @@ class Mover:
         self._abort(placement.move_id)
         return MoveFailed(f"{refusal}. The move was aborted; {self._name} stays at {self._source.url}")
 
-    # ---- the beginning
+    # ---- starting a move
 
     def _require_resumable(self, source: View, target: View) -> None:
         placement, name, url = source.placement, self._name, self._source.url
@@ -178,7 +178,7 @@ class Mover:
         return source, target
 
     def _check(self, source: View, target: View) -> None:
-        """Refuse a move that is known to fail, before anything is frozen."""
+        """Raise MoveFailed if the move is bound to fail. Runs before the tenant is frozen."""
         name, url = self._name, self._target.url
         for cluster, view in (self._source, source), (self._target, target):
             if view.obstacle:
@@ -211,7 +211,7 @@ class Mover:
         here, there = source.placement, target.placement
         is_same_move = there.move_id == here.move_id
         if _has_arrived(source, target):
-            if here.phase is Phase.FROZEN:  # a backup from the middle of the move
+            if here.phase is Phase.FROZEN:  # the source was restored from a backup taken during the move
                 take_step(self._source, "release", self._name, here)
             else:
                 self._purge(here)
@@ -247,6 +247,7 @@ class Mover:
         self._progress.copied(there.total, there.total)
 
     def _switch(self, here: Placement, there: Placement) -> None:
+        """Verify the copy, then release the tenant at the source or, if that is done, activate it at the target."""
         name = self._name
         expected = here.checksum if here.has_left else take_step(self._source, "survey", name, here)["checksum"]
         if self._checksum != expected:
@@ -264,7 +265,7 @@ class Mover:
         self._progress.say(f"{name} is writable at {self._target.url}")
 
     def _drain(self, here: Placement) -> None:
-        """Wait until nobody can believe that it holds a lock at the source."""
+        """Wait until the tenant's lock-holding sessions and lock-delays at the source have all expired."""
         while here.phase is Phase.RELEASED:
             left = take_step(self._source, "drain", self._name, here)
             if left["sessions"]:
@@ -282,7 +283,7 @@ class Mover:
 
 
 class Aborter:
-    """Takes a move back. Either cluster may be None, or not answer, where the other's record is enough."""
+    """Aborts a tenant's move. Either cluster may be None, and the target unreachable, if one record suffices."""
 
     def __init__(
         self, name: str, source: Cluster | None, target: Cluster | None, progress: Progress, is_forced: bool = False
@@ -291,13 +292,13 @@ class Aborter:
         self._source, self._target = source, target
         self._progress = progress
         self._is_forced = is_forced
-        #: The records that this command has ended, and why the target was not asked.
+        #: The outcome: the records aborted at the source and at the target, and the error from an unreachable target.
         self.thawed: Placement | None = None
         self.discarded: Placement | None = None
         self.unreachable: Unreachable | None = None
 
     def run(self, move_id: int | None = None) -> None:
-        """Abort this move, or the one that is under way at the first look. Raises MoveFailed."""
+        """Abort the move `move_id`, by default the one currently in progress. Raises MoveFailed."""
         source, target = self._look()
         if move_id is None:
             move_id = source.placement.move_id if source else target.placement.move_id if target else 0
@@ -336,7 +337,7 @@ class Aborter:
         if source is not None and _is_abandoned(source, target):
             self._discard(there)
         elif source is not None and (source.placement.move_id == there.move_id or source.cell == there.peer_cell):
-            return False  # a later move
+            return False  # the copy belongs to a later move
         elif self._is_forced and (source is not None or there.move_id == move_id):
             self._discard(there)
         else:
@@ -356,7 +357,7 @@ class Aborter:
         if has_arrived or here.phase is Phase.PURGING or (here.has_left and is_receiving):
             raise MoveFailed(f"the move of {name} is past the point of no return; {_RESUME}")
         if there is not None and is_receiving and source.is_restored:
-            self._discard(there)  # first, because the lost steps may include the release
+            self._discard(there)  # before the thaw, because the restore may have lost a release
             return
         never_received = (
             target is not None and target.cell == here.peer_cell and target.placement.generation <= here.generation
@@ -377,7 +378,10 @@ class Aborter:
 
 
 def _look(name: str, source: Cluster, target: Cluster) -> tuple[View, View]:
-    """Two views that held at the same moment: a record never returns to an earlier value."""
+    """Return the source's and the target's views of a tenant, as they both were at one moment.
+
+    The source is read before and after the target. That suffices, as a record never returns to an earlier value.
+    """
     before = view_of(source, name)
     while True:
         there, after = view_of(target, name), view_of(source, name)
@@ -387,12 +391,12 @@ def _look(name: str, source: Cluster, target: Cluster) -> tuple[View, View]:
 
 
 def _is_pair(source: View, target: View) -> bool:
-    """Whether this is the target of the source's last move. A restore changes a cluster's id, and keeps the move's."""
+    """Return whether `target` is the destination of the source's last move, even if a restore changed its id."""
     return target.placement.move_id == source.placement.move_id or target.cell == source.placement.peer_cell
 
 
 def _has_arrived(source: View, target: View) -> bool:
-    """Whether the target became writable by the source's last move. The tenant may have moved on since."""
+    """Return whether the source's last move made the tenant writable at the target, even if it has since left."""
     here, there = source.placement, target.placement
     if there.move_id == here.move_id:
         return there.phase is Phase.SETTLED and not there.is_aborted
@@ -400,7 +404,7 @@ def _has_arrived(source: View, target: View) -> bool:
 
 
 def _is_abandoned(source: View, target: View) -> bool:
-    """Whether the target has a copy that will never be released to it."""
+    """Return whether the target holds a leftover copy from an aborted move."""
     here, there = source.placement, target.placement
     if there.phase is not Phase.INCOMING:
         return there.phase is Phase.DISCARDING

@@ -1,7 +1,7 @@
-"""What a tenant's move means for the clients of one front end, and the way of a move's commands through the log.
+"""Proposes the steps of a tenant move, and handles their effects on this server's clients.
 
-Where the tenant leaves, the sessions that watch it or have ephemerals in it end. Where it arrives, those that waited
-for its znodes are told that they were created.
+At the source, sessions with watches or ephemerals in the tenant end. At the target, clients that were watching for its
+znodes get creation events.
 """
 
 from __future__ import annotations
@@ -42,7 +42,10 @@ class TenantMoves(TreeObserver):
         self._waiting: dict[int, Deferred[int]] = {}
 
     def submit(self, op: int, step: Step) -> Deferred[int] | None:
-        """Propose a step; None if the log takes nothing. Fires with its error, or never, so give it a timeout."""
+        """Propose a step and return a Deferred of its error code, or None if the log accepts no proposals.
+
+        The Deferred may never fire, so add a timeout.
+        """
         token = secrets.randbits(62) + 1
         applied: Deferred[int] = Deferred(lambda _cancelled: self._forget(token))
         self._waiting[token] = applied
@@ -55,7 +58,7 @@ class TenantMoves(TreeObserver):
         del self._waiting[token]
 
     def internal_applied(self, op: int, command: bytes, error: int) -> None:
-        """Act on a command, and answer whoever submitted it here."""
+        """Handle an applied move command: update the affected clients, and fire the Deferred from `submit`."""
         if op not in commands.INTERNAL_OPS:
             return
         _, _, token, _, _, identities_bytes = HEAD.unpack_from(command)
@@ -72,7 +75,7 @@ class TenantMoves(TreeObserver):
         tree = self._state.tree
         placement = tree.moves.of(name)
         if placement.zxid != tree.zxid:
-            return  # one more batch of a purge
+            return  # just another purge batch; the phase is unchanged
         log.info(
             "tenant {name}: move {move:016x}{aborted}, phase {phase}, other cluster {peer}",
             name=printable(name.decode()),
@@ -83,13 +86,13 @@ class TenantMoves(TreeObserver):
         )
         if op == Command.MOVE_RELEASE:
             self._end_watchers(name)
-            # At a proxy with several cells. Clients retry after a lost connection, and give up after NoAuth.
+            # For a proxy with several cells: clients retry after a lost connection, but give up after NoAuth.
             self._state.admission.abort(lambda connection: connection.tenant == name)
         elif op == Command.MOVE_ACTIVATE:
             self._tell_arrival(name)
 
     def _watches_of(self, name: bytes) -> list[tuple[ClientConnection, bytes, bool]]:
-        """The watches in a tenant and the recursive ones above it, and whether each is persistent."""
+        """Return (connection, path, is_persistent) for each watch in a tenant, and each recursive watch above it."""
         return [
             (watcher, path, is_persistent)
             for watcher, path, is_persistent, is_recursive in self._state.watches.all()
@@ -97,7 +100,10 @@ class TenantMoves(TreeObserver):
         ]
 
     def _end_watchers(self, name: bytes) -> None:
-        """No event would be true. A watcher from above is only disconnected: its session is not the tenant's."""
+        """End the sessions that watch a departing tenant, since no watch event could describe the move.
+
+        A client with a recursive watch above the tenant is only disconnected: its session is not the tenant's.
+        """
         watches = self._watches_of(name)
         end_clients(self._backend, {watcher for watcher, path, _ in watches if not is_above_tenants(path)})
         for watcher, _, _ in watches:
@@ -105,7 +111,10 @@ class TenantMoves(TreeObserver):
                 watcher.abort()
 
     def _tell_arrival(self, name: bytes) -> None:
-        """Persistent watches can miss very many events, so they get them with `missed_arrivals`, in their turn."""
+        """Send creation events to the clients that watch znodes of a newly arrived tenant.
+
+        Persistent watchers may be due very many events. They are disconnected, and catch up through `missed_arrivals`.
+        """
         tree = self._state.tree
         watches = self._watches_of(name)
         for watcher, _, is_persistent in watches:
@@ -121,7 +130,7 @@ class TenantMoves(TreeObserver):
                     watcher.server.flusher.flush_later(watcher)
 
     def _disconnect(self, session_ids: tuple[int, ...]) -> None:
-        """A session without ephemerals holds no lock, so it need not wait for its timeout."""
+        """Close these sessions' connections. Expire those without ephemerals at once, as they hold no locks."""
         tree = self._state.tree
         expiries = []
         for session in filter(None, map(tree.sessions.get, session_ids)):

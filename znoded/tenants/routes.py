@@ -1,7 +1,7 @@
-"""POST /tenant-move/..: one cell's part in `znoded tenant move`, for operators only. Any member takes the requests.
+"""The operator-only POST /tenant-move/* routes, which `znoded tenant move` calls on any member of each cluster.
 
-The command decides the order of the steps. Each body is a JSON object with the tenant's `name`; `tree.moves.commands`
-has the other fields of a step.
+The caller decides the order of the steps. Each body is a JSON object with the tenant's `name` and the other fields of a
+`tree.moves.commands.Step`.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ STEPS = {
     "forget": Command.MOVE_FORGET,
 }
 COMMIT_TIMEOUT_S = 10.0
-#: What a survey may take before everybody else has their turn.
+#: How long a scan of a tenant may run before it yields to the reactor.
 TURN_S = 0.005
 MAX_TEXT_CHARACTERS = 1024
 
 
 class Moves:
-    """`cell_id()` tells this cell from all others, also from one that was restored from its backup."""
+    """Handles the /tenant-move routes. `cell_id()` is the cluster's unique id; a restored copy has another."""
 
     def __init__(
         self, reads: Reads, moves: TenantMoves, propose: Callable[[list[bytes]], bool], cell_id: Callable[[], str]
@@ -53,7 +53,7 @@ class Moves:
         self._moves = moves
         self._propose = propose
         self._cell_id = cell_id
-        #: Both by the tenant's name and the move, for as long as its data cannot change.
+        #: Two caches keyed by (tenant name, move id), valid while the tenant's data cannot change.
         self._manifests: dict[tuple[bytes, int], Manifest] = {}
         self._holders: dict[tuple[bytes, int], list[int]] = {}
 
@@ -65,13 +65,13 @@ class Moves:
         return step
 
     def _is_fixed(self, name: bytes, move_id: int) -> bool:
-        """Whether this cell has the whole copy of a move."""
+        """Return whether this cluster holds the tenant's complete, unchanging data for the move `move_id`."""
         placement = self._tree.moves.of(name)
         is_loaded = placement.phase is Phase.INCOMING and placement.loaded == placement.total
         return placement.move_id == move_id and (is_loaded or placement.phase in (Phase.FROZEN, Phase.RELEASED))
 
     async def status(self, call: Call) -> Answer:
-        """What this cell knows of the tenant."""
+        """Return the tenant's move record, and the facts about this cluster that are needed to plan a move."""
         tree, name = self._tree, (await self._step_of(call)).name
         placement, occupied = tree.moves.of(name), occupied_path(tree, name)
         return {
@@ -88,7 +88,7 @@ class Moves:
         }
 
     async def survey(self, call: Call) -> Answer:
-        """Without `move_id`, an estimate."""
+        """Return a tenant's znode count, size, largest znode and checksum. Without `move_id`, they are estimates."""
         step = await self._step_of(call)
         manifest = await (self._manifest(step) if step.move_id else self._surveyed(step.name))
         largest_bytes, largest_path = manifest.largest
@@ -101,7 +101,7 @@ class Moves:
         }
 
     async def piece(self, call: Call) -> Answer:
-        """One piece of the copy."""
+        """Return a batch of the tenant's znodes in base64, starting at the index `number` in the request."""
         step = await self._step_of(call)
         payload, count = (await self._manifest(step)).piece(step.number)
         return {"payload": base64.b64encode(payload).decode(), "znodes": count}
@@ -127,7 +127,7 @@ class Moves:
         return manifest
 
     async def drain(self, call: Call) -> Answer:
-        """Make the sessions with ephemerals in a released tenant time out, and tell what is still left."""
+        """Start to expire the sessions with ephemerals in a released tenant, and report how many remain."""
         step, tree = await self._step_of(call), self._tree
         key = step.name, step.move_id
         if not self._is_fixed(*key) or tree.moves.of(step.name).phase is not Phase.RELEASED:
@@ -141,7 +141,7 @@ class Moves:
         return {"sessions": len(session_ids), "timeout_ms": timeout_ms, "delayed_locks": delayed}
 
     async def step(self, call: Call) -> Answer:
-        """Commit one of `STEPS`."""
+        """Commit the move step that the route names (see `STEPS`), and return the tenant's new move record."""
         op = STEPS[call.name]
         step, tree = await self._step_of(call), self._tree
         if why := why_no_moves(tree):  # an older member must never get the command

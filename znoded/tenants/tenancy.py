@@ -1,7 +1,7 @@
-"""What a member keeps for tenants beside the tree: rates, watch counts, and the reports that members exchange.
+"""Tracks tenants' request rates and watch counts, which servers share through reports instead of the log.
 
-A report is a row for each tenant: its name, the reads and writes taken since the last report, and the watches. A row
-without a name has, in place of the reads, a number for the process that the rows after it are from.
+A report has a row per tenant: its name, the reads and writes since the last report, and its watch count. A row with an
+empty name identifies, in the reads field, the process that sent the following rows.
 """
 
 from __future__ import annotations
@@ -26,20 +26,20 @@ from znoded.tree.tenants.state import Tenant, Tenants
 
 log = Logger()
 
-#: Between two refills. The timer runs only while a bucket is not full or watches are to be reported.
+#: The interval between token bucket refills. The timer runs only while a bucket is not full or watches need reporting.
 TICK_S = 0.02
 REPORT_MS = 100
-#: Of a sender's reports that arrive together, only those of this time count. The refills for the others were lost in a
-#: full bucket, and their debt would last as long as the tenant stays at its rate.
+#: When a sender's delayed reports arrive in a burst, only this many ms of them are charged. The refills for the rest
+#: overflowed a full bucket, so their debt would last as long as the tenant keeps using its full rate.
 BACKLOG_MS = 1000
 WATCH_REPORT_MS = 1000
-#: A member that has not reported its watches for this long has none.
+#: How long another server's reported watch count stays valid.
 WATCHES_FORGOTTEN_MS = 3000
 _ROW = struct.Struct(">qqq")
 
 
 class Usage:
-    """One tenant at this member. A bucket is None while the policy has no such rate."""
+    """A tenant's token buckets and watch counts at this server. A bucket is None if that rate is unlimited."""
 
     __slots__ = ("elsewhere", "name", "policy", "reads", "streams", "writes")
 
@@ -48,9 +48,9 @@ class Usage:
         self.policy: object = None
         self.reads: Bucket | None = None
         self.writes: Bucket | None = None
-        #: Watch streams of the HTTP API.
+        #: The number of open watch streams of the HTTP API.
         self.streams = 0
-        #: Member -> its watches, and when it reported them, counting at least REPORT_MS for each report.
+        #: Sender -> (watch count, report time in ms). Each report advances the time by at least REPORT_MS.
         self.elsewhere: dict[int, tuple[int, int]] = {}
 
 
@@ -58,7 +58,7 @@ Costs = Counter[tuple[Usage, Bucket]]
 
 
 class Tenancy(TreeObserver):
-    """The rates and watch quotas of one member."""
+    """Enforces tenants' rate limits and watch quotas at one server. `share` broadcasts a usage report."""
 
     def __init__(
         self,
@@ -69,17 +69,16 @@ class Tenancy(TreeObserver):
         share: Callable[[bytes], None],
         has_proxies: bool,
     ) -> None:
-        """`share(report)` sends a report to the other processes."""
         self._state = state
         self._availability = availability
         self._backend = backend
         self._reactor = reactor
         self._share = share
         self._has_proxies = has_proxies
-        #: Each is called after every refill, until it returns False: none of its requests waits any more.
+        #: Callbacks to run after every refill. Each is removed when it returns False: it has no more waiting requests.
         self.waiting: set[Callable[[], bool]] = set()
         self.usage: dict[bytes, Usage] = {}
-        #: Those with a bucket that is not full, or with tokens that are not reported yet.
+        #: The tenants with a bucket that is not full, or with used tokens that are not yet reported.
         self.active: set[Usage] = set()
         self._watched: set[Usage] = set()
         self._is_ticking = False
@@ -87,7 +86,7 @@ class Tenancy(TreeObserver):
         self._policies_zxid = 0
 
     def of(self, tenant: Tenant) -> Usage:
-        """The tenant's usage, with the rates of its present policy."""
+        """Return the tenant's `Usage`, creating it or updating its rates to the current policy if needed."""
         usage = self.usage.get(tenant.name)
         if usage is None:
             usage = self.usage[tenant.name] = Usage(tenant.name)
@@ -100,12 +99,12 @@ class Tenancy(TreeObserver):
         return usage
 
     def activate(self, usage: Usage) -> None:
-        """Tokens were taken from one of its buckets."""
+        """Schedule refills and usage reports for a tenant's buckets. Call this after taking tokens."""
         self.active.add(usage)
         self._start()
 
     def costs(self, perm: int, paths: Counter[bytes], identities: Identities) -> Costs:
-        """The tokens that so many reads or writes of these paths take. What the roles forbid takes none."""
+        """Return the tokens that each bucket charges for these accesses. Accesses that roles deny are free."""
         tenants = self._state.tree.tenants
         costs: Costs = Counter()
         for path, count in paths.items():
@@ -120,7 +119,7 @@ class Tenancy(TreeObserver):
         return costs
 
     def claim(self, costs: Costs, flow: Flow) -> list[Claim]:
-        """Ask for the tokens of a request. Returns the claims that it has to wait for."""
+        """Claim a request's tokens from each bucket, and return the claims that are not yet granted."""
         for usage, _ in costs:
             self.activate(usage)
         claims = [bucket.claim(flow, count) for (_, bucket), count in costs.items()]
@@ -130,7 +129,7 @@ class Tenancy(TreeObserver):
         self.before_replies()
 
     def before_replies(self) -> None:
-        """Follow the policies, and log what the scanner found."""
+        """Update the token buckets after policy changes, and log the secret scanner's findings."""
         tenants = self._state.tree.tenants
         if tenants is None:
             return
@@ -145,7 +144,7 @@ class Tenancy(TreeObserver):
         while tenants.findings:
             path, kind, is_refused = tenants.findings.popleft()
             tenant = printable(path[1:].partition(b"/")[0].decode(errors="replace"))
-            # Not while the log is replayed.
+            # Stay silent during log replay.
             if self._availability.serving and self._state.client_log.allows(f"secret in {tenant}"):
                 log.warn(
                     "secret scanner: {kind} in a value for {path}; the write was {outcome}",
@@ -157,19 +156,19 @@ class Tenancy(TreeObserver):
     # ---- watches
 
     def watches_here(self, tenant: Tenant) -> int:
-        """The watches and streams of this member's clients."""
+        """Return the number of watches and HTTP watch streams that this server's clients have in a tenant."""
         return self._state.watches.count_in(tenant.name) + self.of(tenant).streams
 
     def may_watch(self, paths: Iterable[bytes], are_restored: bool = False) -> bool:
-        """Whether the quotas allow new watches on these paths.
+        """Return whether the tenants' quotas allow new watches on these paths.
 
-        Watches that are restored after a reconnect may still be counted at the member that the client came from, so
-        only this member's count against them.
+        Watches restored after a reconnect may still be counted at the client's previous server, so with `are_restored`
+        only local watches count against the quota.
         """
         tenants = self._state.tree.tenants
         if tenants is None:
             return True
-        counts: dict[Tenant, int] = {}  # a Counter takes longer to make than a read takes
+        counts: dict[Tenant, int] = {}  # creating a Counter would take longer than the read itself
         for tenant in filter(None, map(tenants.of, paths)):
             counts[tenant] = counts.get(tenant, 0) + 1
         for tenant, count in counts.items():
@@ -187,7 +186,7 @@ class Tenancy(TreeObserver):
                 self._start()
         return True
 
-    # ---- the timer, and the other members
+    # ---- refills and usage reports
 
     def _start(self) -> None:
         if not self._is_ticking:
@@ -207,7 +206,7 @@ class Tenancy(TreeObserver):
             self._reported_ms = now_ms
             self._report(now_ms)
         self._is_ticking = False
-        if self.active or self._watched:  # first, so that a failure below does not stop the refills
+        if self.active or self._watched:  # reschedule first, so that an exception below cannot stop the refills
             self._is_ticking = True
             self._reactor.callLater(TICK_S, self._tick)
         for go_on in list(self.waiting) if self._availability.serving else ():
@@ -232,7 +231,7 @@ class Tenancy(TreeObserver):
         self.active -= {usage for usage in self.active if _is_full(usage.reads) and _is_full(usage.writes)}
 
     def reported(self, sender: int, report: bytes) -> None:
-        """The report of another member or of a proxy came."""
+        """Handle another server's usage report: charge its requests to local buckets and store its watch counts."""
         tenants, now_ms = self._state.tree.tenants, self._state.monotonic_ms()
         reader = Reader(report)
         with suppress(JuteError):
@@ -258,14 +257,14 @@ class Tenancy(TreeObserver):
 
 
 def from_sender(sender: int, report: bytes) -> bytes:
-    """A report that is passed on, with whom it is from, unless it says so itself."""
+    """Prefix a usage report with its sender's id, for forwarding. An id already in the report takes precedence."""
     return encode_buffer(b"") + _ROW.pack(sender, 0, 0) + report
 
 
 def is_charged(tenants: Tenants, tenant: Tenant, perm: int, path: bytes, identities: Identities) -> bool:
-    """Whether the roles may allow a request, so that it counts against the tenant's rate.
+    """Return whether a request counts against the tenant's rate, which it does if the roles might allow it.
 
-    A sequential create makes a sibling of its path, which a prefix at that very path does not cover.
+    A sequential create makes a sibling of `path`, which a role prefix at exactly `path` does not cover.
     """
     return tenants.grants(tenant, perm, path, identities) or (
         perm != READ and tenants.grants(tenant, perm, path + b"\0", identities)
@@ -289,6 +288,7 @@ def _unreported(bucket: Bucket | None) -> int:
 
 
 def _taken(bucket: Bucket | None) -> int:
+    """Return the number of tokens used since the last report, and mark them as reported."""
     if bucket is None:
         return 0
     count, bucket.reported = _unreported(bucket), bucket.served

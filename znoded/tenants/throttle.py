@@ -1,6 +1,6 @@
-"""Tenants' rates on the ZooKeeper protocol, which has no error for "later": a request over the rate waits.
+"""Enforces tenants' rate limits on ZooKeeper clients by delaying requests: the protocol has no "retry later" error.
 
-Whatever its connection sends behind it waits too, since a session's requests keep their order. Pings do not.
+Later requests on the same connection wait too, since a session's requests stay in order. Pings are still answered.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from znoded.tree.tenants.state import Tenants
 
 _UNCHECKED: Verdict = (UNCHECKED, None, b"", UNLIMITED)
 _HELD: Verdict = (HELD, None, b"", UNLIMITED)
-#: So often a connection whose queue is full gets a ping reply: its pings are out of reach, in the socket.
+#: The interval of unsolicited ping replies to a connection whose queue is full, as its pings stay unread in the socket.
 KEEP_ALIVE_MS = 250
 
-#: The ops whose record starts with a path, and the right without which they do not count for its tenant.
+#: For each op whose record starts with a path, the permission that a request needs to be charged to the tenant.
 _PERMS = {op: WRITE if op in WRITES else READ for op in ops_with(Trait.TENANT_PATH)}
 _MULTIS = ops_with(Trait.MULTI)
 _unpack_int = INT.unpack_from
@@ -37,7 +37,10 @@ _unpack_int = INT.unpack_from
 
 @dataclass(slots=True)
 class _Held:
-    """What a connection waits for. That pays for `count` requests at `paid_at`: a bucket, or _MULTIS for a multi."""
+    """The rate tokens that a throttled connection is waiting for.
+
+    Once granted, `claims` prepay `count` requests at `paid_at`, which is a bucket, or `_MULTIS` for a multi.
+    """
 
     claims: list[Claim]
     paid_at: object
@@ -46,7 +49,7 @@ class _Held:
 
 
 class Throttle:
-    """Holds the connections of one member that are over a rate."""
+    """Pauses ZooKeeper connections that exceed a tenant's rate limit, and resumes them when tokens are granted."""
 
     def __init__(self, state: ServerState, leases: Leases, tenancy: Tenancy) -> None:
         self._state = state
@@ -58,9 +61,10 @@ class Throttle:
     def admit(
         self, tenants: Tenants, connection: ClientConnection, op: int, data: bytes, start: int, end: int
     ) -> Verdict:
-        """Charge the request in `data[start:end]`. If it is HELD, the connection keeps all of `data` from `start`.
+        """Charge the request in `data[start:end]` to its tenant's rate limit, and return whether it may run now.
 
-        A request that the roles forbid is not charged: a stranger must not use up a tenant's rate.
+        On HELD, the connection buffers `data[start:]`. A request that the roles forbid is free, so that an unauthorized
+        client cannot use up a tenant's rate.
         """
         perm = _PERMS.get(op)
         if perm is None or end < start + 16:
@@ -87,10 +91,10 @@ class Throttle:
             if usage not in tenancy.active:
                 tenancy.activate(usage)
         elif op == Op.EXISTS and self._owns(connection, (path,)):
-            return GRANTED_ONCE  # the keep-alive of a lock's holder
+            return GRANTED_ONCE  # a lock holder's keep-alive is never delayed
         else:
-            # Tokens for a tick's worth of its queue: each release copies the queue, and in a cluster asks the leader.
-            # Many connections get less, since their claims are granted at about the same time.
+            # Claim a tick's worth of requests at once: each resume copies the queue and, in a cluster, contacts the
+            # leader. Claim less if many connections wait, since their claims are granted at about the same time.
             worth_s = min(TICK_S, BURST_S / (len(self._held) + 1))
             count = max(1, min((len(data) - start) // (end - start), int(bucket.rate * worth_s)))
             claims = tenancy.claim(Counter({(usage, bucket): count}), self._flow(connection, (path,)))
@@ -103,7 +107,7 @@ class Throttle:
     def _admit_multi(
         self, tenants: Tenants, connection: ClientConnection, op: int, data: bytes, start: int, end: int
     ) -> Verdict:
-        """Charge each operation of a multi to its tenant."""
+        """Charge each operation of a multi to its tenant's rate limit, and hold the multi if tokens are lacking."""
         if connection.prepaid and connection.prepaid_at is _MULTIS:
             connection.prepaid = 0
             return _UNCHECKED
@@ -124,12 +128,12 @@ class Throttle:
         return _UNCHECKED
 
     def _owns(self, connection: ClientConnection, paths: Iterable[bytes]) -> bool:
-        """Whether all of these are ephemerals of the connection's session."""
+        """Return whether all `paths` are ephemerals of the connection's session."""
         session = self._state.tree.sessions.get(connection.session_id)
         return session is not None and all(path in (session.ephemerals or ()) for path in paths)
 
     def _flow(self, connection: ClientConnection, paths: Iterable[bytes]) -> Flow:
-        """A request's place in the queue. A lock's holder reads and releases it without waiting behind the rest."""
+        """Return a request's fair-queueing key. A holder's requests on its own locks get a separate queue."""
         return "own ephemerals" if self._owns(connection, paths) else "ZooKeeper", connection.host, connection
 
     def _hold(
@@ -144,7 +148,7 @@ class Throttle:
             connection.stop_reading()
 
     def _go_on(self) -> bool:
-        """Serve those whose tokens have come, and the pings of the others. Returns whether any still wait."""
+        """Resume connections whose tokens were granted, and answer pings of the rest. Return whether any wait."""
         self._leases.enforce()
         now_ms = self._state.monotonic_ms()
         is_keep_alive_due = now_ms - self._kept_alive_ms >= KEEP_ALIVE_MS

@@ -1,10 +1,10 @@
-"""What the log's commands do while the cell migrates.
+"""Applies log entries to a tree that may be in a live migration. While following ZooKeeper, a write is logged twice:
 
     client write -> log -> admitted, and forwarded by the leader's link -> ZooKeeper
                  -> LEGACY_TXN -> log -> applied at ZooKeeper's zxid -> reply, events
 
-So a log entry may answer no command, another command than itself, or many that were held. Unless the cell orders its
-own writes, only a txn moves the zxid. All of it is total and deterministic, like `Tree.apply`.
+So an entry may produce no reply, the reply to an earlier command, or replies to many held commands. Unless the cluster
+orders its own writes, only a txn advances the zxid. Like `Tree.apply`, this code is total and deterministic.
 """
 
 from __future__ import annotations
@@ -41,18 +41,21 @@ from znoded.tree.reconfig import CONFIG
 from znoded.tree.sessions import attach_session, split_id
 from znoded.tree.tree import CLIENT_OPS, Applied, Tree
 
-#: Commands, and their results. Each is carried out when its result is asked for.
+#: Commands paired with a lazy iterator of their results. Fetching a result applies its command.
 Run: TypeAlias = tuple[Iterable[bytes], Iterator[Applied]]
 
 _OP = slice(32, 36)
 _OWN_OPS = frozenset(op.to_bytes(4, signed=True) for op in (*ops.OPS, Command.NEW_TERM))
 _COUNTER_MASK = (1 << EPOCH_SHIFT) - 1
-#: Stands for an entry that answers nobody, so that its events are delivered.
+#: A dummy command for an entry that has no reply, so that the entry's watch events are still delivered.
 _NOBODY = HEAD.pack(0, 0, 0, 0, Command.NOTE, 0)
 
 
 def runs(tree: Tree, first_index: int, commands: Sequence[bytes], listener: Listener) -> Iterator[Run]:
-    """What these log entries come to. Take all results of a run before the next, but leave it if a migration began."""
+    """Apply log entries lazily, yielding groups of commands with an iterator of their results.
+
+    Consume all results of a run before fetching the next run, but abandon a run as soon as it begins a migration.
+    """
     position = 0
     while position < len(commands):
         index, migration = first_index + position, tree.migration
@@ -73,7 +76,7 @@ def runs(tree: Tree, first_index: int, commands: Sequence[bytes], listener: List
 
 
 def apply_unheard(tree: Tree, first_index: int, commands: Sequence[bytes]) -> None:
-    """Apply log entries to a tree that has no clients."""
+    """Apply log entries to a tree that has no clients, discarding replies and watch events."""
     for run, results in runs(tree, first_index, commands, NoListener()):
         migration = tree.migration
         for _ in run:
@@ -84,12 +87,15 @@ def apply_unheard(tree: Tree, first_index: int, commands: Sequence[bytes]) -> No
 
 
 def follows(zxid: int, last_zxid: int) -> bool:
-    """Whether ZooKeeper can have made a txn next after another."""
+    """Return whether `zxid` can directly follow `last_zxid`: it is the next one, or the first of a later epoch."""
     return zxid == last_zxid + 1 or (zxid > last_zxid and zxid & _COUNTER_MASK == 1)
 
 
 def is_foreign(txn: Txn) -> bool:
-    """Whether a client of an old server asked for it. The cell's cxids are negative; expiries and sweeps have 0."""
+    """Return whether the txn came from a client connected directly to ZooKeeper.
+
+    Requests that this cluster forwards have negative cxids. Session expiries and container sweeps have cxid 0.
+    """
     return txn.cxid > 0 or (txn.cxid == 0 and txn.op == Op.CREATE_SESSION)
 
 
@@ -103,7 +109,7 @@ def _refused(command: bytes, error: int) -> Run:
 
 
 class _Entry:
-    """Applies the entry at one log index."""
+    """Applies one log entry during a migration."""
 
     __slots__ = ("_index", "_listener", "_migration", "_tree")
 
@@ -124,13 +130,13 @@ class _Entry:
         reader = Reader(command, HEAD_BYTES + identities_bytes)
         if op in CLIENT_OPS and sequence != EXPIRY_SEQUENCE:
             if op == Command.DECIDED_RECONFIG and command.startswith(bytes(4), reader.position):
-                yield _one(command, self._apply_natively, command)  # Raft has changed the members already
+                yield _one(command, self._apply_natively, command)  # Raft has already changed the membership
             else:
                 yield from self._admit(self._index, command)
         elif op in (Op.CREATE_SESSION, ATTACH, Command.BARRIER):
             yield from self._admit(self._index, command)
         elif op in (Op.CLOSE_SESSION, Op.DELETE_CONTAINER):
-            yield _refused(command, ErrorCode.SESSION_MOVED)  # the cell neither expires nor sweeps
+            yield _refused(command, ErrorCode.SESSION_MOVED)  # this cluster must not expire or sweep now
         elif op not in ops.OPS:
             yield _one(command, self._apply_natively, command)
         elif op == Command.NOTE:
@@ -142,14 +148,14 @@ class _Entry:
                         yield from self._from_link(op, session_id, attach, sequence, reader)
                 elif op == Command.SET_BOARD:
                     if (board := Board.decode(reader)).version == migration.board.version + 1:
-                        # A cutover that was checked before an undo began has no effect.
+                        # Invalidate any cutover that was checked before the undo began.
                         migration.generation += board.is_undoing != migration.board.is_undoing
                         migration.board = board
                 elif sequence == migration.generation:
                     yield from self._decide(op, time_ms, command, reader)
 
     def _apply_natively(self, command: bytes) -> Applied:
-        """A command that is the cell's own business in every phase. The zxid stays."""
+        """Apply a cluster-internal command, which ZooKeeper never sees, without advancing the zxid."""
         tree, config = self._tree, self._tree.nodes[CONFIG]
         applied = tree.apply(self._index, command)
         if applied[3] == ErrorCode.UNIMPLEMENTED:
@@ -161,16 +167,16 @@ class _Entry:
             end_link(tree, self._migration, self._listener)
         return applied
 
-    # ---- commands of clients
+    # ---- client commands
 
     def _admit(self, index: int, command: bytes) -> Iterator[Run]:
-        """Hold, forward or refuse what a client asks for."""
+        """Apply, hold or reject a client's command, or forward it to ZooKeeper, depending on the phase."""
         migration = self._migration
         _, session_id, attach, sequence, op, _ = HEAD.unpack_from(command)
         if migration.phase is Phase.OWN:
             if op == Command.BARRIER:
                 self._listener.barrier_passed(attach)
-            else:  # it was held, and gets a zxid of its own
+            else:  # each held command needs its own zxid
                 self._tree.move_zxid(self._tree.zxid + 1)
                 yield _one(command, self._tree.apply, self._index, command)
         elif migration.phase is Phase.FROZEN and op == ATTACH:
@@ -187,7 +193,10 @@ class _Entry:
                 yield _refused(command, refused.err)
 
     def _is_next(self, session_id: int, attach: int, sequence: int, op: int) -> bool:
-        """False for a repetition, whose original may still wait for its answer. Raises Refused."""
+        """Return whether a command is next in its session's order, and if so record its sequence number.
+
+        False means a duplicate, whose original may still await its reply. Raises Refused if it is stale or invalid.
+        """
         tree = self._tree
         if op == Op.CREATE_SESSION:
             member, number = split_id(session_id)
@@ -201,7 +210,7 @@ class _Entry:
         if session is None:
             raise Refused(ErrorCode.SESSION_EXPIRED)
         if op == ATTACH and attach > session.attach:
-            sequence = ELSEWHERE  # nothing of the old connection may take effect after the new one is let in
+            sequence = ELSEWHERE  # block the old connection's commands once the new connection is admitted
         elif op == ATTACH or attach != session.attach or not 0 < sequence <= session.sequence + 1:
             raise Refused(ErrorCode.SESSION_MOVED)
         elif sequence <= session.sequence:
@@ -211,7 +220,10 @@ class _Entry:
         return True
 
     def _attach_frozen(self, session_id: int, command: bytes) -> Applied:
-        """What the old connection sent would be refused later; only a member that closes its session waits for that."""
+        """Reconnect a session while the cluster is frozen, and drop the held commands of its old connection.
+
+        They would be rejected later anyway. A closeSession stays held, because a member may be waiting for its result.
+        """
         applied = self._tree.apply(self._index, command)
         for index, held in () if applied[3] else self._migration.take_held(session_id):
             if HEAD.unpack_from(held)[4] == Op.CLOSE_SESSION:
@@ -224,7 +236,7 @@ class _Entry:
         for index, command in self._migration.take_held():
             yield from self._admit(index, command)
 
-    # ---- decisions
+    # ---- commands that change the phase or the link
 
     def _decide(self, op: int, time_ms: int, command: bytes, reader: Reader) -> Iterator[Run]:
         tree, migration, listener = self._tree, self._migration, self._listener
@@ -265,7 +277,7 @@ class _Entry:
             return
         migration.link = link
         migration.generation += 1
-        if migration.phase is Phase.FROZEN:  # its clients stay, and their commands wait for LINK_UP
+        if migration.phase is Phase.FROZEN:  # clients stay connected, and their commands wait for LINK_UP
             migration.phase, migration.was_finished = Phase.FOLLOWING, False
             self._listener.phase_changed()
 
@@ -279,7 +291,7 @@ class _Entry:
             end_link(self._tree, migration, self._listener)
             take_over(self._tree, migration, self._listener, time_ms, may_lack_writes=True)
 
-    # ---- what the link brings
+    # ---- commands from the link to ZooKeeper
 
     def _from_link(self, op: int, session_id: int, attach: int, sequence: int, reader: Reader) -> Iterator[Run]:
         tree, migration, listener = self._tree, self._migration, self._listener
@@ -305,7 +317,7 @@ class _Entry:
     def _link_up(self, epoch: int, snapshot_zxid: int) -> None:
         tree, migration = self._tree, self._migration
         if migration.phase is Phase.FOLLOWING:
-            # ZooKeeper's leader shows its clients the first zxid of its epoch until there is a write.
+            # Until its first write, a ZooKeeper leader reports the first zxid of its epoch to clients.
             least_zxid = tree.zxid if migration.legacy_zxid else UNBORN_ZXID
             tree.move_zxid(max(least_zxid, snapshot_zxid, epoch << EPOCH_SHIFT))
         if snapshot_zxid:
@@ -354,6 +366,7 @@ class _Entry:
             yield from self._release()
 
     def _commit(self, txn: Txn, asked: Asked, session_id: int, attach: int, sequence: int) -> Applied:
+        """Apply a txn at ZooKeeper's zxid and return the client's reply. Enter DIVERGED if the txn does not fit."""
         tree, migration = self._tree, self._migration
         zxid_before, is_new = tree.zxid, txn.session not in tree.sessions
         tree.move_zxid(txn.zxid)

@@ -1,4 +1,4 @@
-"""The records of the commands of a live migration, whose layouts are in `Command`."""
+"""Encodes the log commands of a live migration. `Command` documents their layouts."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _ASKED = struct.Struct(">ii?")
 
 
 class Asked(NamedTuple):
-    """What a txn answers. `op` is that of the cell's command, 0 if the txn answers none.
+    """Describes the forwarded request that caused a ZooKeeper txn. `op` is its op, or 0 if there was none.
 
-    Where ZooKeeper only ordered a txn that changes nothing (`is_placeholder`), `error` and `detail` are the reply.
-    Otherwise `detail` has a byte for each operation of a multi: 1 if its result has a Stat whatever the txn's type.
+    If `is_placeholder`, the txn is a no-op that only orders the request, and `error` and `detail` are the reply.
+    Otherwise `detail` has a byte per operation of a multi: 1 if its result needs a Stat regardless of the txn's type.
     """
 
     op: int = 0
@@ -39,42 +39,42 @@ class Asked(NamedTuple):
 
 
 def decision(time_ms: int, op: int, generation: int, record: bytes = b"") -> bytes:
-    """A command that has no effect unless the migration is still of this generation."""
+    """Encode a command that takes effect only if `Migration.generation` still equals `generation`."""
     return encode_command(time_ms, 0, 0, generation, op, b"", record)
 
 
 def begin(time_ms: int, phase: Phase, term: int, generation: int = 0) -> bytes:
-    """Make a new cell follow, or freeze one that orders its own writes."""
+    """Encode MIGRATION_BEGIN, which makes a new cluster follow ZooKeeper, or freezes an independent cluster."""
     return decision(time_ms, Command.MIGRATION_BEGIN, generation, BEGINNING.pack(phase, term))
 
 
 def cutover(time_ms: int, generation: int, is_forced: bool) -> bytes:
-    """Hold new commands and send the marker, whose txn makes the switch."""
+    """Encode CUTOVER: hold new writes, send ZooKeeper a marker, and take over once the marker is committed."""
     return decision(time_ms, Command.CUTOVER, generation, encode_boolean(is_forced))
 
 
 def of_link(op: int, link: int, record: bytes = b"", generation: int = 0) -> bytes:
-    """LINK, LINK_LOAD, LINK_UP or LINK_DOWN."""
+    """Encode a LINK, LINK_LOAD, LINK_UP or LINK_DOWN command for the ZooKeeper connection with id `link`."""
     return decision(0, op, generation, encode_long(link) + record)
 
 
 def legacy_txn(link: int, session: int, attach: int, sequence: int, asked: Asked, txn: bytes) -> bytes:
-    """A txn that ZooKeeper committed. The time that counts is in the txn."""
+    """Wrap a txn committed by ZooKeeper in a log command. The command's time is 0, as the txn has its own."""
     return encode_command(
         0, session, attach, sequence, Command.LEGACY_TXN, b"", encode_long(link) + asked.encode() + txn
     )
 
 
 def barrier(time_ms: int, token: int) -> bytes:
-    """Ask for a txn behind all that ZooKeeper has committed."""
+    """Encode BARRIER, which completes once everything that ZooKeeper has committed so far is applied here."""
     return encode_command(time_ms, 0, token, 0, Command.BARRIER, b"", b"")
 
 
 def note(time_ms: int, payload: bytes) -> bytes:
-    """Tell every member something."""
+    """Encode NOTE, which broadcasts `payload` to all members through the log."""
     return encode_command(time_ms, 0, 0, 0, Command.NOTE, b"", payload)
 
 
 def set_board(time_ms: int, board: Board) -> bytes:
-    """Replace the board of the version before this one."""
+    """Encode SET_BOARD, which replaces the shared progress record if `board` has the next version number."""
     return encode_command(time_ms, 0, 0, 0, Command.SET_BOARD, b"", board.encode())

@@ -1,6 +1,6 @@
-"""The changes of phase and link. Each is made by a log entry, so that every member makes it at the same place.
+"""Changes a migration's phase and link. Log entries cause all changes, so members make them at the same index.
 
-`INTERNAL_OPS` is for a tree that is not migrating: MIGRATION_BEGIN begins a migration, and the others came too late.
+`INTERNAL_OPS` has the handlers for a tree that is not migrating: they reject everything but MIGRATION_BEGIN as stale.
 """
 
 from __future__ import annotations
@@ -22,44 +22,44 @@ if TYPE_CHECKING:
     from znoded.tree.sessions import Session
     from znoded.tree.tree import Tree
 
-#: Of a cluster that follows and has nothing yet: below all of an ensemble's, and not 0, which is no config version.
+#: The zxid of a following cluster with no data yet: below any of ZooKeeper's, but not 0, an invalid config version.
 UNBORN_ZXID = 1
 _US_PER_MS = 1000
 
 
 class Listener(Protocol):
-    """What the member has to do about the commands of a migration. It must not change the tree."""
+    """Callbacks through which a member reacts to applied migration commands. They must not change the tree."""
 
     def forward(self, link: int, index: int, command: bytes) -> None:
-        """Send a command to ZooKeeper, if this link is the member's own."""
+        """Send a command to ZooKeeper, if this member owns the connection with id `link`."""
 
     def drop_clients(self) -> None:
-        """Close all client connections: what they wait for will not be answered."""
+        """Close all client connections, because their pending requests will never be answered."""
 
     def sessions_loaded(self) -> None:
-        """The sessions are those of a snapshot now."""
+        """Called after a ZooKeeper snapshot has replaced the tree's sessions."""
 
     def phase_changed(self) -> None:
-        """Another one orders writes now, or nobody."""
+        """Called when a migration begins, changes phase or ends."""
 
     def barrier_passed(self, token: int) -> None:
-        """All that ZooKeeper had committed when this BARRIER was proposed is applied."""
+        """Called once everything that ZooKeeper had committed when BARRIER `token` was proposed is applied."""
 
     def retreated(self) -> None:
-        """/zookeeper/config shows ZooKeeper's servers."""
+        """Called when /zookeeper/config starts to list ZooKeeper's servers, to send clients back to them."""
 
     def noted(self, payload: bytes) -> None:
-        """A member proposed this NOTE."""
+        """Handle a NOTE, a message that a member broadcast through the log."""
 
     def stray_write(self, link: int, txn: Txn) -> None:
-        """ZooKeeper took a client's write after the cutover."""
+        """Called when ZooKeeper has committed a client's write after the cutover. The cluster lacks that write."""
 
     def rehearse(self, txn: Txn, change: Change) -> None:
-        """This change of a write that ZooKeeper has committed is applied next."""
+        """Called before each change of a ZooKeeper txn is applied, to check if znoded would have refused it."""
 
 
 class NoListener:
-    """For a tree that serves nobody."""
+    """A `Listener` that does nothing, for a tree without clients."""
 
     def forward(self, link: int, index: int, command: bytes) -> None: ...
     def drop_clients(self) -> None: ...
@@ -73,7 +73,7 @@ class NoListener:
 
 
 def end_link(tree: Tree, migration: Migration, listener: Listener) -> None:
-    """What was forwarded and not answered is never forwarded again."""
+    """Mark the link to ZooKeeper as closed. Commands that were in flight on it are never resent."""
     if migration.phase is Phase.FOLLOWING:
         drop_clients(tree, migration, listener)
     migration.link, migration.is_up = 0, False
@@ -81,7 +81,10 @@ def end_link(tree: Tree, migration: Migration, listener: Listener) -> None:
 
 
 def drop_clients(tree: Tree, migration: Migration, listener: Listener) -> None:
-    """Later commands of these connections are refused too: an earlier one may be lost, and a session has no gaps."""
+    """Disconnect all clients, drop held commands, and reject each session's commands until it reconnects.
+
+    An earlier command may have been lost, and a session's sequence of commands must have no gaps.
+    """
     if not migration.serves_clients:
         return
     migration.is_holding = False
@@ -94,7 +97,7 @@ def drop_clients(tree: Tree, migration: Migration, listener: Listener) -> None:
 
 
 def diverge(tree: Tree, migration: Migration, listener: Listener, reason: bytes) -> None:
-    """ZooKeeper's history is not the cell's. Only the operator ends this phase."""
+    """Enter DIVERGED, as ZooKeeper's history conflicts with the cluster's. Only an operator can end this phase."""
     drop_clients(tree, migration, listener)
     migration.phase, migration.reason = Phase.DIVERGED, reason
     end_link(tree, migration, listener)
@@ -102,7 +105,7 @@ def diverge(tree: Tree, migration: Migration, listener: Listener, reason: bytes)
 
 
 def take_over(tree: Tree, migration: Migration, listener: Listener, time_ms: int, may_lack_writes: bool) -> None:
-    """The cell orders writes from here on, at zxids that keep ZooKeeper's servers refusing the cell's clients."""
+    """Start ordering writes in this cluster. The zxid jumps so far that ZooKeeper will refuse its clients."""
     zxid = max(tree.zxid >> EPOCH_SHIFT, migration.epoch) + SPARE_EPOCHS << EPOCH_SHIFT
     if migration.restored_zxid:
         zxid, may_lack_writes = max(zxid + BLIND_JUMP, migration.restored_zxid), True
@@ -117,7 +120,7 @@ def take_over(tree: Tree, migration: Migration, listener: Listener, time_ms: int
 
 
 def show_config(tree: Tree, migration: Migration, time_ms: int, text: bytes | None) -> None:
-    """Let /zookeeper/config show ZooKeeper's servers, or with None the cell's members again."""
+    """Set /zookeeper/config to `text`, ZooKeeper's server list. None restores the cluster's own list."""
     before = tree.nodes[CONFIG]
     own = data_of(before) if migration.own_config is None else migration.own_config
     if text is None and migration.own_config is None:
@@ -130,12 +133,12 @@ def show_config(tree: Tree, migration: Migration, time_ms: int, text: bytes | No
 
 
 def is_unborn(tree: Tree) -> bool:
-    """Whether no leader has begun a term on this tree, and it came from no seed."""
+    """Return whether the tree is brand new: it never had a leader, and was neither restored nor imported."""
     return not tree.cell_secret and not tree.base and tree.migration is None
 
 
 def freeze(tree: Tree, migration: Migration) -> None:
-    """Order nothing more. An ensemble that starts from the tree as it is now goes on in the next epoch."""
+    """Enter FROZEN, which holds all writes. A ZooKeeper ensemble started from this tree uses the next epoch."""
     migration.phase, migration.is_holding = Phase.FROZEN, True
     migration.link, migration.is_up = 0, False
     migration.legacy_zxid, migration.epoch = tree.zxid, (tree.zxid >> EPOCH_SHIFT) + 1
@@ -149,7 +152,7 @@ def _begin(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
         tree.migration = Migration(Phase.FOLLOWING)
         tree.move_zxid(UNBORN_ZXID)
     elif phase == Phase.FROZEN and term == tree.term and not tree.kept and not tree.moves.unfinished():
-        # The generation is above those of earlier migrations, whose commands may still be on their way.
+        # Start above the generations of earlier migrations, whose commands may still be in flight.
         tree.migration = Migration(Phase.OWN, generation=tree.zxid, was_finished=True)
         freeze(tree, tree.migration)
     else:
@@ -157,7 +160,7 @@ def _begin(tree: Tree, session_id: int, attach: int, record: bytes) -> None:
 
 
 def sync(tree: Tree, session: Session, command: bytes, at: int) -> bytes:
-    """op sync, which is in the log only if it was sent while ZooKeeper ordered the writes."""
+    """Apply a sync request by echoing its path. Syncs are only logged while ZooKeeper orders the writes."""
     path = Reader(command, at).ustring()
     return encode_ustring(None if path is None else readable(path))
 

@@ -1,7 +1,7 @@
-"""The difference between the tree and a snapshot of ZooKeeper's, in pieces that fit into the log.
+"""Encodes and applies the diff between the tree and a ZooKeeper snapshot, in pieces that each fit a log entry.
 
-A piece is a row of items. They come in the order of `Item`: removed znodes children first, the others parents first.
-So the tree is well-formed after any piece, and a checkpoint may be taken in between.
+A piece is a sequence of items, sorted by their `Item` kind. Znodes are removed children first and added parents first,
+so the tree is well-formed after every piece and can be checkpointed between pieces.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from znoded.tree.znode import STAT_BYTES, data_bytes_of, owner_of
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: A piece is applied in one go, which takes some milliseconds.
+#: The target size of a piece. Applying one blocks for a few milliseconds.
 PIECE_BYTES = 128 << 10
 
 _SESSION = struct.Struct(">qi")
-#: Creates of children, and the value in `Tree.kinds` or `_NO_KIND`.
+#: A znode's count of child creates, and its value in `Tree.kinds` (or `_NO_KIND`).
 _COUNTS = struct.Struct(">iq")
 _NO_KIND = -1
 
@@ -38,7 +38,7 @@ class Item(IntEnum):
 
 
 def session_item(kind: Item, session_id: int, timeout_ms: int = 0) -> bytes:
-    """SESSION or REMOVED_SESSION."""
+    """Encode a diff item that adds (SESSION) or removes (REMOVED_SESSION) a session."""
     return bytes((kind,)) + _SESSION.pack(session_id, timeout_ms)
 
 
@@ -47,7 +47,7 @@ def removal_item(path: bytes) -> bytes:
 
 
 def node_item(tree: Tree, path: bytes) -> bytes:
-    """All that a tree holds of one znode."""
+    """Encode a diff item with a znode's full state: data, Stat, sequence counter, kind and ACL."""
     counts = _COUNTS.pack(tree.created.get(path, 0), tree.kinds.get(path, _NO_KIND))
     node = encode_buffer(path) + encode_buffer(tree.nodes[path])
     return bytes((Item.NODE,)) + node + counts + ACL_VECTOR.encode(tree.acls.get(path))
@@ -65,7 +65,7 @@ def in_pieces(items: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def load_piece(tree: Tree, reader: Reader) -> None:
-    """Apply the items, without events or history. Raises JuteError at one that does not fit the tree."""
+    """Apply one piece of a snapshot diff, without events or history. Raises JuteError if an item does not fit."""
     while reader.remaining:
         kind = reader.data[reader.position]
         reader.position += 1

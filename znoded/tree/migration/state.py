@@ -16,9 +16,9 @@ from enum import IntEnum
 from znoded.jute.primitives import Reader, encode_buffer, encode_long, encode_vector
 from znoded.tree.commands import HEAD
 
-#: As a session's sequence: its client is not known to be at the cell. It cannot write until it reconnects here.
+#: The `Session.sequence` of a client that may be connected elsewhere. It cannot write until it reconnects here.
 ELSEWHERE = -1
-#: The commands that wait for a cutover, or in a frozen cell. The connection of one that does not fit is closed.
+#: The maximum total size of commands held during a cutover or freeze. A command beyond it closes its connection.
 HELD_BYTES_LIMIT = 16 << 20
 
 _FIXED = struct.Struct(">Bqq????qq?qqq")
@@ -27,7 +27,7 @@ _STAGE = struct.Struct(">qB")
 
 
 class Phase(IntEnum):
-    """Who orders writes: ZooKeeper, the cell, or in the last two nobody."""
+    """A migration's phase. ZooKeeper orders writes in FOLLOWING, this cluster in OWN, and neither otherwise."""
 
     FOLLOWING = 1
     OWN = 2
@@ -37,27 +37,27 @@ class Phase(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Board:
-    """What the machines of `znoded migrate run` agree on: how far each has come, and whose turn it is.
+    """The shared progress record of `znoded migrate run`: each machine's stage, and which one may restart.
 
-    Machines are named by their ZooKeeper server ids. A board replaces only the one of the version before it.
+    Machines are identified by ZooKeeper server id. An update takes effect only if it raises `version` by exactly one.
     """
 
     version: int = 0
-    #: While it is set, a cutover needs `--force`: ZooKeeper may be getting its ports back, or lack its fence.
+    #: Whether an undo is running. A cutover then needs `--force`: ZooKeeper may be regaining its ports, or be unfenced.
     is_undoing: bool = False
     #: The machine that may restart its ZooKeeper server.
     turn: int | None = None
-    #: The values are opaque here.
+    #: Server id -> the stage that its machine has reached. The tree does not interpret stages.
     stages: Mapping[int, int] = field(default_factory=dict)
 
     def encode(self) -> bytes:
-        """For the command SET_BOARD and for the checkpoint. Raises struct.error if a field is out of range."""
+        """Encode the board for SET_BOARD or the checkpoint. Raises struct.error if a field is out of range."""
         fixed = _BOARD.pack(self.version, self.is_undoing, self.turn is not None, self.turn or 0)
         return fixed + encode_vector(sorted(self.stages.items()), lambda each: _STAGE.pack(*each))
 
     @classmethod
     def decode(cls, reader: Reader) -> Board:
-        """Raises JuteError."""
+        """Decode the output of `encode`. Raises JuteError if it is malformed."""
         version, is_undoing, has_turn, turn = reader.unpack(_BOARD)
         stages = [reader.unpack(_STAGE) for _ in range(reader.int())]
         return cls(version, is_undoing, turn if has_turn else None, {each[0]: each[1] for each in stages})
@@ -65,60 +65,60 @@ class Board:
 
 @dataclass(slots=True)
 class Migration:
-    """While a tree has one, new sessions get ZooKeeper's passwords."""
+    """The replicated state of a live migration. While it exists, new sessions get ZooKeeper-style passwords."""
 
     phase: Phase
-    #: Grows with each change of phase or link. A command that was decided on an older one has no effect.
+    #: Incremented on each change of phase or link. A command that carries an older generation has no effect.
     generation: int = 0
-    #: The connection of the Raft leader to ZooKeeper's leader: the term, then 32 bits that count. 0 if there is none.
+    #: The id of the Raft leader's connection to ZooKeeper's leader (the term, then a 32-bit counter), or 0 for none.
     link: int = 0
-    #: The link has brought all that ZooKeeper had when it began.
+    #: Whether the link has finished its initial sync with ZooKeeper.
     is_up: bool = False
-    #: Client commands wait in `held`.
+    #: Whether client commands are being queued in `held`.
     is_holding: bool = False
-    #: The tree is partly that of a snapshot which has not come to its end.
+    #: Whether a ZooKeeper snapshot is only partly loaded.
     is_loading: bool = False
-    #: The cell was not migrating before it was frozen.
+    #: Whether there was no migration before the freeze, so that a thaw ends this one.
     was_finished: bool = False
-    #: A ZooKeeper leader of an earlier epoch than this is not followed.
+    #: The lowest epoch that a ZooKeeper leader must have to be followed.
     epoch: int = 0
     #: The last zxid that the tree has in common with ZooKeeper; 0 before the first snapshot.
     legacy_zxid: int = 0
     #: ZooKeeper's digest of the tree as it is now, if it sent one.
     digest: int | None = None
-    #: When a client of an old server wrote last, and how many such writes there were after the cutover.
+    #: The time of the last write by a direct client of ZooKeeper, and the number of such writes since the cutover.
     foreign_write_ms: int = 0
     stray_writes: int = 0
-    #: After a restore or a recovery: above all that the lost cell may have given out, had it taken over. Else 0.
+    #: After a restore or recovery, a zxid above any that the lost cluster could have issued after a cutover. Else 0.
     restored_zxid: int = 0
-    #: Why it diverged.
+    #: The reason for the phase DIVERGED.
     reason: bytes = b""
     #: The addresses of ZooKeeper's servers; opaque here.
     servers: bytes = b""
-    #: During a retreat, the cell's own text of /zookeeper/config.
+    #: The cluster's own /zookeeper/config text, saved while that znode lists ZooKeeper's servers.
     own_config: bytes | None = None
-    #: Session id -> log index and command, in order.
+    #: Queued client commands: session id -> (log index, command) pairs in log order.
     held: dict[int, list[tuple[int, bytes]]] = field(default_factory=dict)
     held_bytes: int = 0
     board: Board = field(default_factory=Board)
 
     @property
     def serves_clients(self) -> bool:
-        """Without a link ZooKeeper may be expiring their sessions, so that not even a ping may be answered."""
+        """Whether clients may be served, even pings. Without a link, ZooKeeper may be expiring their sessions."""
         return self.phase is Phase.OWN or self.is_up or self.is_holding
 
     @property
     def has_whole_tree(self) -> bool:
-        """The tree is one that ZooKeeper had."""
+        """Whether the tree is a complete copy of ZooKeeper's at some zxid."""
         return bool(self.legacy_zxid) and not self.is_loading
 
     def hold(self, index: int, command: bytes) -> None:
-        """Keep a client's command for later."""
+        """Queue a client's command until the cutover or freeze ends."""
         self.held.setdefault(HEAD.unpack_from(command)[1], []).append((index, command))
         self.held_bytes += len(command)
 
     def take_held(self, session_id: int | None = None) -> list[tuple[int, bytes]]:
-        """Remove and return what is held of one session, or of all in the order of the log."""
+        """Remove and return the queued (index, command) pairs of one session, or of all sessions, in log order."""
         if session_id is None:
             taken = sorted(each for commands in self.held.values() for each in commands)
             self.held.clear()
@@ -128,7 +128,7 @@ class Migration:
         return taken
 
     def encode(self) -> bytes:
-        """The value in the checkpoint."""
+        """Encode the state for the checkpoint."""
         flags = self.is_up, self.is_holding, self.is_loading, self.was_finished
         known = self.epoch, self.legacy_zxid, self.digest is not None, self.digest or 0
         fixed = _FIXED.pack(
@@ -144,7 +144,7 @@ class Migration:
 
     @classmethod
     def decode(cls, stored: bytes) -> Migration:
-        """The opposite of `encode`."""
+        """Decode the state from the checkpoint."""
         reader = Reader(stored)
         phase, *fields, has_digest, digest, foreign_write_ms, stray_writes = reader.unpack(_FIXED)
         migration = cls(Phase(phase), *fields)

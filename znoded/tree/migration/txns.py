@@ -1,4 +1,4 @@
-"""Applies ZooKeeper's txns to the tree. They are committed, so that no ACL, quota or limit may refuse one."""
+"""Applies ZooKeeper's txns to the tree. They are already committed, so no ACL, quota or limit is checked."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ if TYPE_CHECKING:
 _CREATED, _DATA_CHANGED = int(EventType.NODE_CREATED), int(EventType.NODE_DATA_CHANGED)
 _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
 _KNOWN_ERRORS = frozenset(map(int, ErrorCode))
-#: Every create but the oldest is answered with a Stat.
+#: The create ops whose reply includes a Stat.
 _WITH_STAT = ops_with(Trait.CREATE) - {Op.CREATE}
-#: Is shown each change just before it is made.
+#: A callback that receives each change just before it is applied.
 Rehearse = Callable[[Txn, Change], None]
 
 
 class Mismatch(Exception):
-    """The txn was made for another tree than this one, which is left as it was."""
+    """A ZooKeeper txn conflicts with the tree's state. The tree is left unchanged."""
 
     def __init__(self, path: bytes, problem: str) -> None:
         super().__init__(f"{path[:200].decode(errors='replace')!r} {problem}")
@@ -60,7 +60,7 @@ def _unrehearsed(txn: Txn, change: Change) -> None: ...
 
 
 def apply_txn(tree: Tree, txn: Txn, asked: Asked, rehearse: Rehearse = _unrehearsed) -> tuple[int, bytes]:
-    """Apply a txn at the tree's zxid. Returns the error and the record of the reply. Raises Mismatch."""
+    """Apply a ZooKeeper txn at the tree's zxid, and return the reply's error code and body. Raises Mismatch."""
     tree.author = encode_author(Cause.ZOOKEEPER, txn.session)
     if txn.op == Op.MULTI:
         return 0, _failed_multi(txn) if txn.has_failed else _multi(tree, txn, asked.detail, rehearse)
@@ -79,7 +79,7 @@ def apply_txn(tree: Tree, txn: Txn, asked: Asked, rehearse: Rehearse = _unrehear
 
 
 def add_session(tree: Tree, session_id: int, timeout_ms: int) -> None:
-    """ZooKeeper has this session. It owns the ephemerals that came before it, as it would after a restart."""
+    """Add a session from ZooKeeper. It adopts existing ephemerals that carry its id, as after a restart."""
     if session_id == NO_OWNER or session_id in tree.sessions:
         return
     session = tree.sessions[session_id] = Session(session_id, timeout_ms, zookeeper_password(session_id), 0, ELSEWHERE)
@@ -90,7 +90,7 @@ def add_session(tree: Tree, session_id: int, timeout_ms: int) -> None:
 
 
 def put_acl(tree: Tree, path: bytes, acl: Acls | None) -> Acls | None:
-    """Give a znode this ACL; an empty one is open, as in ZooKeeper. Returns what is stored."""
+    """Set a znode's ACL and return its stored form. An empty ACL means open access, as in ZooKeeper."""
     stored = tree.shared_acls.stored(acl) if acl else None
     if stored is not None or path in tree.acls:
         tree.replace_acl(path, stored)
@@ -98,7 +98,7 @@ def put_acl(tree: Tree, path: bytes, acl: Acls | None) -> Acls | None:
 
 
 def _known(error: int) -> int:
-    """A code that a client does not know would end its connection thread."""
+    """Replace an unknown error code with SYSTEM_ERROR, since it would kill a client's connection thread."""
     return error if error in _KNOWN_ERRORS else ErrorCode.SYSTEM_ERROR
 
 
@@ -176,9 +176,10 @@ def _create(tree: Tree, txn: Txn, create: Create) -> bytes:
 
 
 def _creates_after(tree: Tree, parent: bytes, create: Create) -> int:
-    """ZooKeeper's servers can differ in this counter, and the leader's names the child. The cluster's never goes back.
+    """Return the parent's sequence counter after `create`. Raises Mismatch if a sequence number went backwards.
 
-    Where it wraps, and in very old txns, it is not positive.
+    ZooKeeper's servers can disagree on this counter, and the leader's value names the child. This cluster's counter
+    never decreases. The value is not positive after a wraparound, or in very old txns.
     """
     ours, theirs = tree.created.get(parent, 0), create.parent_cversion
     if tree.level < Level.SAFETY or ours < 0 or theirs <= 0:
@@ -190,11 +191,11 @@ def _creates_after(tree: Tree, parent: bytes, create: Create) -> int:
 
 def _set_data(tree: Tree, txn: Txn, change: SetData) -> bytes:
     path, before = change.path, _existing(tree, change.path)
-    if path == CONFIG:  # it stays the cell's own
+    if path == CONFIG:  # the cluster keeps its own /zookeeper/config
         return stat_of(before)
     node = with_data(before, encode_buffer(change.data), txn.zxid, txn.time_ms)
     if change.version != version_of(node):
-        if version_of(before) >= 0:  # releases differ in what follows -2
+        if version_of(before) >= 0:  # ZooKeeper releases disagree on the version after -2
             raise Mismatch(path, f"got version {change.version} there and has version {version_of(before)} here")
         node = with_version(node, change.version)
     acl = tree.acls.get(path)

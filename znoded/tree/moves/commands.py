@@ -1,6 +1,6 @@
-"""The commands of a move, from feature level 3. Each names the move and the generation that it was decided on.
+"""Encodes and applies the log commands of a tenant move. They need feature level 3; `state` has the phases.
 
-So a command that is repeated, or comes late, changes nothing. The record is a `Step`; `state` has the phases.
+Each command's `Step` carries the move id and the expected generation, so a duplicate or stale command changes nothing.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 
-#: In one END_SESSIONS.
+#: The maximum number of sessions in one END_SESSIONS command.
 SESSIONS_MOST = 2_000
-#: No number of a step is above this, so that zxids and generations keep room to grow.
+#: The maximum of a step's numeric fields, low enough that zxids and generations can keep growing.
 MAX_NUMBER = 1 << 62
 
 _US_PER_MS = 1000
@@ -36,9 +36,10 @@ _NUMBERS = struct.Struct(">5Q")
 
 
 class Step(NamedTuple):
-    """The record of a command. With MOVE_RECEIVE and MOVE_ACTIVATE, `zxid` and `lead` are the source's.
+    """The arguments of a MOVE_* command for tenant `name`. `Command` documents what each op uses.
 
-    With MOVE_FREEZE, `lead` (see `jumps`) is the target's.
+    `zxid` and `lead` (the zxid clock's offset, see `jumps`) are the other cluster's: the source's in MOVE_RECEIVE and
+    MOVE_ACTIVATE. In MOVE_FREEZE, `lead` is the target's.
     """
 
     name: bytes
@@ -52,13 +53,12 @@ class Step(NamedTuple):
     payload: bytes = b""
 
     def encode(self) -> bytes:
-        """The record."""
         buffers = self.name, self.peer_cell.encode(), self.peer_url.encode(), self.payload
         return _NUMBERS.pack(*self[1:6]) + b"".join(map(encode_buffer, buffers))
 
     @classmethod
     def decode(cls, record: bytes) -> Step:
-        """Raises JuteError or Refused."""
+        """Decode a step. Raises JuteError if it is malformed, or Refused for an invalid name or number."""
         reader = Reader(record)
         move_id, generation, number, zxid, lead = numbers = reader.unpack(_NUMBERS)
         name, cell, url, payload = (reader.buffer() or b"" for _ in range(4))
@@ -68,18 +68,18 @@ class Step(NamedTuple):
 
 
 def step_command(time_ms: int, token: int, op: int, step: Step) -> bytes:
-    """A command. `token` stands in the place of the attach, so that its proposer knows it when it is applied."""
+    """Encode a step as a log command. `token`, in the attach field, lets the proposer recognize its command."""
     return encode_command(time_ms, 0, token, 0, op, b"", step.encode())
 
 
 def end_sessions(time_ms: int, session_ids: list[int]) -> list[bytes]:
-    """The commands that make these sessions time out."""
+    """Return END_SESSIONS commands, which stop these sessions from reconnecting so that they time out."""
     batches = (session_ids[start : start + SESSIONS_MOST] for start in range(0, len(session_ids), SESSIONS_MOST))
     return [encode_command(time_ms, 0, 0, 0, Command.END_SESSIONS, b"", encode_sessions(batch)) for batch in batches]
 
 
 def why_no_moves(tree: Tree) -> str:
-    """Why the cell cannot take part in a move; empty if it can."""
+    """Return why this cluster cannot take part in a tenant move, or "" if it can."""
     if tree.level < Level.TENANT_MOVES:
         return (
             f"it is at feature level {tree.level:d}, and a move needs level {Level.TENANT_MOVES:d}; "
@@ -93,7 +93,7 @@ def why_no_moves(tree: Tree) -> str:
 
 
 def occupied_path(tree: Tree, name: bytes) -> bytes | None:
-    """The znode that is in the way of receiving this tenant, if there is one."""
+    """Return the path of an existing znode that prevents this cluster from receiving tenant `name`, or None."""
     for root in reversed(roots_of(name)):
         if root in tree.nodes:
             return root
@@ -113,7 +113,7 @@ def _require(holds: bool) -> None:
 
 
 def _current(tree: Tree, step: Step, *phases: Phase) -> Placement:
-    """The tenant's record, if it is the one that the step was decided on."""
+    """Return the tenant's move record. Raises Refused unless it matches `step` and is in one of `phases`."""
     placement = tree.moves.of(step.name)
     _require(placement.phase in phases and (placement.move_id, placement.generation) == (step.move_id, step.generation))
     return placement
@@ -133,7 +133,10 @@ def _begin(tree: Tree, step: Step, phase: Phase, **fields: Any) -> None:
 
 
 def _overtake(tree: Tree, step: Step) -> None:
-    """Continue above the source's zxid, also after a later restore. No write is lost, so the jump is no gap."""
+    """Raise the zxid above the source cluster's, and adopt its clock offset so that a restore stays above too.
+
+    No write is lost, so the jump is not recorded as a gap.
+    """
     tree.move_zxid(max(tree.zxid, step.zxid + 1))
     tree.jumps = tree.jumps._replace(lead=max(tree.jumps.lead, step.lead))
 
@@ -148,9 +151,10 @@ def _freeze(tree: Tree, step: Step) -> None:
 
 
 def _thaw(tree: Tree, step: Step) -> None:
-    """After the release only for an operator who knows that the target's copy is gone.
+    """Abort a move at the source. After the release, this is only safe if the target's copy is known to be gone.
 
-    The target may have given out tokens by then, or after a restore. None of them is ahead of the clock (see `jumps`).
+    After a release or a restore, the target may have issued fencing tokens. No token is ahead of the clock (see
+    `jumps`), so the zxid then jumps to the clock.
     """
     placement = _current(tree, step, Phase.FROZEN, Phase.RELEASED)
     may_have_left = placement.phase is Phase.RELEASED or tree.jumps.precedes_loss(placement.start_zxid)
@@ -214,7 +218,10 @@ def _activate(tree: Tree, step: Step) -> None:
 
 
 def _purge(tree: Tree, step: Step) -> None:
-    """The last one removes nothing, so that no event is delivered when the name is no longer hidden."""
+    """Delete a batch of the tenant's znodes, or finish the move if none are left.
+
+    Finishing takes a separate command, so that no deletion event is delivered once the tenant is no longer hidden.
+    """
     placement = _current(tree, step, Phase.RELEASED, Phase.PURGING, Phase.INCOMING, Phase.DISCARDING)
     paths = [path for path in Reader(step.payload).strings() or () if tenant_of(path) == step.name]
     if any(root in tree.nodes for root in roots_of(step.name)):

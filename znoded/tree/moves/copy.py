@@ -1,7 +1,7 @@
-"""The copy of a tenant: its persistent znodes in a fixed order, as they would be if its ephemerals were gone.
+"""Serializes a tenant for a move: its persistent znodes in a fixed order, as if its ephemerals were deleted.
 
-Ephemerals still go while the tenant is frozen, and that changes nothing of the copy. So any member of the source gives
-the same pieces at any time, and the target's own copy has the same checksum.
+Deleting ephemerals during the freeze therefore does not change the copy. Every member of the source produces the same
+pieces at any time, and the target computes the same checksum from the loaded data.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from znoded.tree.znode import STAT_BYTES, data_bytes_of, owner_of, parsed_stat, 
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: The limits of one command. A larger znode is a piece of its own.
+#: The limits of a piece, the part of the copy that one command carries. A larger znode gets a piece of its own.
 PIECE_ZNODES = 1_000
 PIECE_BYTES = 512 * 1024
-#: A znode with its path and ACL. In base64 it fits an answer of the admin listener, and as it is a peer frame.
+#: The maximum size of a znode with its path and ACL. It fits a peer frame and, in base64, an admin response.
 ITEM_BYTES_MOST = 8 * 1024 * 1024
-#: So many children are sorted without a pause.
+#: The number of children to sort between two yields.
 SORTED_AT_ONCE = 10_000
 
 _COUNTERS = struct.Struct(">?iq")  # whether children were ever created, how many, the kind
@@ -38,7 +38,7 @@ _NO_USAGE = encode_buffer(b"count=0,bytes=0")
 
 
 class Item(NamedTuple):
-    """All that the tree holds of one path."""
+    """The full state of one znode, as it is copied to another cluster."""
 
     path: bytes
     node: bytes
@@ -48,18 +48,17 @@ class Item(NamedTuple):
 
     @property
     def keyspace_bytes(self) -> int:
-        """What it counts for in the keyspace limit."""
+        """The bytes that this znode counts against the keyspace limit."""
         return len(self.path) + len(self.node) + keyspace.acl_bytes(self.acl)
 
     def encode(self) -> bytes:
-        """Its form in a piece."""
         kind = _PLAIN if self.kind is None else self.kind
         counters = _COUNTERS.pack(self.created is not None, self.created or 0, kind)
         return encode_buffer(self.path) + encode_buffer(self.node) + ACL_VECTOR.encode(self.acl) + counters
 
     @classmethod
     def decode(cls, reader: Reader) -> Item:
-        """Raises JuteError, also for what no tree can hold."""
+        """Decode one znode. Raises JuteError if it is malformed, or is not a valid persistent znode."""
         path, node, acl = reader.buffer() or b"", reader.buffer() or b"", ACL_VECTOR.read(reader)
         was_used, created, kind = reader.unpack(_COUNTERS)
         is_whole = len(node) >= INT.size + STAT_BYTES and max(INT.unpack_from(node)[0], 0) == data_bytes_of(node)
@@ -69,9 +68,9 @@ class Item(NamedTuple):
 
 
 class Manifest:
-    """The list of a tenant's persistent znodes, parents first. Run `survey` to its end before anything else.
+    """Lists a tenant's persistent znodes, parents first, with their size and checksum. Exhaust `survey` first.
 
-    Of a tenant that is being written to, the sizes are estimates and the rest is of no use.
+    If the tenant is still being written to, the sizes are estimates and the other fields are meaningless.
     """
 
     def __init__(self, tree: Tree, name: bytes) -> None:
@@ -86,7 +85,7 @@ class Manifest:
         self.checksum = ""
 
     def survey(self) -> Iterator[None]:
-        """Fill in the fields. Each step is short, and commands may be applied between two."""
+        """Walk the tenant and fill in the manifest. Yields often, so that commands can be applied in between."""
         digest = hashlib.sha256()
         waiting = [iter([root for root in self._roots if self._is_persistent(root)])]
         while waiting:
@@ -107,7 +106,7 @@ class Manifest:
         self.checksum = digest.hexdigest()
 
     def piece(self, first: int) -> tuple[bytes, int]:
-        """The items from this place in `paths` on, as many as one command takes, and their number."""
+        """Encode as many znodes from `paths[first:]` as fit one command. Return the bytes and the znode count."""
         parts: list[bytes] = []
         size_bytes = 0
         for path in self.paths[first : first + PIECE_ZNODES]:
@@ -135,19 +134,19 @@ class Manifest:
         tree = self._tree
         node = tree.nodes[path]
         if quota.is_stats(path):
-            node = with_data_unnoticed(node, _NO_USAGE)  # the target counts anew
+            node = with_data_unnoticed(node, _NO_USAGE)  # the target recomputes quota usage
         stat, count = parsed_stat(node), self._child_counts.get(path, 0)
-        if stat.num_children != count or stat.pzxid > self._start_zxid:  # it had ephemerals when it was frozen
+        if stat.num_children != count or stat.pzxid > self._start_zxid:  # had ephemeral children at the freeze
             cversion = (stat.cversion + stat.num_children - count + (1 << 31)) % (1 << 32) - (1 << 31)
             stat = stat._replace(cversion=cversion, num_children=count, pzxid=self._start_zxid)
         if path == self._roots[0]:
-            stat = stat._replace(mzxid=0)  # the target sets it, since it decides whether the policy is in force
+            stat = stat._replace(mzxid=0)  # set by the target, as the mzxid decides whether a policy is in force
         node = node[:-STAT_BYTES] + stat.encode()
         return Item(path, node, tree.acls.get(path), tree.created.get(path), tree.kinds.get(path))
 
 
 def purge_batch(tree: Tree, name: bytes) -> list[bytes]:
-    """The next znodes of a tenant to remove, children first, as many as one command takes."""
+    """Return the next paths to delete from a tenant, children first, as many as fit one command."""
     paths: list[bytes] = []
     size_bytes = 0
     waiting: list[tuple[bytes, Iterator[bytes]]] = [(b"", filter(tree.nodes.__contains__, reversed(roots_of(name))))]
@@ -164,7 +163,7 @@ def purge_batch(tree: Tree, name: bytes) -> list[bytes]:
 
 
 def holders(tree: Tree, name: bytes, session_ids: Iterable[int]) -> tuple[list[int], int]:
-    """Those of the sessions that have ephemerals in a tenant, and the number of its locks that a lock-delay keeps."""
+    """Return which sessions own ephemerals in tenant `name`, and how many of its locks are in a lock-delay."""
     found = []
     for session in filter(None, map(tree.sessions.get, session_ids)):
         tree.pulse()

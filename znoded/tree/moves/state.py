@@ -1,4 +1,4 @@
-"""What a cell knows of the tenants that are moving or have moved. A tenant that never moved has no record.
+"""A cluster's records of tenants that are moving or have moved. A tenant that never moved has no record.
 
     source   SETTLED -> FROZEN -> RELEASED -> PURGING -> AWAY        FROZEN -> SETTLED is the abort
     target   SETTLED or AWAY -> INCOMING -> SETTLED                  INCOMING -> DISCARDING -> as before, after an abort
@@ -17,20 +17,20 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
-#: Has a read-only znode for each record, so that any client can see where a tenant is. Nothing is read back from it.
+#: The parent of a read-only znode per move record, which shows clients where a tenant is. Never read back.
 NOTICES = b"/zookeeper/moves"
-#: The children of /zookeeper that have a part of a tenant, in the order in which they are copied.
+#: The children of /zookeeper that hold per-tenant settings, in the order in which they are copied.
 _AREAS = (b"tenants", b"quota", b"lock_delay")
 
 
 class Phase(StrEnum):
-    """The values are stored, and shown to operators."""
+    """The phase of a tenant's move in one cluster. The values are stored, and shown to operators."""
 
-    #: No move is under way, and the name is not blocked.
+    #: No move is in progress, and the tenant's name is not blocked.
     SETTLED = "settled"
     #: Writes are refused.
     FROZEN = "frozen"
-    #: Past the point of no return: everything is refused, and the sessions end. The data is still whole.
+    #: Past the point of no return: all requests are refused, and the tenant's sessions end. The data is still complete.
     RELEASED = "released"
     #: The target is writable, and the data here is being removed.
     PURGING = "purging"
@@ -40,45 +40,45 @@ class Phase(StrEnum):
 
 
 class Placement(NamedTuple):
-    """The record of one tenant. Most of it describes the last move that this cell took part in."""
+    """A tenant's move record in this cluster: its phase, and details of the last move from or to here."""
 
     phase: Phase = Phase.SETTLED
-    #: Grows by one when the source freezes, again with the release, and by two in all from the freeze to an abort.
+    #: The record's version. The freeze raises it, then a release adds 1; an abort ends 2 above the freeze's value.
     generation: int = 0
     move_id: int = 0
     is_aborted: bool = False
-    #: The other cell: its id, and the address that the operator gave for it.
+    #: The other cluster's id, and the URL that the operator specified for it.
     peer_cell: str = ""
     peer_url: str = ""
     #: Whether the tenant was AWAY before it was INCOMING.
     was_away: bool = False
-    #: At the target, the znodes that have arrived and that will.
+    #: At the target: the number of znodes loaded so far, and the number expected in total.
     loaded: int = 0
     total: int = 0
     #: At the source from the release on, the checksum of the copy.
     checksum: str = ""
-    #: When the last move began here, and when the phase last changed.
+    #: The zxids at which the last move began here, and at which the phase last changed.
     start_zxid: int = 0
     zxid: int = 0
-    #: Loading and purging are not in the history, so it tells nothing of the tenant before this revision.
+    #: The tenant's history is incomplete before this revision, because loading and purging are not recorded.
     history_zxid: int = 0
-    #: The last release. A watch from before it belongs to a session that has to end.
+    #: The zxid of the last release. A session that has an older watch in the tenant must end.
     left_zxid: int = 0
 
     @classmethod
     def of_json(cls, fields: Mapping[str, Any]) -> Placement:
-        """The opposite of `_asdict`. Keys of later versions are ignored."""
+        """Build a record from the output of `_asdict`, ignoring keys added by later releases."""
         known = cls(**{key: fields[key] for key in cls._fields})
         return known._replace(phase=Phase(known.phase))
 
     @property
     def has_left(self) -> bool:
-        """Whether the tenant was released here and has not begun to come back."""
+        """Whether this cluster has handed the tenant over to another, and no move back has begun."""
         return self.phase in (Phase.RELEASED, Phase.PURGING, Phase.AWAY)
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether an operator still has to resume or abort a move."""
+        """Whether a move is in progress, or was interrupted and must be resumed or aborted."""
         return self.phase not in (Phase.SETTLED, Phase.AWAY)
 
 
@@ -86,7 +86,7 @@ NEVER_MOVED = Placement()
 
 
 class TenantState(Enum):
-    """A tenant in one cell, as far as routing needs to know."""
+    """A tenant's state in one cell, simplified for a proxy's routing."""
 
     ABSENT = auto()
     ACTIVE = auto()
@@ -96,9 +96,10 @@ class TenantState(Enum):
 
 
 class Whereabouts(NamedTuple):
-    """A tenant's home is the cell with the highest generation among those where it is ACTIVE or FROZEN.
+    """A tenant's state and move generation in one cell. A proxy compares these to route the tenant.
 
-    If it is MOVED in some cell with a still higher generation, it is between two cells.
+    The tenant's home is the ACTIVE or FROZEN cell with the highest generation. If some cell reports MOVED with a still
+    higher generation, the tenant is between two cells.
     """
 
     state: TenantState
@@ -116,34 +117,34 @@ _STATES = {
 
 
 class Moves:
-    """The records of one tree, by the tenant's name."""
+    """A tree's move records, by tenant name."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self.by_name: dict[bytes, Placement] = {}
-        #: The tenants that nobody may write to, and those that nobody may read either.
+        #: The names of tenants that cannot be written (`frozen`), or neither written nor read (`hidden`).
         self.frozen: set[bytes] = set()
         self.hidden: set[bytes] = set()
-        #: Sessions that no connection may take over, so that they time out. Ending one at once would free its locks
-        #: while its client, if that is cut off, still counts on the timeout.
+        #: Sessions that may not reconnect, so that they time out. Closing such a session at once would free its locks
+        #: while a partitioned client still relies on the timeout.
         self.ending: set[int] = set()
 
     def of(self, name: bytes) -> Placement:
-        """The record of a tenant."""
+        """Return the move record of tenant `name`, or `NEVER_MOVED`."""
         return self.by_name.get(name, NEVER_MOVED)
 
     def at(self, path: bytes) -> Placement:
-        """The record of the tenant that a path belongs to."""
+        """Return the move record of the tenant that `path` belongs to, or `NEVER_MOVED`."""
         return self.of(tenant_of(path)) if self.by_name else NEVER_MOVED
 
     def whereabouts(self, name: bytes) -> Whereabouts:
-        """The answer changes only together with `Tenants.changed_zxid`."""
+        """Return a tenant's routing state here. The result can be cached until `Tenants.changed_zxid` changes."""
         placement, tenants = self.of(name), self._tree.tenants
         settled = TenantState.ACTIVE if tenants is not None and name in tenants.by_name else TenantState.ABSENT
         return Whereabouts(_STATES.get(placement.phase, settled), placement.generation)
 
     def put(self, name: bytes, placement: Placement) -> None:
-        """Put a record in force."""
+        """Store a tenant's move record, and freeze, hide or unblock the tenant according to its phase."""
         self.by_name[name] = placement
         self.frozen.discard(name)
         self.hidden.discard(name)
@@ -151,17 +152,17 @@ class Moves:
             (self.frozen if placement.phase is Phase.FROZEN else self.hidden).add(name)
 
     def unfinished(self) -> list[bytes]:
-        """The tenants whose move is under way."""
+        """Return the sorted names of the tenants whose move is in progress."""
         return sorted(name for name, placement in self.by_name.items() if placement.is_unfinished)
 
     def oldest_revision(self, path: bytes, with_descendants: bool = False) -> int:
-        """Before this revision, the history lacks changes of `path`, or of the znodes below it."""
+        """Return the revision before which a move left the history of `path` (or its subtree) incomplete, or 0."""
         if with_descendants and is_above_tenants(path):
             return max((placement.history_zxid for placement in self.by_name.values()), default=0)
         return self.at(path).history_zxid
 
     def meta(self) -> dict[bytes, bytes | None]:
-        """The keys in the checkpoint's table `meta`, absent until they are used."""
+        """Encode the move state as entries of the checkpoint's `meta` table. None marks an unused key."""
         records = {name.decode(): placement._asdict() for name, placement in self.by_name.items()}
         return {
             b"moves": json.dumps(records, sort_keys=True).encode() if records else None,
@@ -170,7 +171,7 @@ class Moves:
 
     @classmethod
     def of_meta(cls, tree: Tree, meta: Mapping[bytes, bytes]) -> Moves:
-        """The opposite of `meta`."""
+        """Load the move state from the checkpoint's `meta` table."""
         moves = cls(tree)
         for name, fields in json.loads(meta.get(b"moves", b"{}")).items():
             moves.put(name.encode(), Placement.of_json(fields))
@@ -179,12 +180,12 @@ class Moves:
 
 
 def roots_of(name: bytes) -> tuple[bytes, ...]:
-    """The subtrees of a tenant. The policy and the quotas come first, so that they count the data as it is loaded."""
+    """Return the roots of a tenant's subtrees. Policy and quotas come first, so they count the data as it loads."""
     return (*(b"/zookeeper/%s/%s" % (area, name) for area in _AREAS), b"/" + name)
 
 
 def tenant_of(path: bytes) -> bytes:
-    """The name of the tenant whose subtrees would hold `path`; empty if there can be none."""
+    """Return the tenant name that `path` falls under, even if no such tenant exists. Empty for shared paths."""
     top, _, rest = path[1:].partition(b"/")
     if top != b"zookeeper":
         return top
@@ -193,15 +194,15 @@ def tenant_of(path: bytes) -> bytes:
 
 
 def is_above_tenants(path: bytes) -> bool:
-    """Whether the subtrees of tenants lie below `path`."""
+    """Return whether `path` is an ancestor of tenants' subtrees, such as / or /zookeeper/quota."""
     return path in (b"/", b"/zookeeper") or (path.startswith(b"/zookeeper/") and path[11:] in _AREAS)
 
 
 def encode_sessions(session_ids: list[int]) -> bytes:
-    """Session ids, in a command or in the checkpoint."""
+    """Encode session ids for a command or the checkpoint."""
     return struct.pack(f">{len(session_ids)}q", *session_ids)
 
 
 def decode_sessions(record: bytes) -> tuple[int, ...]:
-    """Bytes after the last whole id are ignored."""
+    """Decode packed session ids, ignoring an incomplete id at the end."""
     return struct.unpack_from(f">{len(record) // 8}q", record)

@@ -1,7 +1,7 @@
-"""How a move writes znodes. Those inside a tenant come and go without events and without history.
+"""Loads and purges a moving tenant's znodes, without watch events or history.
 
-Nobody may see them meanwhile, and a large tenant would push the history of all others out. Only the top of each subtree
-is recorded, because its parent changes.
+Clients must not see these znodes during the move, and a large tenant would evict all other tenants' history. Only the
+root of each subtree is recorded, because its parent changes.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _CHILDREN_CHANGED = int(EventType.NODE_CHILDREN_CHANGED)
 
 
 def load_root(tree: Tree, item: Item) -> None:
-    """Add the top of a subtree. A missing parent gets the ACL of /zookeeper, so that it opens nothing."""
+    """Add the root of a tenant's subtree. A missing parent gets /zookeeper's ACL, to grant no extra access."""
     parent = parent_of(item.path)
     if parent not in tree.nodes:
         _create(tree, parent, b"", tree.acls.get(b"/zookeeper"))
@@ -35,7 +35,7 @@ def load_root(tree: Tree, item: Item) -> None:
 
 
 def load(tree: Tree, item: Item) -> None:
-    """Add a znode that its parent's Stat counts already."""
+    """Add a copied znode to the tree, without updating the parent's Stat, which already counts it."""
     path, node, acl, created, kind = item
     tree.replace(path, node)
     tree.link(path, parent_of(path), NO_OWNER)
@@ -53,7 +53,7 @@ def load(tree: Tree, item: Item) -> None:
 
 
 def purge(tree: Tree, name: bytes, paths: list[bytes]) -> None:
-    """Remove those of these znodes of a tenant that are there and have no children."""
+    """Delete `paths` from tenant `name`, skipping znodes that are missing or still have children."""
     roots, first_event = roots_of(name), len(tree.events)
     tree.large.defer()
     for path in paths:
@@ -66,11 +66,11 @@ def purge(tree: Tree, name: bytes, paths: list[bytes]) -> None:
     for path in paths:
         if path in roots and path in tree.nodes and path not in tree.children:
             remove_node(tree, path)
-            del tree.events[-2]  # its own, which would use up the watch of a client that waits for it to appear
+            del tree.events[-2]  # drop NodeDeleted, which would consume a watch that awaits the root's creation
 
 
 def post_notice(tree: Tree, name: bytes, placement: Placement) -> None:
-    """Show a tenant's record in /zookeeper/moves/NAME."""
+    """Publish a tenant's move record as JSON in /zookeeper/moves/NAME."""
     fields = {
         "phase": placement.phase,
         "move": f"{placement.move_id:016x}",

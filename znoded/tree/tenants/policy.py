@@ -17,14 +17,14 @@ from znoded.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Acls, Identities
 from znoded.tree.paths import check_name, check_path
 
 POLICY_BYTES = 64 * 1024
-#: Each request goes through their different lengths.
+#: Limited because each request costs one lookup per distinct prefix length.
 PREFIXES_MOST = 100
 IDENTITIES_MOST = 1000
 
 _WRITER = READ | WRITE | CREATE | DELETE
 ROLES = {"reader": READ, "writer": _WRITER, "admin": _WRITER | ADMIN}
-#: A whoAmI request with this record, and a number of tenants to skip, gets roles and their paths for an answer. A last
-#: entry `MORE_ROLES` has the next number. ZooKeeper's request has no record.
+#: An extension of whoAmI, whose request has no body in ZooKeeper. With `ROLES_REQUEST` and a number of tenants to skip,
+#: it returns roles and their paths. A final `MORE_ROLES` entry has the number to skip for the next page.
 ASK_ROLES, MORE_ROLES = b"roles", b"more"
 SIZES = ("max_znodes", "max_bytes", "max_value_bytes", "max_watches")
 RATES = ("reads_per_second", "writes_per_second")
@@ -34,12 +34,12 @@ _NUMBER_MOST = 1 << 53
 
 
 class InvalidPolicy(Exception):
-    """The message names the key and what it may hold."""
+    """A tenant's policy is invalid. The message names the bad key and its allowed values."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Roles:
-    """Who has which role at and below a path, as the ACL that gives the same rights. Hashed by identity."""
+    """The role assignments for a subtree, expressed as an equivalent ACL. Hashed by identity."""
 
     path: bytes
     acl: Acls
@@ -47,7 +47,7 @@ class Roles:
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """None is no limit, and no roles. `prefixes` has the longest first."""
+    """A tenant's parsed policy. None means no limit, or no role checks. `prefixes` is sorted longest first."""
 
     max_znodes: int | None = None
     max_bytes: int | None = None
@@ -66,11 +66,11 @@ class Policy:
 
     @property
     def limits(self) -> dict[str, Any]:
-        """Everything but the roles: what only the superuser may change."""
+        """All settings except the roles, by key. Only the superuser may change them."""
         return {key: getattr(self, key) for key in (*SIZES, *RATES, "secrets")}
 
     def roles_of(self, identities: Identities) -> Iterator[tuple[str, bytes]]:
-        """The highest role that these identities have at each path that names roles."""
+        """Yield (role, path) with the highest role of `identities` at each path where the policy grants them one."""
         for roles in filter(None, (self.roles, *reversed(self.prefixes))):
             for role, right in ("admin", ADMIN), ("writer", WRITE), ("reader", READ):
                 if allowed(roles.acl, right, identities):
@@ -78,7 +78,7 @@ class Policy:
                     break
 
     def roles_at(self, path: bytes) -> Roles | None:
-        """The roles of the longest prefix of `path` that names any."""
+        """Return the roles that govern `path`: those of the longest matching prefix, or else the tenant's."""
         for length, by_path in self._prefixes_by_length.items():
             if path[length : length + 1] in (b"", b"/") and (roles := by_path.get(path[:length])):
                 return roles
@@ -86,7 +86,7 @@ class Policy:
 
 
 def parse_policy(name: bytes, text: bytes, level: int = CURRENT) -> Policy:
-    """The policy of the tenant /NAME. Empty text is a policy without limits. Raises InvalidPolicy."""
+    """Parse and validate the policy of tenant `name`. Empty text means no limits. Raises InvalidPolicy."""
     if name == b"zookeeper" or not check_name(name):
         raise InvalidPolicy("a tenant's name is that of a top-level znode other than zookeeper, without a slash")
     if len(text) > POLICY_BYTES:
@@ -107,7 +107,7 @@ def parse_policy(name: bytes, text: bytes, level: int = CURRENT) -> Policy:
 
 
 def decode(text: bytes) -> Any:
-    """The JSON value of a policy's text, not checked yet. Raises InvalidPolicy."""
+    """Parse a policy's JSON without validating its fields. Raises InvalidPolicy."""
     try:
         return json.loads(text, object_pairs_hook=_without_duplicates) if text.strip() else {}
     except (ValueError, RecursionError) as error:
@@ -124,7 +124,7 @@ def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _object(value: Any, where: str, keys: Collection[str] | None = None) -> dict[str, Any]:
-    """The fields that are not null."""
+    """Return a JSON object's non-null fields. Raises InvalidPolicy for a non-object or a key not in `keys`."""
     if not isinstance(value, dict):
         raise InvalidPolicy(f"{where} must be a JSON object")
     for key in value:
@@ -169,9 +169,9 @@ def _roles(path: bytes, value: Any, where: str) -> Roles | None:
 
 
 def _entry(role: str, identity: Any, where: str) -> Acl:
-    """The message does not repeat the identity: it may be a password that was not hashed."""
+    """Return the ACL entry that grants `role` to `identity`. Errors omit the identity: it may hold a password."""
     scheme, _, name = _encoded(identity).partition(b":") if isinstance(identity, str) else (b"", b"", b"")
-    is_valid = scheme_of(scheme).is_valid  # whatever `TreeOptions` say: a policy outlives a member's configuration
+    is_valid = scheme_of(scheme).is_valid  # ignore `TreeOptions`: a policy outlives a member's configuration
     if not (name and is_valid and is_valid(name)):
         raise InvalidPolicy(f"{where} must be {forms_of(each for each in SCHEMES.values() if each.is_valid)}")
     return Acl(ROLES[role], scheme, name)

@@ -14,9 +14,10 @@ _WORD = rb"A-Za-z0-9_\-"
 
 
 def _token(start: bytes, rest: bytes) -> re.Pattern[bytes]:
-    """The look-behind comes after the literal, which lets `re` skip from one occurrence of the literal to the next.
+    """Compile a pattern that matches the literal `start` at the beginning of a word, followed by `rest`.
 
-    An escaped line break or tab, as in JSON, is no part of a word.
+    The look-behind comes after the literal, so that `re` can skip between the literal's occurrences. An escaped line
+    break or tab, as in JSON, counts as a word boundary.
     """
     return re.compile(rb"%s(?:(?<![%s]%s)|(?<=\\[nrt]%s))%s" % (start, _WORD, start, start, rest))
 
@@ -51,7 +52,7 @@ _SHORTEST_BYTES = 17
 
 
 def find_secret(value: bytes) -> str | None:
-    """The kind of a secret in `value`, or None. Never any part of the value."""
+    """Return the kind of secret found in `value`, or None. The result never quotes the value."""
     if len(value) >= _SHORTEST_BYTES:
         for kind, pattern in _PATTERNS:
             if pattern.search(value):

@@ -1,8 +1,8 @@
-"""The tenants in force, their usage, and the one check of roles.
+"""Tracks the active tenants and their usage, and checks their roles.
 
-Only `since_zxid` is stored; the rest follows from the znodes. Before feature level 2, and in ZooKeeper, any client
-could write below /zookeeper/tenants. So a policy is in force only if it was written at or after `since_zxid`, the
-first time that the superuser wrote one at level 2.
+Only `since_zxid` is stored; the rest is derived from the znodes. Before feature level 2, and in ZooKeeper, any client
+could write below /zookeeper/tenants. So a policy is in force only if it was written at or after `since_zxid`, when the
+superuser first wrote a policy at level 2.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
     from znoded.tree.tree import Tree
 
 ROOT = b"/zookeeper/tenants"
-#: The first path that sorts behind all policies.
+#: The first path that sorts after all policy paths.
 BEHIND_ROOT = ROOT + b"0"
 _ROOT_SLASH = ROOT + b"/"
 _QUOTAS, _LOCK_DELAYS = b"/zookeeper/quota", b"/zookeeper/lock_delay"
 _SETTINGS = (_QUOTAS + b"/", _LOCK_DELAYS + b"/")
-#: The longest value in a tenant's part of `_SETTINGS`. Each znode there counts as if it had one.
+#: The maximum value size of a tenant's quota or lock-delay znode. Each such znode is charged this full size.
 SETTING_BYTES = 1024
-#: What each znode of `max_znodes` adds to the limit of a tenant's overhead, and what any tenant may have.
+#: A tenant's overhead allowance per znode of `max_znodes`, and the minimum allowance.
 OVERHEAD_BYTES_PER_ZNODE = 4096
 MIN_OVERHEAD_BYTES = 256 * 1024
 _CACHED_VERDICTS = 16_384
@@ -36,7 +36,7 @@ _FINDINGS_KEPT = 100
 
 
 class Finding(NamedTuple):
-    """The scanner found a secret of this kind in a value written to `path`."""
+    """A report that the secret scanner matched a value written to `path`."""
 
     path: bytes
     kind: str
@@ -44,9 +44,9 @@ class Finding(NamedTuple):
 
 
 class Tenant:
-    """`znodes` includes the top one, and `data_bytes` is their values together.
+    """A tenant's policy and usage. `znodes` includes its root, and `data_bytes` is the total size of its values.
 
-    `overhead_bytes` is what else it stores: paths, Stats and ACLs, and its quotas and lock-delays below /zookeeper.
+    `overhead_bytes` counts the rest: paths, Stats, ACLs, and the tenant's quota and lock-delay znodes.
     `quota_refusals` and `secrets_found` are not replicated.
     """
 
@@ -58,7 +58,10 @@ class Tenant:
         self.znodes = self.data_bytes = self.overhead_bytes = self.quota_refusals = self.secrets_found = 0
 
     def exceeded(self, value_bytes: int, added_nodes: int, added_bytes: int) -> tuple[str, int] | None:
-        """The quota that refuses a write, and its value. Above a total, what does not add to it is allowed."""
+        """Return the (name, limit) of a quota that a write would exceed, or None.
+
+        A tenant that is already over a quota may still make writes that do not add to that total.
+        """
         policy = self.policy
         if policy.max_value_bytes is not None and value_bytes > policy.max_value_bytes:
             return "max_value_bytes", policy.max_value_bytes
@@ -69,7 +72,7 @@ class Tenant:
         return None
 
     def overhead_limit(self, keyspace_limit_bytes: int) -> int | None:
-        """None for a tenant whose policy limits no total."""
+        """Return the maximum for `overhead_bytes`, or None if the policy has neither max_znodes nor max_bytes."""
         policy, limit_bytes = self.policy, keyspace_limit_bytes // 2
         if policy.max_znodes is not None:
             limit_bytes = min(limit_bytes, policy.max_znodes * OVERHEAD_BYTES_PER_ZNODE)
@@ -85,27 +88,27 @@ class Tenants:
         self._tree = tree
         self.since_zxid = since_zxid
         self.by_name: dict[bytes, Tenant] = {}
-        #: When a policy or the phase of a move last changed, or may have; for caches.
+        #: The last zxid at which a policy or a move's phase may have changed. Used to invalidate caches.
         self.changed_zxid = 0
-        #: Sets that `Moves` keeps up to date. Nobody has a role in a hidden tenant, not even the superuser.
+        #: Tenant names, maintained by `Moves`. A hidden tenant denies all access, even to the superuser.
         self.frozen, self.hidden = tree.moves.frozen, tree.moves.hidden
-        #: For the server to log and clear; not replicated.
+        #: The secret scanner's recent matches, which the server logs and clears. Not replicated.
         self.findings: deque[Finding] = deque(maxlen=_FINDINGS_KEPT)
         self._verdicts: dict[tuple[Roles, int, object], bool] = {}
         self.reload()
 
     def of(self, path: bytes) -> Tenant | None:
-        """The tenant that a path belongs to."""
+        """Return the tenant that `path` belongs to, or None."""
         return self.by_name.get(path[1:].partition(b"/")[0])
 
     def charged_for(self, path: bytes) -> Tenant | None:
-        """The tenant whose overhead a znode adds to."""
+        """Return the tenant that is charged for a znode's overhead, also for its quota and lock-delay znodes."""
         return self.by_name.get(tenant_of(path)) if is_setting(path) else self.of(path)
 
     # ---- roles
 
     def allows(self, perm: int, path: bytes, identities: Identities) -> bool:
-        """Whether the roles give the right `perm` at `path`, which need not exist. The ACL is checked separately."""
+        """Return whether tenant roles grant `perm` at `path`, which need not exist. ACLs are checked separately."""
         if self.hidden and tenant_of(path) in self.hidden:
             return False
         name = path[1:].partition(b"/")[0]
@@ -115,7 +118,7 @@ class Tenants:
         return name != b"zookeeper" or self._allows_reserved(perm, path, identities)
 
     def scope(self, path: bytes) -> Roles | bytes | None:
-        """`allows` gives the same verdicts for all paths that have the same scope."""
+        """Return a cache key for role checks: `allows` treats all paths with the same key alike."""
         name = path[1:].partition(b"/")[0]
         if name == b"zookeeper":
             return path
@@ -125,7 +128,7 @@ class Tenants:
         return None if tenant is None else tenant.policy.roles_at(path)
 
     def grants(self, tenant: Tenant, perm: int, path: bytes, identities: Identities) -> bool:
-        """`allows`, for a path of this tenant."""
+        """Return whether the tenant's roles grant `perm` at `path`, which must be inside that tenant."""
         if tenant.name in self.hidden:
             return False
         policy = tenant.policy
@@ -141,7 +144,7 @@ class Tenants:
         return verdict
 
     def may_name_addresses(self, path: bytes) -> bool:
-        """Whether the verdict for `path` can depend on a client's address."""
+        """Return whether the role check for `path` can depend on the client's IP address."""
         tenant = self.of(path)
         if tenant is None:
             return not self.allows(READ, path, ())
@@ -149,17 +152,17 @@ class Tenants:
         return roles is not None and any(entry.scheme == IP.name for entry in roles.acl)
 
     def unreadable_below(self, top: bytes, identities: Identities) -> Iterator[bytes]:
-        """The highest znodes below `top` at which the roles do not give READ. They do at `top`."""
+        """Yield the topmost znodes below `top` where tenant roles deny READ. `top` itself must be readable."""
         start = top.rstrip(b"/") + b"/"
         found = (path for path in self._boundaries(top) if path.startswith(start) and path in self._tree.nodes)
         last = None
-        for below in sorted(path + b"/" for path in found):  # a subtree follows its top
+        for below in sorted(path + b"/" for path in found):  # sorts each subtree right after its root
             if not (last and below.startswith(last)) and not self.allows(READ, below[:-1], identities):
                 last = below
                 yield below[:-1]
 
     def _boundaries(self, top: bytes) -> Iterator[bytes]:
-        """Among these are all znodes below `top` for which `allows` may not say what it says for their parents."""
+        """Yield a superset of the paths below `top` where the role check can differ from the parent's."""
         children = self._tree.children
         yield _QUOTAS + b"/zookeeper"
         for name in self.by_name.keys() | self.hidden if is_above_tenants(top) else (tenant_of(top),):
@@ -172,8 +175,8 @@ class Tenants:
             yield from children.get(ROOT, ())
 
     def _allows_reserved(self, perm: int, path: bytes, identities: Identities) -> bool:
-        """The znodes below /zookeeper that are about a tenant have its roles."""
-        if (path + b"/").startswith(_QUOTAS + b"/zookeeper/"):  # such a quota could block or measure the others
+        """Check roles for a path in /zookeeper. A tenant's roles also guard its policy, quotas and lock-delays."""
+        if (path + b"/").startswith(_QUOTAS + b"/zookeeper/"):  # a quota here could block or measure other tenants
             return SUPER in identities
         for root, needed in ((_QUOTAS, READ if perm == READ else ADMIN), (_LOCK_DELAYS, perm)):
             if path.startswith(root + b"/"):
@@ -189,15 +192,15 @@ class Tenants:
             return perm == READ and not policy.prefixes
         return perm in (READ, WRITE) and allowed(policy.roles.acl, ADMIN, identities)  # roles hold password hashes
 
-    # ---- following the znodes
+    # ---- tracking znode changes
 
     def changed(self, path: bytes, added_nodes: int, added_bytes: int) -> None:
-        """A znode was created, set or deleted."""
+        """Update tenant usage and policies after the znode at `path` was created, set or deleted."""
         self.count(path, added_nodes, added_bytes)
         self.refresh(path)
 
     def count(self, path: bytes, added_nodes: int, added_bytes: int) -> None:
-        """Bring the usage up to date."""
+        """Add a change in znode count and value bytes to the usage of the tenant that owns `path`."""
         tenant = self.of(path)
         if tenant is not None:
             tenant.znodes += added_nodes
@@ -206,13 +209,13 @@ class Tenants:
             self.count_overhead(path, added_nodes, 0)
 
     def count_overhead(self, path: bytes, added_nodes: int, added_acl_bytes: int) -> None:
-        """A znode came or went, or its ACL changed."""
+        """Update a tenant's `overhead_bytes` after a znode was created or deleted, or its ACL changed."""
         tenant = self.charged_for(path)
         if tenant is not None:
             tenant.overhead_bytes += overhead_bytes(path, added_nodes, added_acl_bytes)
 
     def refresh(self, path: bytes) -> None:
-        """If `path` is that of a policy, put in force what it holds now."""
+        """If `path` is a policy znode, reload it, and add, update or remove its tenant."""
         if not path.startswith(_ROOT_SLASH):
             return
         self.changed_zxid = self._tree.zxid
@@ -234,7 +237,7 @@ class Tenants:
 
     def _policy(self, name: bytes, node: bytes | None) -> Policy | None:
         if node is None or mzxid_of(node) < self.since_zxid or owner_of(node):
-            return None  # a lock-delay gives an old ephemeral a new mzxid
+            return None  # ephemerals never count: a lock-delay gives an old one a new mzxid
         try:
             return parse_policy(name, data_of(node))
         except InvalidPolicy:  # written through ZooKeeper, in a live migration
@@ -251,20 +254,20 @@ class Tenants:
 
 
 def is_setting(path: bytes) -> bool:
-    """Whether `path` lies below /zookeeper/quota or /zookeeper/lock_delay."""
+    """Return whether `path` is below /zookeeper/quota or /zookeeper/lock_delay."""
     return path.startswith(_SETTINGS)
 
 
 def overhead_bytes(path: bytes, added_nodes: int, added_acl_bytes: int) -> int:
-    """What a change adds to a tenant's overhead."""
+    """Return the bytes that a change adds to a tenant's overhead (paths, Stats, ACLs and settings)."""
     return added_nodes * (len(path) + STAT_BYTES + SETTING_BYTES * is_setting(path)) + added_acl_bytes
 
 
 def is_policy_path(path: bytes) -> bool:
-    """Whether `path` is /zookeeper/tenants or lies below it."""
+    """Return whether `path` is /zookeeper/tenants or below it."""
     return path == ROOT or path.startswith(_ROOT_SLASH)
 
 
 def name_in(path: bytes) -> bytes:
-    """The tenant's name in the path of its policy."""
+    """Return NAME from the path /zookeeper/tenants/NAME."""
     return path[len(_ROOT_SLASH) :]

@@ -1,4 +1,4 @@
-"""What tenants add to a client's create and setData: quotas, the scanner, and the checks of a policy itself."""
+"""Tenant checks on client writes: quotas, secret scanning, the freeze during a move, and policy validation."""
 
 from __future__ import annotations
 
@@ -29,9 +29,10 @@ if TYPE_CHECKING:
 
 
 def check(tree: Tree, path: bytes, value: bytes, added_nodes: int, added_bytes: int, is_plain: bool) -> None:
-    """Refuse a write that the roles allowed. This is the last check: the first policy switches tenants on here.
+    """Raise Refused if a write exceeds a tenant's quota, contains a forbidden secret, or sets an invalid policy.
 
-    `is_plain`: the znode is persistent, and is no container and has no time to live.
+    Call this after all other checks, because accepting the first policy enables tenants. `is_plain` means that the
+    znode is persistent, and neither a container nor a TTL znode.
     """
     tenants = tree.tenants
     if tenants is not None and (tenant := tenants.of(path)) is not None:
@@ -49,7 +50,7 @@ def check(tree: Tree, path: bytes, value: bytes, added_nodes: int, added_bytes: 
 def check_overhead(
     tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
 ) -> None:
-    """Refuse what would let a tenant fill the cluster with bytes that `max_bytes` does not count.
+    """Raise Refused if a write exceeds a tenant's limits on paths, ACLs and other bytes outside `max_bytes`.
 
     `added_memory_bytes` is the growth of `Tree.overhead_bytes`.
     """
@@ -62,7 +63,7 @@ def check_overhead(
 def overdrawn(
     tree: Tree, path: bytes, added_nodes: int, added_acl_bytes: int, value_bytes: int, added_memory_bytes: int = 0
 ) -> tuple[Tenant, str, int] | None:
-    """The tenant for whose sake `check_overhead` refuses, if it does, with the limit and its value."""
+    """Return (tenant, limit name, limit in bytes) if a write would exceed a tenant's overhead limit, else None."""
     tenant = tree.tenants.charged_for(path) if tree.tenants is not None and tree.level >= Level.SAFETY else None
     if tenant is None or (limit_bytes := tenant.overhead_limit(tree.keyspace_limit_bytes)) is None:
         return None
@@ -71,7 +72,7 @@ def overdrawn(
     if added_bytes > 0 and total_bytes > limit_bytes:
         return tenant, "path_and_acl_bytes", limit_bytes
     if added_bytes > 0 or added_memory_bytes > 0:
-        # A byte of overhead takes from one to dozens of bytes of memory, so no fixed share of it would leave room.
+        # A byte of overhead takes from one to dozens of bytes of memory, so no fixed share would keep memory free.
         free_bytes = tree.memory_limit_bytes - memory.estimate(tree) - added_bytes - added_memory_bytes
         if total_bytes > free_bytes:
             return tenant, "tree_memory_bytes", tree.memory_limit_bytes
@@ -90,7 +91,7 @@ def check_frozen(tree: Tree, perm: int, path: bytes) -> None:
 
 
 def explain(tree: Tree, path: bytes, value: bytes) -> str | None:
-    """Why `check` answers BadArguments to this value, for replies that can carry a message; None if it does not."""
+    """Return a message that explains why `check` rejects `value` with BadArguments, or None if it does not."""
     tenant = None if tree.tenants is None else tree.tenants.of(path)
     if tenant is not None and tenant.policy.secrets == "refuse" and (kind := find_secret(value)):
         return f"the value holds a secret ({kind}), and the tenant's policy refuses secrets"
