@@ -1,4 +1,4 @@
-"""Every route of the admin listener, who may call it and where it runs; and the objects that handle them."""
+"""The admin listener's route table, with each route's access level and server types, and its handler objects."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ ROUTES = (
     Route("GET", "/ui/api/tenants", TenantViews.tenants, CLIENT, ALL, reword=page_error),
     Route("POST", EDIT_PATH, Edits.txn, CLIENT, ALL),
 )
-#: At a proxy with several cells, these come on top of the default cell's. Each cell's own are below `/cells/NAME`.
+#: Extra routes of a multi-cell proxy, which override the default cell's. Each cell's routes are under `/cells/NAME`.
 CELLS_ROUTES = (
     Route("GET", "/", Cells.default_page, STATUS, PROXY),
     Route("GET", "/readyz", Cells.readiness, PROBE, PROXY),
@@ -127,18 +127,18 @@ CELLS_ROUTES = (
 
 
 def member_router(config: Config, access: OperatorAccess, handlers: Sequence[object]) -> Router:
-    """The router of a standalone server or a member of a cluster."""
+    """Build the admin router of a standalone server or a cluster member."""
     process = CLUSTER_MEMBER if config.cell.members else RunsOn.STANDALONE
     return Router(ROUTES, handlers, process, Gate(lambda: config, access))
 
 
 def proxy_router(proxy: Server[Any], metrics: Collector, readiness: LookAtReadiness) -> Router:
-    """The router of a proxy, or of one cell of a proxy with several."""
+    """Build the admin router of a proxy, or of one cell of a multi-cell proxy."""
     return Router(ROUTES, front_end_handlers(proxy, metrics, readiness), PROXY, _gate(proxy.front_end))
 
 
 def cells_router(cells: Cells, proxies: Mapping[str, Server[Any]], metrics: Collector) -> Router:
-    """The default cell's routes are also at the root, where the `znoded` command looks for them."""
+    """Build the admin router of a multi-cell proxy. The default cell is also at the root, for the `znoded` command."""
     mounts = {
         f"/cells/{name}": proxy_router(each, metrics, each.front_end.role.readiness) for name, each in proxies.items()
     }
@@ -148,7 +148,7 @@ def cells_router(cells: Cells, proxies: Mapping[str, Server[Any]], metrics: Coll
 
 
 def front_end_handlers(server: Server[Any], metrics: Collector, readiness: LookAtReadiness) -> list[object]:
-    """Those of the routes that run on every process."""
+    """Create the handler objects for the admin routes that both members and proxies serve."""
     front_end, backend = server.front_end, api_backend(server)  # never started, so it cannot write
     reads, words, config = backend.reads, front_end.words, front_end.config
     number = None if config.is_proxy else config.member

@@ -1,4 +1,4 @@
-"""Assembles a proxy with several cells, behind shared ports. No cell waits for another."""
+"""Assembles a proxy that serves several cells (clusters) on shared ports. The cells start independently."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ log = Logger()
 def assemble_cells(
     config: Config, reactor: Reactor, next_hosting: Callable[[], Hosting], assemble: Callable[[Config, Hosting], Proxy]
 ) -> tuple[Router, dict[str, Proxy]]:
-    """The router, and the proxy of each cell. `next_hosting()` has to give the same listeners each time."""
+    """Build the router and a proxy for each cell. `next_hosting()` must return the same listeners each time."""
     proxies: dict[str, Proxy] = {}
     occupancy = Occupancy(config.limits.connections)
 
@@ -66,7 +66,10 @@ def assemble_cells(
 
 
 def cells_features(process: Process, own_keys: Collection[str] = ()) -> list[Feature]:
-    """It counts as started when the client ports are open. `own_keys` are not inherited from the cells."""
+    """Return the features of a multi-cell proxy, which counts as started once its client ports are open.
+
+    `own_keys` are the configuration keys that are not inherited from the cells.
+    """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)
     listening: Deferred[None] = Deferred()
@@ -108,7 +111,7 @@ def _cell_features(process: Process, cell: Cell, proxy: Proxy, site: SharedSite 
     async def listen_for_proxies() -> None:
         try:
             await feed_port.start()
-        except (CannotListenError, TlsFilesError) as error:  # perhaps days after the start, with other cells in use
+        except (CannotListenError, TlsFilesError) as error:  # not fatal: other cells may have been serving for days
             log.error("no proxy can follow cell {cell} here until a restart: {error}", cell=cell.name, error=error)
 
     return [
@@ -121,7 +124,7 @@ def _cell_features(process: Process, cell: Cell, proxy: Proxy, site: SharedSite 
 
 
 def _in_background(process: Process, features: list[Feature]) -> Feature:
-    """Features whose start nothing waits for: the upstream may never come."""
+    """Wrap `features` in one feature that starts them without waiting, since an upstream may never be reached."""
     starting: list[Deferred[None]] = []
 
     def start() -> None:

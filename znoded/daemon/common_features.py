@@ -39,7 +39,7 @@ def memory_monitor(process: Process, front_ends: Sequence[FrontEnd[Any]]) -> Mem
 
 
 def process_features(process: Process, memory: MemoryMonitor) -> list[Feature]:
-    """Those that come before any listener."""
+    """Return the features that start before any listener: revocation lists, GC, the memory monitor and Kerberos."""
     garbage, keys = process.garbage, process.config.auth.kerberos
     collector = Feature(garbage.start, garbage.stop, metrics=[partial(garbage_metrics, garbage)])
     revocations = Feature(start=partial(start_revocations, process.config, process.reactor))
@@ -58,7 +58,7 @@ def slow_log(reactor: Reactor, measured: Callable[[], Any]) -> Feature:
 
 
 def port(listen: Callable[[], Awaitable[Listener | None]]) -> Feature:
-    """A listener, which a drain closes at once."""
+    """Return a feature that opens a port with `listen()`, and closes it as soon as a drain or a stop begins."""
     listeners: list[Listener] = []
     closing: list[Deferred[Any]] = []
 
@@ -82,7 +82,10 @@ def proxy_port(server: Server[Any]) -> Feature:
 
 
 def http_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainable]]]:
-    """The feature, and its open connections. The site is made at the start, with the limits that a proxy inherits."""
+    """Return the HTTP API's feature, and a function that lists its open connections.
+
+    The site is created only when the feature starts, so that it uses the limits that a proxy has inherited.
+    """
     site: ApiSite | None = None
 
     async def listen() -> Listener | None:
@@ -112,24 +115,24 @@ def http_api(server: Server[Any]) -> tuple[Feature, Callable[[], list[Drainable]
 
 
 class Workers:
-    """The pool of a process, if `client.workers` asks for one, and what that means for the process' front ends."""
+    """Connects a process's front ends to its worker pool. Without `client.workers` there is no pool."""
 
     def __init__(self, config: Config, reactor: Reactor) -> None:
         self._pool = Pool(reactor, config) if config.client.workers else None
         self._listeners = self._pool.listeners if self._pool else Listeners(reactor)
 
     def hosting(self) -> Hosting:
-        """For the front end that is assembled next."""
+        """Return the `Hosting` (shared listeners and worker hooks) for the next front end to be assembled."""
         if (pool := self._pool) is None:
             return Hosting(self._listeners)
         return Hosting(self._listeners, make_words=pool.add_cell, mark=pool.mark, publish_index=pool.next_publisher())
 
     def cpu_s(self) -> float:
-        """The CPU time of this process and its workers."""
+        """Return the CPU time used by this process and its workers."""
         return time.process_time() + (self._pool.cpu_s if self._pool else 0)
 
     def fault(self) -> str:
-        """Why the process is not ready, if its front ends are."""
+        """Return the reason why the workers keep the process unready, or ""."""
         return self._pool.fault if self._pool else ""
 
     def readiness(self, front_end: FrontEnd[Any]) -> Callable[[], Deferred[str]]:
@@ -141,7 +144,10 @@ class Workers:
         start: Callable[[], Any],
         api_connections: Callable[[], Iterable[Drainable]],
     ) -> list[Feature]:
-        """The front ends as a feature. Workers start before them, and stop before them too: writes need an answer."""
+        """Return the features that run the front ends and the workers.
+
+        Workers start first and also stop first, because the front ends must answer their writes in flight.
+        """
         first, *others = front_ends
         serving = Feature(start, partial(stop_all, front_ends), lambda: first.drain(api_connections(), others))
         if (pool := self._pool) is None:

@@ -1,4 +1,4 @@
-"""A feature of a process, and the one way in which features are started, drained and stopped."""
+"""Defines `Feature`, a component of a server process, and starts, drains and stops lists of features."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ def _nothing() -> None:
 
 @dataclass(frozen=True)
 class Feature:
-    """Features start in the order of their list, and stop in reverse. Each step may return something to wait for."""
+    """A component's lifecycle callbacks, which may be async. Features start in list order and stop in reverse."""
 
     start: Callable[[], Any] = _nothing
-    #: Called also if `start` has failed, or was never reached.
+    #: Called even if `start` failed or never ran.
     stop: Callable[[], Any] = _nothing
-    #: Before `stop`, with `client.drain_ms`: send the clients elsewhere. It ends at once when it is cancelled.
+    #: Called before `stop` if `client.drain_ms` is set, to move clients elsewhere. It ends at once when cancelled.
     drain: Callable[[], Any] = _nothing
-    #: After `stop`, if the process goes on: close the connections that are still open.
+    #: Called after `stop` on an in-process restart, to close the remaining connections.
     disconnect: Callable[[], None] = _nothing
-    #: Whether the start may be waiting for another process, which may never come. A stop then cancels the start.
+    #: Whether startup may be blocked on another process, possibly forever. If so, a stop cancels the start.
     may_wait: Callable[[], bool] = lambda: False
-    #: The objects that handle its rows of `ROUTES`.
+    #: The handler objects for this feature's entries in the admin `ROUTES`.
     routes: Sequence[object] = ()
     metrics: Sequence[MetricSource] = ()
-    #: Lines for the log that say where it is reached, once everything has started.
+    #: Returns log lines with the feature's addresses. Called once all features have started.
     announce: Callable[[], Iterable[str]] = tuple
 
 
@@ -41,7 +41,7 @@ async def start_features(features: Iterable[Feature]) -> None:
 
 
 def drain_features(features: Sequence[Feature]) -> Deferred[Any]:
-    """All at the same time."""
+    """Drain all features concurrently."""
     return gatherResults([maybeDeferred(feature.drain) for feature in reversed(features)])
 
 

@@ -1,7 +1,7 @@
 """The front end that members, proxies and workers share: builds the parts that serve clients on top of a `Backend`.
 
-It hands writes to the leader, holds reads until they are confirmed, and tells the leader which sessions it heard.
-A standalone server needs none of that. It knows features only as `Hooks`.
+It forwards writes to the leader, holds reads until they are confirmed, and reports active sessions to the leader.
+A standalone server needs none of that. The front end calls features only through `Hooks`.
 """
 
 from __future__ import annotations
@@ -56,13 +56,13 @@ BackendT = TypeVar("BackendT", bound=Backend)
 
 @dataclass(frozen=True)
 class Role:
-    """What differs between a member, a proxy and a worker, beside the back end."""
+    """The front end's dependencies, other than the back end, that differ between members, proxies and workers."""
 
     uplink: Uplink
     status: BackendView
-    #: Fires with what keeps a linearizable read from being answered, as a probe asks; empty if nothing does.
+    #: Runs a readiness probe. Fires with the reason why a linearizable read cannot be served, or with "".
     readiness: Callable[[], Deferred[str]]
-    #: Called with each report to the leader.
+    #: Called with each periodic session report to the leader.
     tick: Callable[[], None]
     log_start: Callable[[], None]
     #: At a worker: called before requests are served.
@@ -70,7 +70,7 @@ class Role:
 
 
 class ClientPorts(NamedTuple):
-    """Where the connections of a front end come from."""
+    """The listeners from which a front end gets its client connections."""
 
     listeners: Listeners
     #: False if another cell's front end listens and polls.
@@ -80,7 +80,7 @@ class ClientPorts(NamedTuple):
 
 @final
 class FrontEnd(Generic[BackendT]):
-    """`start` recovers and listens; `stop` makes everything durable and closes. Only `daemon` takes it whole."""
+    """Builds, starts and stops the parts that serve ZooKeeper clients. Packages outside `daemon` get single parts."""
 
     def __init__(
         self,
@@ -175,11 +175,11 @@ class FrontEnd(Generic[BackendT]):
     def config(self) -> Config:
         return self.state.config
 
-    # ---- life
+    # ---- lifecycle
 
     @inlineCallbacks
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Any:
-        """Start the back end, and serve when that has fired. Fails with the error that says what is in the way."""
+        """Start the back end, open the client ports and begin serving. The Deferred fails with any startup error."""
         self.delivery.follow_audit_settings()
         result = "failure"
         try:
@@ -193,14 +193,14 @@ class FrontEnd(Generic[BackendT]):
         starting = start_backend()
         waits_for_peers = not self.backend.standalone and not starting.called
         if waits_for_peers:
-            # Its peers may be started only after a probe of this member has passed: so `ruok` is answered meanwhile.
+            # Listen already, to answer `ruok`: the peers may be started only after this member passes a probe.
             try:
                 yield self._open()
             except Exception:
                 starting.addErrback(lambda _cancelled: None).cancel()
                 raise
         yield starting
-        if not self.backend.standalone:  # there may be no leader yet, and clients may come already
+        if not self.backend.standalone:  # clients may arrive before there is a leader
             self.leader_monitor.start()
             self._ticking.start(self._report_s, now=False)
         self.state.track_sessions()
@@ -223,10 +223,10 @@ class FrontEnd(Generic[BackendT]):
         return ensureDeferred(opening).addCallback(lambda _none: self._on_listening())
 
     def drain(self, api_connections: Iterable[Drainable] = (), others: Sequence[FrontEnd[Any]] = ()) -> Deferred[None]:
-        """Before `stop`: accept no connections, and close the open ones evenly over `client.drain_ms`.
+        """Stop accepting connections, and close the open ones evenly over `client.drain_ms`. Call it before `stop`.
 
         Fires when none is left or the time is over, and at once if it is cancelled. It never fails.
-        `others` are the other cells of the process, whose connections take their turns too.
+        `others` are the other cells of the process, whose connections are drained in the same pass.
         """
         cells = [self, *others]
         if not (self.config.client.drain_ms and any(each.availability.serving for each in cells)):
@@ -242,7 +242,7 @@ class FrontEnd(Generic[BackendT]):
 
     @inlineCallbacks
     def stop(self) -> Any:
-        """Take no more requests, answer those that were taken, and close. Sessions live on in the log."""
+        """Stop reading requests, answer the accepted ones, and stop the back end. Sessions survive in the log."""
         self.availability.serving = False
         if self._ticking.running:
             self._ticking.stop()
@@ -258,13 +258,14 @@ class FrontEnd(Generic[BackendT]):
             connection.stop_reading()
         self.backend.drained().addCallback(lambda _none: self._dismiss_clients())
         yield self.backend.stop()
-        self._dismiss_clients()  # whose last writes a full disk did not take
+        self._dismiss_clients()  # any clients whose last writes were blocked by a full disk
         if self.poller is not None:
             self.poller.stop()
         if self.delivery.auditor is not None:
             self.delivery.auditor.server("serverStop", "invoked")
 
     def _leave_room_for_files(self) -> None:
+        """Cap the client and API connections to fit the open file limit, and warn if that limit is too low."""
         room = room_for_connections()
         if self.config.api.listen:
             left = room - min(self.state.limits.connections or room, room)
@@ -288,13 +289,13 @@ class FrontEnd(Generic[BackendT]):
             connection.finish()
 
     def fail(self, error: BaseException) -> None:
-        """The log is lost: acknowledge nothing more and end the process, loudly."""
+        """Handle a fatal back end error: abort all connections, so nothing more is acknowledged, and exit."""
         self.availability.serving = False
         for connection in self.admission:
             connection.abort()
         exit_in_failure(self.reactor, str(error) or repr(error))
 
-    # ---- what the back end calls
+    # ---- callbacks from the back end
 
     def apply_batch(self, first_index: int, commands: list[bytes]) -> None:
         """Apply committed commands."""
@@ -311,27 +312,27 @@ class FrontEnd(Generic[BackendT]):
             observer.state_replaced()
 
     def leader_reached(self) -> None:
-        """There is a new leader, or a new way to it: reports that may be lost are sent again before any read."""
+        """Handle a new leader or leader connection: resend session reports that may be lost, before any read."""
         self.leases.report_again()
         for observer in self.observers:
             observer.leader_reached()
         if self._ticking.running:
             self.leases.renew()
 
-    # ---- the leader
+    # ---- session reports to the leader
 
     @property
     def _report_s(self) -> float:
-        """The tick may be far longer than the shortest session timeout, which a proxy inherits from its cluster."""
+        """The interval between session reports. It also fits the minimum session timeout, which a proxy inherits."""
         return report_interval_ms(min(self.config.tick_ms, self.config.session_timeout_min_ms // 2)) / 1000
 
     def report_in_time(self) -> None:
-        """The settings have changed. Reports never become rarer, because sessions keep their timeouts."""
+        """Shorten the report interval if new settings require it. It never grows, as sessions keep their timeouts."""
         if self._report_s < self._ticking.interval_s and self._ticking.running:
             self._ticking.start(self._report_s, now=False)
 
     def _tick(self) -> None:
-        """Report the sessions heard since the last tick, and check for a lost leader and for the end of a burst."""
+        """Report the sessions active since the last tick, and check for a lost leader and for the end of a burst."""
         self.role.tick()
         now_ms = self.state.monotonic_ms()
         self.leases.renew(is_regular=True)
@@ -346,7 +347,7 @@ class FrontEnd(Generic[BackendT]):
         return not self.backend.outstanding and (self.gate is None or self.gate.is_empty)
 
     def _burst_changed(self, is_in_burst: bool) -> None:
-        """A burst of requests has started or ended. A standalone member gains nothing by the kernel's batch policy."""
+        """Use the kernel's batch scheduling policy during a request burst. A standalone server gains nothing by it."""
         if self.batch_policy is not None and not self.backend.standalone:
             self.batch_policy.switch(is_in_burst)
 
@@ -354,7 +355,7 @@ class FrontEnd(Generic[BackendT]):
 def _receiver(
     stats: ServerStats, catch_up: Callable[[], None] | None, serve: Callable[[Received], None]
 ) -> Callable[[Received], None]:
-    """Takes what was read from sockets. Bytes are counted here, since the pipeline sees those that wait twice."""
+    """Wrap `serve` to count received bytes and call `catch_up` first. The pipeline would count buffered bytes twice."""
 
     def receive(received: Received) -> None:
         for _, data in received:
@@ -367,7 +368,7 @@ def _receiver(
 
 
 async def stop_all(front_ends: Sequence[FrontEnd[Any]]) -> None:
-    """Stop those of one process. The one that owns the ports is the last: its poller reads the connections of all."""
+    """Stop a process's front ends. The owner of the ports stops last, since its poller reads all connections."""
     if guests := [each for each in front_ends if each.poller is None]:
         await guests[0].listeners.close()
         await gatherResults([each.stop() for each in guests])

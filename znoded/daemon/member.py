@@ -69,7 +69,7 @@ from znoded.zab_raft.replica.options import Environment
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.files import Files
 
-#: A lease of so many election timeouts outlasts the failover from a silent leader, with time to spare.
+#: A session lease of this many election timeouts safely outlasts a failover from an unresponsive leader.
 LONG_LEASE_ELECTIONS = 3
 
 log = Logger()
@@ -77,7 +77,7 @@ log = Logger()
 
 @dataclass(frozen=True)
 class Member:
-    """A server, and the listener of its replica."""
+    """An assembled member: its server, its replica's callbacks (`application`), and its health and startup checks."""
 
     server: Server[Replica]
     application: Application
@@ -99,13 +99,13 @@ def assemble_member(
     restart: Callable[[str], None] | None = None,
     hosting: Hosting | None = None,
 ) -> Member:
-    """Tests pass a `make_replica` of their own. `restart(why)` stops the member and starts a new one in the process."""
+    """Build a member. Tests replace `make_replica`. `restart(why)` restarts the member within the process."""
     hosting = hosting or Hosting(Listeners(reactor))
     replica = make_replica(config, reactor)
     state = ServerState(config, replica.read_stored, leads=lambda: replica.leads, pulse=replica.keep_alive)
     availability = Availability(state.tree, replica, is_to_migrate=config.migrate is not None)
     tick_ms = report_interval_ms(config.tick_ms)
-    # Otherwise a new leader would take a late confirmation for a sign that the last one fell silent.
+    # Confirmations may wait for a heartbeat only if a new leader cannot mistake that delay for the old one's silence.
     can_wait = tick_ms + 2 * min(config.cell.heartbeat_ms, tick_ms) <= config.cell.election_ms / 2
     uplink = Uplink(
         open_session=partial(propose_session, state, replica),
@@ -198,9 +198,10 @@ def member_features(
     beside: Callable[[Replica], list[Feature]] = lambda _replica: [],
     is_installed: bool = False,
 ) -> list[Feature]:
-    """`zoo_cfg` is the path of the configuration, if that is a zoo.cfg. The admin listener is open during recovery.
+    """Build a member and return its features in start order. The admin listener opens before recovery.
 
-    In a cluster, the features of `beside(replica)` run while it waits for the others, too.
+    `zoo_cfg` is the path of the configuration file, if that is a zoo.cfg.
+    In a cluster, `extra(replica)` returns more features, which already run while the member waits for its peers.
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)
@@ -246,14 +247,14 @@ def member_features(
 
 
 def _while_starting(process: Process, member: Member) -> list[Feature]:
-    """What runs already while a member of a cluster waits for the others."""
+    """Return the features that already run while a cluster member waits for its peers."""
     replica, health, guard = member.server.front_end.backend, member.health, member.guard
     on_waiting = partial(process.supervisor.started, "waiting for the other members of the cluster")
     marker = StartMarker(process.config.data_dir, replica, process.reactor, guard, on_waiting)
     volume = VolumeWatch(replica, process.reactor)
 
     def check_peer_port() -> None:
-        """Look for a peer port on loopback in the background, since a name server may hang."""
+        """Warn if the peer port is on loopback. The check runs in a thread, since DNS may hang."""
         found = deferToThreadPool(process.reactor, process.reactor.getThreadPool(), loopback_warning, process.config)
         found.addCallback(health.warn_of_loopback)
 

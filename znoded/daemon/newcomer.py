@@ -25,7 +25,7 @@ _UNLISTED = (
 
 
 class MemberOrGuest:
-    """`features` is for `ServerService`, which asks again after each restart within the process."""
+    """Switches a server between member and proxy mode. `ServerService` calls `features` on each in-process restart."""
 
     def __init__(self, zoo_cfg: str | None, toml: str | None) -> None:
         self._zoo_cfg = zoo_cfg
@@ -33,7 +33,7 @@ class MemberOrGuest:
         self._is_guest = False
 
     def features(self, process: Process) -> list[Feature]:
-        """A guest goes by its own file, as it will as a member."""
+        """Return the features of the current mode. In proxy mode the server inherits no settings, just as a member."""
         if self._is_guest:
             guest = replace(process, config=as_proxy(process.config))
             return proxy_features(guest, INHERITED, partial(self._watch_guest, process))
@@ -44,7 +44,10 @@ class MemberOrGuest:
         had_leader = False
 
         def is_waiting() -> bool:
-            """Also with the files of a member that was removed. With a seed it must not seem to serve that."""
+            """Return whether the replica is up but has not seen a leader, as with a new or a removed member.
+
+            False with a seed (restored or imported data): as a proxy, the server would seem to be serving that data.
+            """
             nonlocal had_leader
             had_leader = had_leader or replica.has_leader
             is_open = replica.waits_for_peers or replica.has_entered

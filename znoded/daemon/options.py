@@ -26,12 +26,12 @@ OVERRIDDEN = {
 
 
 def parameters(options: Sequence[ServerOption]) -> list[list[Any]]:
-    """The `optParameters` of these options."""
+    """Convert `options` to Twisted's `optParameters` format."""
     return [[each.name, each.letter, () if each.is_repeatable else None, each.help] for each in options]
 
 
 class FrontEndOptions(usage.Options):
-    """After parsing, `config` is the whole checked configuration and `notes` are lines to log at the start."""
+    """The command-line options of members and proxies. Parsing sets `config`, and `notes` to log at startup."""
 
     synopsis = "[options]"
     config: Config
@@ -41,20 +41,20 @@ class FrontEndOptions(usage.Options):
     def __init__(self) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self.notes: list[str] = []
-        self.defaults = dict.fromkeys(self.defaults)  # the help would show ()
-        self.longOpt = list(dict.fromkeys(self.longOpt))  # and --client twice
+        self.defaults = dict.fromkeys(self.defaults)  # otherwise --help would show () as a default
+        self.longOpt = list(dict.fromkeys(self.longOpt))  # otherwise --help would list --client twice
 
-    def opt_client(self, endpoint: str) -> None:  # released as a method; a docstring would replace the help text
+    def opt_client(self, endpoint: str) -> None:  # part of the public API; a docstring would replace the help text
         self["client"] = endpoint
 
     def __setitem__(self, name: str, value: object) -> None:
-        """A repeatable option collects its values in a list."""
+        """Set an option's value, or append to its list if the option is repeatable."""
         earlier = self.get(name)
         super().__setitem__(name, [*earlier, value] if isinstance(earlier, list | tuple) else value)
 
     @exit_message_as_error()
     def postOptions(self) -> None:
-        """Read and check the configuration; a bad one ends the process with its message, before anything starts."""
+        """Load and validate the configuration. If it is invalid, exit with the error before anything starts."""
         given = {key: self[name] for name, key in OVERRIDDEN.items()}
         overrides: dict[str, object] = {key: value for key, value in given.items() if value not in (None, ())}
         if (workers := self["workers"]) is not None:

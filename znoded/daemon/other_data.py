@@ -1,4 +1,4 @@
-"""Finds the data in and beside a member's directory that its cluster does not serve."""
+"""Finds data in or next to a member's data directory that its cluster does not serve."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ from znoded.zab_raft.storage.directory import read_meta
 
 
 def other_data(config: Config, tree: Tree, replica: Replica) -> Iterator[OtherData]:
-    """List what an empty tree could hide: ZooKeeper's files, and the data directories of other clusters."""
+    """Yield data that serving an empty tree could hide: ZooKeeper's files and other clusters' data directories."""
     if config.migrate is not None:
-        return  # see `Availability.was_founded_apart`
+        return  # `Availability` has its own check for a live migration
     if found := find_zookeeper_data(config.data_dir, config.log.dir):
         has_writes = partial(zookeeper_may_have_writes, config.data_dir, config.log.dir)
         yield OtherData(" and ".join(found.directories), has_writes, steps_to_import(config))
     if replica.standalone or tree.jumps.gaps:
-        return  # it has joined nobody, or the operator chose this tree by a restore or a recovery
+        return  # the server joined no cluster, or the operator chose this tree by a restore or a recovery
     data_dir = os.path.abspath(config.data_dir)
     for path in _of_other_clusters(data_dir, replica):
         restore = shlex.join(["znoded", "restore", path, "--data-dir", data_dir, "--replace"])
@@ -43,20 +43,20 @@ def other_data(config: Config, tree: Tree, replica: Replica) -> Iterator[OtherDa
 
 
 def _of_other_clusters(data_dir: str, replica: Replica) -> Iterator[str]:
-    """The directories one level away, and those that the member set aside when it joined."""
+    """Yield other clusters' data directories that are one level from `data_dir`, or were set aside on joining."""
     set_aside = (
         path for each in ("unused-seed-*", f"{rejoin.FOLDER}/*") for path in glob(f"{escape(data_dir)}/{each}")
     )
     for path in (*neighbours(data_dir), *sorted(set_aside)):
-        with suppress(StorageError, OSError):  # without `meta` they may be its own, and it has to heal
+        with suppress(StorageError, OSError):  # without `meta`, it may be this member's own data, which must heal
             if read_meta(path).cell != replica.cluster_id:
                 yield path
 
 
 def unimported_metric(config: Config, tree: Tree) -> Iterator[Metric]:
-    """Report ZooKeeper files that are ignored, for the warning of `znoded status`.
+    """Yield a gauge for ZooKeeper files that were never imported, about which `znoded status` warns.
 
-    An import raises the zxid base. Without one, the cluster did not take what this member may have imported.
+    An import raises the zxid base. If the base is 0, the cluster did not adopt any import that this member made.
     """
     try:
         is_there = ask_disk(find_zookeeper_data, config.data_dir, config.log.dir or config.data_dir)

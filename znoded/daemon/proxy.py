@@ -47,18 +47,18 @@ log = Logger()
 
 @dataclass(frozen=True)
 class Proxy:
-    """A server with the parts that only a proxy has. It is the `UpstreamListener` of its back end."""
+    """An assembled proxy: a server plus the proxy-specific parts. It is the `UpstreamListener` of its back end."""
 
     server: Server[Upstream]
     health: ProxyHealth
     settings: InheritedSettings
     status: UpstreamStatus
     identity: ProxyIdentity
-    #: Whether the process has other cells, which it goes on to serve if this one fails.
+    #: Whether a fatal error stops only this cell, while the process keeps serving the other cells.
     fails_alone: bool
 
     def start(self) -> Deferred[None]:
-        """Fires when it has a current copy."""
+        """Start the proxy. The Deferred fires once its copy of the tree is current."""
         return self.server.start(partial(self.front_end.backend.start, self))
 
     @property
@@ -86,7 +86,7 @@ class Proxy:
         self.settings.inherit(settings)
 
     def statuses(self) -> list[ProxyStatus]:
-        """A worker has none: it is a part of its parent."""
+        """Return the statuses to report upstream. A worker reports none, since it counts as part of its parent."""
         return [] if self.front_end.state.is_worker else self.status.statuses(self.settings.laxer)
 
     def diverged(self, index: int) -> None:
@@ -110,10 +110,10 @@ def assemble_proxy(
     parent: ParentFeed | None = None,
     shows_members: bool = False,
 ) -> Proxy:
-    """`own_keys` are not inherited from the cluster. `route` is by default that of the configuration.
+    """Build a proxy, or a worker if `parent` is set.
 
-    A worker has a `parent`. Unless it `shows_members`, /zookeeper/config is empty as at a standalone server: Curator
-    would connect to the members.
+    The configuration keys in `own_keys` are not inherited from the cluster. `route` defaults to the configured one.
+    Unless `shows_members` is true, /zookeeper/config is empty, so that Curator does not connect to the members.
     """
     hosting = hosting or Hosting(Listeners(reactor))
     router, is_worker, history = hosting.router, parent is not None, StoredHistory()
@@ -143,7 +143,7 @@ def assemble_proxy(
     )
 
     def tick() -> None:
-        """After a live export, a worker's clients go to the parent: a cutover counts only a member's own."""
+        """Disconnect a worker's clients while the cluster follows ZooKeeper: cutover counts only members' sessions."""
         if is_worker and availability.follows:
             state.admission.abort(lambda connection: connection.live is not None)
 
@@ -174,7 +174,7 @@ def assemble_proxy(
         front_end.report_in_time()
 
     settings = InheritedSettings(state, availability, own_keys, inherited, settings_changed)
-    # A worker exits even if it has other cells: a new process gets new copies.
+    # On a fatal error a worker exits even if it has other cells, since its replacement loads fresh copies.
     return Proxy(server, health, settings, status, identity, fails_alone=router is not None and not is_worker)
 
 
@@ -197,9 +197,10 @@ def proxy_features(
     own_keys: Collection[str] = (),
     beside: Callable[[FrontEnd[Upstream]], list[Feature]] = lambda _proxy: [],
 ) -> list[Feature]:
-    """It counts as started before it has an upstream: the members may be started only after it, or never.
+    """Build a proxy and return its features in start order.
 
-    The features of `beside(front_end)` run while it waits for one, too.
+    The proxy counts as started before it has an upstream, since the members may start later, or never.
+    `extra(front_end)` returns more features, which already run while the proxy waits for an upstream.
     """
     config, reactor = process.config, process.reactor
     workers = Workers(config, reactor)

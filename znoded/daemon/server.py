@@ -51,26 +51,26 @@ def _plain_words(state: ServerState, _availability: Availability, _feed: Feed, s
 
 @dataclass(frozen=True)
 class Hosting:
-    """What a server shares with the other cells of its process, and with its workers or its parent."""
+    """The resources, such as listeners, that a server shares with other cells in its process, its workers or parent."""
 
     listeners: Listeners
-    #: False if its connections come through the ports of another cell.
+    #: False if the server's connections come through another cell's ports.
     has_own_ports: bool = True
     on_listening: Callable[[], None] = lambda: None
     make_words: Callable[[ServerState, Availability, Feed, ServerStatus], Words] = _plain_words
-    #: What its attaches are made of, where a parent decides that.
+    #: The member number and random process id in attaches (session ownership tokens), if a worker pool assigns them.
     number: int | None = None
     mark: int | None = None
     #: At a parent: tells the workers the log index of the last command.
     publish_index: Callable[[int], None] | None = None
-    #: Where a proxy has several cells.
+    #: The remaining fields are set only at a proxy with several cells.
     router: Router | None = None
     cell_name: str = ""
     occupancy: Occupancy | None = None
 
 
 class Server(Generic[BackendT]):
-    """The features that follow the tree, and the front end that is built with them as its hooks."""
+    """A front end together with the features that hook into it: tenants, tenant moves, migration and the proxy feed."""
 
     def __init__(
         self,
@@ -129,18 +129,18 @@ class Server(Generic[BackendT]):
         self.edits = Edits(api_backend(self), partial(require_cell, router, hosting.cell_name) if router else None)
 
     def start(self, start_backend: Callable[[], Deferred[None]]) -> Deferred[Any]:
-        """See `FrontEnd.start`."""
+        """Start the proxy feed and the front end. See `FrontEnd.start`."""
         self.feed.start(self.tenancy)
         return self.front_end.start(start_backend)
 
 
 def reads_of(front_end: FrontEnd[Any]) -> Reads:
-    """Linearizable reads over HTTP."""
+    """Return a `Reads`, through which HTTP handlers make linearizable reads of the front end's tree."""
     return Reads(front_end.tree, front_end.availability, front_end.gate, front_end.reactor)
 
 
 def api_backend(server: Server[Any]) -> ApiBackend:
-    """The back end of the HTTP API. It reads at once, and writes after its `start`."""
+    """Build a back end for the HTTP API. It can read at once, but can write only after its `start`."""
     front_end = server.front_end
     state, availability, reactor = front_end.state, front_end.availability, front_end.reactor
     waiting = Waiting(state.tree, front_end.observers, reactor)

@@ -1,4 +1,4 @@
-"""The start and the stop of a process that serves clients, whether it is a member or a proxy."""
+"""The Twisted service that starts and stops a member or a proxy."""
 
 from __future__ import annotations
 
@@ -31,13 +31,14 @@ from znoded.zab_raft.storage.checkpoint import FIRST_MAP_BYTES
 
 log = Logger()
 
-#: So long, at most, a thread waits for a reactor that is busy. The disk rests meanwhile: the log's thread gets a batch
-#: just before the last one is applied. With less, the reactor and a large checkpoint lose more by taking turns.
+#: The GIL switch interval: the longest that a thread waits for a busy reactor. The disk is idle meanwhile, since the
+#: log thread gets a batch just before the previous one is applied. A lower value costs more than it gains, in switches
+#: between the reactor and a large checkpoint.
 SWITCH_INTERVAL_S = 0.0001
 
 
 def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], Service]) -> MultiService:
-    """The top service of the process, with the one that `make(reactor, supervisor)` gives."""
+    """Set up the process and return its top-level service, with `make(reactor, supervisor)` as the child."""
     share_one_heap()
     reactor = set_up_reactor()
     reactor.callWhenRunning(exit_on_fatal_errors)
@@ -51,7 +52,7 @@ def process_service(options: FrontEndOptions, make: Callable[[Any, Supervisor], 
 
 
 def _advice_on_busy_port(error: object, config: Config) -> str:
-    """A sentence with the setting that chooses another port; nothing for any other error."""
+    """Return advice on choosing another port if `error` is "address in use", and "" otherwise."""
     if isinstance(error, CannotListenError) and getattr(error.socketError, "errno", None) == errno.EADDRINUSE:
         for item, endpoint in listeners(config):
             if (place := place_of(endpoint)) and place.port == error.port:
@@ -63,17 +64,17 @@ def _advice_on_busy_port(error: object, config: Config) -> str:
 
 @dataclass(frozen=True)
 class Process:
-    """What the service gives to the function that makes its features."""
+    """The process-wide context that `ServerService` passes to the function that builds the features."""
 
     config: Config
     reactor: Reactor
     supervisor: Supervisor
     garbage: GarbageCollection
-    #: Ends the process, for a start that went on in the background and has failed.
+    #: Ends the process. Call it when a background start fails.
     failed: Callable[[Failure], None]
     #: Logs the reason, stops all features, and starts new ones within the process.
     restart: Callable[[str], None]
-    #: What it has now; None with `limits.memory_bytes = 0`. May raise OSError.
+    #: Returns the current memory limit; None with `limits.memory_bytes = 0`. May raise OSError.
     memory_limit: Callable[[], MemoryLimit | None]
 
 
@@ -89,7 +90,7 @@ class ServerService(Service):
         reactor: Reactor,
         supervisor: Supervisor | None = None,
     ) -> None:
-        """`kind` is what messages call it."""
+        """Create the service. `kind`, such as "proxy", names the server in error messages."""
         self._kind = kind
         self._assemble = assemble
         self._config = config
@@ -101,7 +102,7 @@ class ServerService(Service):
         self._closing: Deferred[None] | None = None
 
     def startService(self) -> None:
-        """Begin to start; the reactor has to run before a failure can stop it."""
+        """Schedule the start for when the reactor is running, so that a failure can stop the reactor."""
         super().startService()  # type: ignore[no-untyped-call]
         self._supervisor.starting()
         self._reactor.callWhenRunning(self._begin)
@@ -133,16 +134,16 @@ class ServerService(Service):
         return process_limit(process_count(self._config), stated_bytes, map_bytes=map_bytes)
 
     def _failed(self, failure: Failure) -> None:
-        """Errors of the system and those with a class of their own say what is wrong; any other needs its traceback."""
+        """Exit after a failed start. Only built-in errors other than OSError, likely bugs, get a traceback."""
         if failure.check(CancelledError):
-            return  # by `_stop`
+            return  # cancelled by a stop or a restart
         if failure.type.__module__ == "builtins" and not failure.check(OSError):
             log.failure("the {kind} cannot start", failure, kind=self._kind)
         cause = failure.getErrorMessage() + _advice_on_busy_port(failure.value, self._config)
         exit_in_failure(self._reactor, f"the {self._kind} cannot start: {cause}")
 
     def stopService(self) -> Deferred[None]:
-        """Send the clients elsewhere, finish what was begun for them, then close the admin listener."""
+        """Drain the clients, finish their pending requests, and then close the admin listener."""
         super().stopService()  # type: ignore[no-untyped-call]
         return Deferred.fromCoroutine(self._stop())
 

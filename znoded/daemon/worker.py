@@ -1,4 +1,4 @@
-"""A worker: a proxy that follows its parent. Its process does what the parent says, logs to it, and ends with it."""
+"""The worker process: a proxy that follows its parent, is controlled by it, logs through it, and exits with it."""
 
 from __future__ import annotations
 
@@ -62,22 +62,22 @@ from znoded.status.server_status import ServerStatus
 from znoded.status.slow_log import SlowLog, measured_requests
 from znoded.status.survey_messages import Ask, decode
 
-#: Of prctl(2).
+#: The prctl(2) option that signals a process when its parent dies.
 PR_SET_PDEATHSIG = 1
-#: For what is left to send after the stop.
+#: The delay before exiting, in which the last replies are sent.
 LAST_ANSWERS_S = 0.05
 
 log = Logger()
-#: What the log calls a worker's upstream.
+#: The name of a worker's upstream in log messages.
 PARENT = "parent"
 
-#: Asks the parent a word with its argument, and calls the third with the answer.
+#: Forwards a four-letter word and its argument to the parent, and passes the response to the callback.
 Relay = Callable[[bytes, bytes, Callable[[bytes], None]], None]
 
 
 def run() -> None:
-    """Serve until the parent says otherwise, or is gone."""
-    with suppress(AttributeError, OSError):  # only Linux has it. It also ends a worker that hangs
+    """Run the worker until it is told to stop or its parent exits."""
+    with suppress(AttributeError, OSError):  # Linux only. It kills even a hung worker when the parent dies
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
     levels = LogLevelFilterPredicate(LogLevel.debug)
     levels.setLogLevelForNamespace("twisted", LogLevel.warn)
@@ -91,6 +91,8 @@ def run() -> None:
 
 
 class _Process:
+    """The worker's main object: handles the parent's messages and runs one proxy per cell."""
+
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._channel = Channel(self._received, self._parent_gone)
@@ -111,7 +113,7 @@ class _Process:
         self._cpu_s = time.process_time()
 
     def _parent_gone(self) -> None:
-        """Its clients have to look elsewhere at once, and it has nothing to save."""
+        """Exit immediately, so that clients reconnect elsewhere. A worker has no state to save."""
         os._exit(EXIT_STATUS)
 
     def _received(self, message: object) -> None:
@@ -135,7 +137,7 @@ class _Process:
             case WordAnswer(number, text):
                 self._relayed.pop(number)(text)
 
-    # ---- the start
+    # ---- startup
 
     def _start(self, start: Start) -> None:
         config = start.config
@@ -178,7 +180,7 @@ class _Process:
                 log.failure("cannot start", failure)
             exit_in_failure(self._reactor, f"the worker cannot start: {failure.getErrorMessage()}")
 
-    # ---- while it runs
+    # ---- running
 
     def _beat(self) -> None:
         serves = [worker.words.server.has_leader and not self._is_stopping for worker in self._front_ends]
@@ -191,13 +193,16 @@ class _Process:
         self._relayed[number] = then
         self._channel.send(Word(cell, number, word, argument[:MAX_ARGUMENT_BYTES]))
 
-    # ---- the stop
+    # ---- shutdown
 
     def stop(self, *, with_drain: bool) -> None:
-        """Under systemd, SIGTERM comes together with the parent's request. So a second one changes nothing."""
+        """Stop the worker, after a drain if `with_drain` is true.
+
+        A second call can only cut the drain short. Under systemd, both SIGTERM and the parent's request arrive.
+        """
         if not self._is_stopping:
             self._is_stopping = True
-            self._mailbox.stop_reading()  # the parent takes back what waits there
+            self._mailbox.stop_reading()  # the parent reclaims any queued sockets
             self._beat()
             self._draining = self._drain() if with_drain else succeed(None)
             self._draining.addBoth(lambda _drained: self._close())
@@ -218,7 +223,7 @@ class _Process:
 
 
 def assemble_worker(config: Config, reactor: Reactor, feed: ParentFeed, relay: Relay, hosting: Hosting) -> Proxy:
-    """`config` is that of the parent's front end. All inherited keys are taken from there."""
+    """Build a worker's proxy for one cell. `config` is the parent's, and all inheritable keys follow the parent."""
     hosting = replace(hosting, make_words=lambda _state, _availability, _feed, status: _RelayedWords(status, relay))
     route, shows_members = Route(feed.connect), not config.is_proxy
     return assemble_proxy(
@@ -240,6 +245,8 @@ def _as_worker(config: Config) -> Config:
 
 
 class _RelayedWords(Words):
+    """A four-letter word handler that forwards every word to the parent."""
+
     def __init__(self, server: ServerStatus, relay: Relay) -> None:
         super().__init__(server, ())
         self._relay = relay

@@ -1,4 +1,4 @@
-"""The program of a worker. Its arguments are its number, which only `ps` shows, and the version of its parent."""
+"""The entry point of a worker process. Its arguments are its number, only for `ps`, and its parent's version."""
 
 import signal
 import sys
@@ -6,7 +6,7 @@ import sys
 from znoded import __version__
 
 if __name__ == "__main__":
-    # A terminal and logrotate send these to a whole group. Before the imports, which take a while.
+    # Terminals and logrotate signal the whole process group. Ignore those signals before the slow imports.
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGUSR1):
         signal.signal(number, signal.SIG_IGN)
     if len(sys.argv) != 3:

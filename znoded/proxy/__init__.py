@@ -1,1 +1,8 @@
-"""The proxy: the front end of `server` on a copy of the tree in memory, which its upstream keeps up to date."""
+"""The back end of a proxy: a server without disk or vote that serves clients from an in-memory copy of the tree.
+
+A proxy follows an upstream, which is a member or another proxy. `search.py` finds one and `link.py` connects to it.
+`upstream.py` forwards writes (`proposals.py`) and read confirmations (`reads.py`), and passes the committed commands
+that come back to `copy.py`. Start reading at `upstream.py`.
+
+`feed/` is the upstream's side, `cells/` serves several clusters in one process, and `workers/` adds child processes.
+"""

@@ -1,6 +1,6 @@
-"""A proxy's copy of the tree: built from a snapshot, moved on by committed commands, with its history in memory.
+"""A proxy's in-memory copy of the tree and its history: loaded from a snapshot, then updated by committed commands.
 
-Its state digest is the same number that a member gets from its checkpoint.
+The copy's state digest equals the digest that a member computes from its checkpoint.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from znoded.zab_raft.storage.table_digests import state_digest
 
 
 class CopyDigest:
-    """The compared tables as of the last `follow`, and the sum of their checksums.
+    """Computes the copy's state digest incrementally, from its tables as of the last `update` and their checksums.
 
-    The cost follows the changes, not the size of the tree. Paths and znodes are the tree's own objects, not copies.
-    Of a large znode only the checksum is kept, so that it is freed when the tree lets go of it.
+    The cost is proportional to the changes, not to the tree's size. Paths and znodes are shared with the tree.
+    For a large znode only the checksum is kept, so its memory is freed when the tree drops it.
     """
 
     def __init__(self) -> None:
@@ -42,7 +42,7 @@ class CopyDigest:
         self._large: dict[bytes, int] = {}
 
     def change(self, table: bytes, changes: Mapping[bytes, bytes | None]) -> None:
-        """None deletes a key."""
+        """Apply `changes` to a table and adjust the checksum sum. A value of None deletes its key."""
         rows, large = self.tables[table], self._large
         self._sum -= digest_as_stored([(key, rows[key]) for key in changes if key in rows])
         added = [(key, value) for key, value in changes.items() if value is not None]
@@ -59,7 +59,7 @@ class CopyDigest:
         rows.update(added)
 
     def follow(self, tree: Tree) -> None:
-        """Take over what has changed in the tree."""
+        """Add the tree's changes since the last call to the digest."""
         for table, changes in tables.take_compared(tree).items():
             self.change(table, changes)
 
@@ -68,11 +68,11 @@ class CopyDigest:
         return state_digest(self._sum, tables.compared_meta(tree))
 
 
-#: The commands that may collect while a snapshot comes in.
+#: The maximum size of the commands that are buffered while a snapshot is being received.
 MAX_HELD_BYTES = 1 << 30
-#: The digest follows the tree when so many znodes have changed, so that no turn of the reactor has many to checksum.
+#: Update the digest when more than this many znodes have changed, to bound the work in one reactor iteration.
 FOLLOWED_ZNODES = 2_000
-#: A proxy has no disk: the evidence of a divergence is this many lines in its log.
+#: The maximum number of differences to log after a divergence. Without a disk, the log is the only evidence.
 DIFFERENCES_LOGGED = 20
 
 log = Logger()
@@ -89,11 +89,11 @@ class CopyListener(Protocol):
     def load(self, read_table: ReadTable) -> None: ...
 
     def diverged(self, index: int) -> None:
-        """The copy differed from the cluster's state at this log index."""
+        """Called when the copy is found to differ from the cluster's state at log index `index`."""
 
 
 class StoredHistory:
-    """The tables of the history, which a member has in its checkpoint."""
+    """In-memory storage for the change history tables, which a member keeps in its checkpoint."""
 
     def __init__(self) -> None:
         self.tables: dict[bytes, dict[bytes, bytes]] = {table: {} for table in LOOSE_TABLES}
@@ -104,6 +104,8 @@ class StoredHistory:
 
 
 class _Arriving:
+    """A partly received snapshot, and the batches that were committed after it (`later`)."""
+
     def __init__(self, cluster: str, checksum: int) -> None:
         self.cluster = cluster
         self.checksum = checksum
@@ -114,15 +116,18 @@ class _Arriving:
 
 
 class Copy:
-    """`cluster` is the id of the cluster that it is a copy of; empty before the first snapshot."""
+    """Applies the upstream's snapshots and committed commands to the proxy's tree, and detects divergence.
+
+    `cluster` is the id of the cluster that the tree came from; empty before the first snapshot.
+    """
 
     def __init__(self, tree: Tree, history: StoredHistory) -> None:
         self._tree = tree
         self._history = history
         self.cluster = ""
-        #: It was found to differ from the cluster's state, and needs a snapshot.
+        #: Whether the copy was found to differ from the cluster's state, and needs a snapshot.
         self.has_diverged = False
-        #: The log index of its latest digest, and that digest; 0 and 0 before the first one of this state.
+        #: The latest digest as (log index, value); (0, 0) if none was computed since the last snapshot.
         self.latest_digest = (0, 0)
         self._digest = CopyDigest()
         self._checksum = UNKNOWN
@@ -142,7 +147,7 @@ class Copy:
         return self._arriving is not None
 
     def committed(self, first_index: int, commands: list[bytes]) -> None:
-        """Apply these, or keep them until the snapshot before them is complete. Raises JuteError, UpgradeNeeded."""
+        """Apply committed commands, or buffer them while a snapshot is arriving. Raises JuteError, UpgradeNeeded."""
         if not commands:
             raise JuteError("a batch without commands")
         if (arriving := self._arriving) is None:
@@ -157,19 +162,19 @@ class Copy:
             raise JuteError(f"more than {MAX_HELD_BYTES} bytes were written while the snapshot came in")
 
     def compute_digest(self, index: int) -> None:
-        """The upstream says that the copy is at this log index. The proxies below are there too."""
+        """Compute the digest of the copy, which is now at log index `index`. Downstream proxies do the same."""
         self.latest_digest = index, self._digest.value(self._tree)
         self._listener.feed.digest_begun(index)
 
     def compare_digest(self, index: int, value: int) -> None:
-        """The cluster has this digest. Raises JuteError if the copy has another."""
+        """Compare the copy's digest at `index` with the cluster's `value`. Raises JuteError if they differ."""
         self._listener.feed.digest_settled(index, value)
         own_index, own = self.latest_digest
         if own_index == index and own != value:
             self.condemn(index, f"its digest at log index {index} is {own:016x}, and the cluster has {value:016x}")
 
     def condemn(self, index: int, finding: str) -> None:
-        """Serve nothing more of this copy. Raises JuteError, which closes the link."""
+        """Mark the copy as diverged, so that it is no longer served. Always raises JuteError, to close the link."""
         self.has_diverged = True
         log.error("the copy of the tree has diverged: {finding}; a snapshot replaces it", finding=finding)
         self._listener.diverged(index)
@@ -179,7 +184,7 @@ class Copy:
         self._arriving = _Arriving(cluster, checksum)
 
     def add_rows(self, items: list[bytes]) -> None:
-        """Add rows of the snapshot. Znodes that the old copy has too take no more memory. Raises JuteError."""
+        """Add rows to the incoming snapshot. Unchanged znodes share memory with the old copy. Raises JuteError."""
         if self._arriving is None or len(items) % 3:
             raise JuteError("invalid rows of a snapshot")
         tables: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict)
@@ -192,11 +197,11 @@ class Copy:
             self._arriving.tables[table].update(rows)
 
     def abandon_snapshot(self) -> None:
-        """The old state stays."""
+        """Discard a partly received snapshot, and keep the old state."""
         self._arriving = None
 
     def load_snapshot(self) -> None:
-        """Replace the state. Raises UpgradeNeeded."""
+        """Replace the tree with the received snapshot, then apply the buffered commands. Raises UpgradeNeeded."""
         arriving, self._arriving = self._arriving, None
         assert arriving is not None
         tables: Any = arriving.tables
@@ -208,7 +213,7 @@ class Copy:
         self.has_diverged, self.latest_digest, self._digest = False, (0, 0), arriving.digest
         try:
             self._listener.load(lambda table: tables.pop(table, {}).items())
-        except JuteError as error:  # not just a bad frame: the old state is gone
+        except JuteError as error:  # fatal, unlike a bad frame: the old state is gone
             raise RuntimeError(f"the snapshot of the upstream is invalid: {error}") from error
         if diverged:
             _log_differences(diverged, State(tree.zxid, {**self._digest.tables, NODES: tree.nodes}))
@@ -217,7 +222,7 @@ class Copy:
             self.committed(first_index, commands)
 
     def store_history(self) -> None:
-        """What a member's checkpoint does for the history; to be called regularly, or the changes pile up."""
+        """Move the tree's new history records to `StoredHistory`. Call this regularly, or they pile up."""
         self._digest.follow(self._tree)
         taken = self._tree.take_history()
         for table, stored in self._history.tables.items():

@@ -1,4 +1,4 @@
-"""A proxy's connection to one upstream, from the dial to its WELCOME."""
+"""A proxy's connection to one upstream, including the handshake and the WELCOME frame."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from znoded.zab_raft.peers.identity import NOBODY
 from znoded.zab_raft.peers.levels import Levels
 from znoded.zab_raft.peers.pinning import Pinning
 
-#: What waits to be sent. Proposals have a window of their own, which is far smaller.
+#: The size limit of the send queue. Proposals have their own, much smaller, flow control window.
 QUEUE_BYTES = 2 * wire.FRAME_BYTES_LIMIT
 HANDSHAKE_ENDED = (
     "it closed the connection during the handshake; is this a peer port of znoded 0.3 or later, not a client port, "
@@ -35,7 +35,7 @@ WRONG_SECRET = (
 
 
 class Route(NamedTuple):
-    """How upstreams are reached, and what is shown to them and asked of them."""
+    """How to connect to an upstream: the connect function, the shared secret and the certificate checks."""
 
     connect: Connect
     secret: SupportsBytes = b""
@@ -43,7 +43,7 @@ class Route(NamedTuple):
 
 
 def route_of(config: Config, reactor: Reactor) -> Route:
-    """Over TCP, with the TLS and the secret of the configuration. Raises TlsFilesError."""
+    """Return a TCP `Route` with the configured TLS settings and secret. Raises TlsFilesError."""
     tls = config.cell.tls
     connect = connector(reactor, peer_tls(tls).client if tls else None)
     return Route(connect, proxy_secret(config), Pinning({}, tls.verify_hosts if tls else False))
@@ -51,14 +51,14 @@ def route_of(config: Config, reactor: Reactor) -> Route:
 
 class LinkEvents(Protocol):
     def welcomed(self, link: Link) -> None:
-        """The upstream has confirmed a read, and `link.welcome` is set."""
+        """Called when the WELCOME frame arrives, which proves that the upstream has a leader. See `link.welcome`."""
 
     def lost(self, link: Link, why: str) -> None:
-        """The connection is closed."""
+        """Called when the connection has closed."""
 
 
 class Link(PeerConnection):
-    """Frames after the WELCOME go to `on_frame`, which may raise JuteError."""
+    """A connection to an upstream. Frames after the WELCOME are passed to `on_frame`, which may raise JuteError."""
 
     sends_bulk = True
 
@@ -82,7 +82,7 @@ class Link(PeerConnection):
         return self._handshake.versions.supported
 
     def is_receiving_frame(self) -> bool:
-        """Whether more bytes of an unfinished frame have arrived since the last call."""
+        """Return whether more bytes of an incomplete frame have arrived since the last call."""
         before, self._looked_bytes = self._looked_bytes, self.received_bytes
         return self.received_bytes > max(before, self._framed_bytes)
 
@@ -132,7 +132,7 @@ def _unexpected(kind: int, reader: Reader) -> None:
 
 
 class LinkFactory(Factory):
-    """Makes the one link of a dial."""
+    """A protocol factory that returns an existing `Link`, for a single connection attempt."""
 
     noisy = False
 

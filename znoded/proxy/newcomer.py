@@ -1,4 +1,4 @@
-"""A server that only its own file lists serves as a proxy of the cluster, until the membership has it.
+"""Lets a server that is configured as a member, but is not in the cluster's membership yet, run as a proxy meanwhile.
 
 It is a member or a proxy, never both: as a proxy it has no peer port and no Raft, and its data directory is untouched.
 So it joins afterwards by the same rules as any new or removed member.
@@ -20,14 +20,14 @@ from znoded.tree.tree import Tree
 from znoded.zab_raft.membership.members import Membership
 
 CHECK_S = 0.2
-#: A server that is added this soon after its start joins without having been a proxy.
+#: The delay before switching to proxy mode. A server that is added within it joins directly.
 WAIT_S = 5.0
-#: Without an upstream for so long, it is a new member again: the others may be waiting for it, to bootstrap.
+#: After this long without an upstream, switch back to member mode: the others may need this server to bootstrap.
 STRANDED_S = 10.0
 
 
 def as_proxy(config: Config) -> Config:
-    """The configuration with which this member follows the others of its file."""
+    """Return a member's configuration as that of a proxy whose upstreams are the other configured members."""
     return replace(
         config,
         proxy=replace(config.proxy, upstream=_others(config), zone=config.zone),
@@ -41,7 +41,10 @@ def _others(config: Config) -> tuple[str, ...]:
 
 
 class Unlisted:
-    """While `is_waiting()`, asks the others as a proxy; calls `then()` if they admit it and do not have its number."""
+    """Detects that this server is missing from the cluster's membership, and then calls `then()`.
+
+    While `is_waiting()` is true, it connects to the other members as a proxy and reads their member lists.
+    """
 
     def __init__(
         self, config: Config, reactor: Reactor, is_waiting: Callable[[], bool], then: Callable[[], None]
@@ -85,7 +88,7 @@ class Unlisted:
 
 
 class Guest:
-    """While it serves as a proxy: calls `then(why)` when it is to be a member again."""
+    """Calls `then(why)` when a temporary proxy should become a member again: it was added, or has no upstream."""
 
     def __init__(
         self, number: int, reactor: Reactor, tree: Tree, upstream: Upstream, then: Callable[[str], None]

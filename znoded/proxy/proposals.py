@@ -1,6 +1,6 @@
-"""What was proposed at a proxy and is not applied yet. Each new upstream gets all of it again, in order.
+"""Tracks a proxy's proposals until they are applied, and resends them in order to each new upstream.
 
-That does no harm: the tree refuses a command whose sequence or attach it has seen.
+Resending is safe: the tree rejects a duplicate by its sequence number or its attach (session ownership token).
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from znoded.proxy.feed.wire import Kind
 from znoded.tree.commands import FLOW_KEY, TIME_BYTES
 from znoded.tree.cost import assumed_cost
 
-#: An upstream has at most about so much that is not applied yet. On a slow link the window shrinks, so that reads and
-#: reports do not wait long behind proposals.
+#: The bounds of the flow control window: the bytes sent upstream and not applied yet. It shrinks on a slow link, so
+#: that proposals do not delay reads and session reports.
 WINDOW_BYTES = 8 << 20
 MIN_WINDOW_BYTES = 128 << 10
 _SESSION_KEY = slice(TIME_BYTES, 32)
@@ -27,9 +27,9 @@ _NO_SESSION = bytes(24)
 
 
 def _key(command: bytes) -> bytes:
-    """What stays of a command when a member sets its time, and when the leader decides a reconfig.
+    """Return a key that identifies a command even after a member restamps it or the leader rewrites a reconfig.
 
-    That is session id, attach and sequence; and all but the time of a command that has none, such as receipts.
+    The key is session id, attach and sequence number. For a command without a session, it is everything but the time.
     """
     key = command[_SESSION_KEY]
     return command[TIME_BYTES:] if key == _NO_SESSION else key
@@ -42,13 +42,13 @@ class _Opening(NamedTuple):
 
 
 class Proposals:
-    """Commands, and requests for new sessions, whose ids only a member can assign."""
+    """A proxy's pending commands, and its pending requests for new sessions, whose ids only a member can assign."""
 
     def __init__(self, cost_of: Callable[[bytes], int]) -> None:
         self._cost_of: Callable[[tuple[Kind, bytes]], int] = lambda proposal: cost_of(proposal[1])
         self._attaches: deque[tuple[Kind, bytes]] = deque()
         self._waiting: deque[tuple[Kind, bytes]] = deque()
-        #: Behind `_waiting`: what came while the window was full.
+        #: Proposals that arrived while the window was full. They are sent after `_waiting`.
         self._overflow: FairQueue[tuple[Kind, bytes]] = FairQueue(self._cost_of)
         self._given: dict[bytes, tuple[Kind, bytes]] = {}
         self._given_bytes = 0
@@ -65,7 +65,7 @@ class Proposals:
 
     @property
     def has_more(self) -> bool:
-        """Whether `take` would give something."""
+        """Whether `take` would yield a frame."""
         return bool(self._attaches or self._unasked) or self._may_give_write
 
     @property
@@ -73,16 +73,16 @@ class Proposals:
         return self._given_bytes < self._window_bytes and bool(self._waiting or self._overflow)
 
     def widen_window(self) -> None:
-        """Reads are confirmed promptly: let more be under way, if more waits."""
+        """Grow the flow control window by half if proposals are queued. Called while reads are confirmed promptly."""
         if self._waiting or self._overflow:
             self._window_bytes = min(self._window_bytes * 3 // 2, WINDOW_BYTES)
 
     def narrow_window(self) -> None:
-        """Reads are confirmed late."""
+        """Halve the flow control window. Called while reads are confirmed late."""
         self._window_bytes = min(max(self._window_bytes // 2, MIN_WINDOW_BYTES), WINDOW_BYTES)
 
     def add(self, kind: Kind, commands: list[bytes]) -> None:
-        """An attach goes ahead of writes that wait: its session may be about to expire."""
+        """Queue commands for sending. An attach (session resume) goes first, as its session may be about to expire."""
         self.size_bytes += sum(map(len, commands))
         if kind is Kind.ATTACH or (self.size_bytes <= self._window_bytes and not self._overflow):
             (self._attaches if kind is Kind.ATTACH else self._waiting).extend([(kind, each) for each in commands])
@@ -91,19 +91,19 @@ class Proposals:
                 self._overflow.add(command[FLOW_KEY], (kind, command), assumed_cost(command))
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> None:
-        """See `OpenSession`."""
+        """Queue a request for a new session. `assigned` is called with the session id; see `OpenSession`."""
         self._request_count += 1
         self._openings[self._request_count] = _Opening(attach, timeout_ms, assigned)
         self._unasked.append(self._request_count)
 
     def take(self) -> Iterator[bytes]:
-        """The frames for what the upstream was not given yet, as far as the window allows."""
+        """Yield frames for the unsent proposals and session requests, as far as the window allows."""
         taken = []
         while self._attaches or self._may_give_write:
             in_order = self._attaches or self._waiting
             proposal = in_order.popleft() if in_order else self._overflow.pop()
             key = _key(proposal[1])
-            if key in self._given:  # a lower proxy repeats it: it keeps its place, ahead of its session's later writes
+            if key in self._given:  # resent by a downstream proxy: it stays ahead of its session's later writes
                 self._uncount(self._given[key][1])
             self._given[key] = proposal
             self._given_bytes += len(proposal[1])
@@ -117,7 +117,7 @@ class Proposals:
             yield wire.encode(Kind.OPEN, wire.OPEN.pack(request, attach, timeout_ms))
 
     def assigned(self, request: int, session_id: int) -> None:
-        """The answer to an OPEN frame."""
+        """Handle the response to an OPEN frame. A `session_id` of 0 means that the session was rejected."""
         opening = self._openings.get(request)
         if opening is None:
             return
@@ -128,7 +128,7 @@ class Proposals:
         opening.assigned(session_id)
 
     def applied(self, commands: list[bytes]) -> None:
-        """These were applied, wherever they were proposed."""
+        """Stop tracking the proposals that are among these applied commands. Other commands are ignored."""
         given, assigned = self._given, self._assigned
         if given or assigned:
             for key in map(_key, commands):
@@ -139,7 +139,7 @@ class Proposals:
                     self._openings.pop(assigned.pop(key), None)
 
     def give_again(self) -> None:
-        """There is a new upstream, and all that it had committed is applied here."""
+        """Requeue everything in flight for a new upstream. Call this once the copy has caught up with it."""
         for proposal in reversed(self._given.values()):
             (self._attaches if proposal[0] is Kind.ATTACH else self._waiting).appendleft(proposal)
         self._given.clear()
@@ -148,7 +148,7 @@ class Proposals:
         self._unasked = list(self._openings)
 
     def drop_those_of_sessions(self) -> None:
-        """The state was replaced, and the connections that waited are closed. What no session proposed stays open."""
+        """Drop all proposals that belong to a session, because loading a snapshot closes the clients' connections."""
         proposals = *self._given.values(), *self._waiting, *self._overflow
         kept = [each for each in proposals if each[1][_SESSION_KEY] == _NO_SESSION]
         self._overflow = FairQueue(self._cost_of)

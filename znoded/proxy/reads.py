@@ -1,7 +1,7 @@
-"""The reads that a proxy has its upstream confirm. They are also how it knows that it is current.
+"""Tracks the read confirmations that a proxy requests from its upstream. They also serve as its heartbeat.
 
-A read that was sent at a time and is confirmed proves that there was a leader after that time, and that all it had
-committed by then is applied here.
+If a read that was sent at time T is confirmed, there was a leader after T, and everything committed before T is applied
+here.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 Then = Callable[[bool], None]
 
-#: Of the rounds that nobody waits for any more.
+#: The maximum number of unconfirmed rounds that `fail_all` keeps.
 ROUNDS_KEPT = 256
 
 
@@ -23,21 +23,21 @@ class _Round(NamedTuple):
 
 
 class Reads:
-    """Times are seconds of the reactor's clock."""
+    """Batches read callbacks into numbered rounds, one per READ frame. Times are seconds on the reactor's clock."""
 
     def __init__(self, now_s: float) -> None:
-        #: Those that wait for the next round.
+        #: The callbacks that wait for the next round.
         self.collected: list[Then] = []
         self._rounds: deque[_Round] = deque()
         self._count = 0
-        #: When the last round was sent, and the last one that is confirmed; and how long that one took.
+        #: The send times of the latest round and of the latest confirmed round, and the latter's round-trip time.
         self.asked_s = self.fresh_s = now_s
         self.took_s = 0.0
-        #: Since when an answer is due and none has come; None while none is due.
+        #: When the current wait for a confirmation began; None while no confirmation is expected.
         self.unanswered_since_s: float | None = now_s
 
     def ask(self, now_s: float, *, with_collected: bool) -> int:
-        """Begin a round: its number."""
+        """Start a round and return its number. It includes the `collected` callbacks if `with_collected` is true."""
         waiting: list[Then] = []
         if with_collected:
             waiting, self.collected = self.collected, waiting
@@ -49,7 +49,7 @@ class Reads:
         return self._count
 
     def confirmed(self, number: int, now_s: float) -> list[Then] | None:
-        """Who waited for this round or an earlier one; None if it was withdrawn."""
+        """Complete all rounds up to `number` and return their callbacks; None if that round is not in flight."""
         rounds = self._rounds
         if not rounds or number < rounds[0].number:
             return None
@@ -62,12 +62,12 @@ class Reads:
         return waiting
 
     def withdraw(self) -> None:
-        """No answer to the rounds under way counts any more: who waited for them waits for the next."""
+        """Cancel the rounds in flight, and move their callbacks to the next round."""
         self.collected[:0] = [then for each in self._rounds for then in each.waiting]
         self._rounds.clear()
 
     def fail_all(self) -> None:
-        """Tell all who wait that there is no leader. The rounds go on without them."""
+        """Call every pending callback with False, meaning no leader. The rounds stay in flight, as heartbeats."""
         waiting = [then for each in self._rounds for then in each.waiting] + self.collected
         self.collected = []
         for each in self._rounds:

@@ -1,8 +1,8 @@
-"""A second connection to the upstream, on which session reports and their confirmations wait behind no large frame.
+"""A second connection to the upstream, so that large frames do not delay session reports and their confirmations.
 
-It is opened while the stream is delayed. It subscribes to nothing, so its confirmations do not say that the copy is
-current, only that the leader has the reports. That is enough to extend a lease that has not lapsed: the leader cannot
-have expired a session of which it was told in time.
+It is open only while the main stream is delayed. It does not subscribe, so its confirmations prove that the leader has
+the reports, not that the copy is current. That is enough to extend a lease that has not lapsed: the leader cannot have
+expired a session that was reported in time.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from znoded.proxy.feed.wire import Kind
 from znoded.proxy.link import Link, LinkFactory, Route
 from znoded.proxy.reads import Reads, Then
 
-#: It stays open for so long after the stream was last delayed.
+#: How long the connection stays open after the main stream was last delayed.
 LINGER_S = 5.0
-#: Connecting takes several round trips, so it is given this many timeouts.
+#: Multiplies the timeout while connecting, which takes several round trips.
 DIAL_TIMEOUTS = 3
 
 
 class ReportLink:
-    """`report_again()` is called when it has opened, and whenever the upstream says that reports may be lost."""
+    """The extra connection for session reports. It calls `report_again()` on opening and when reports may be lost."""
 
     def __init__(self, reactor: Reactor, route: Route, report_again: Callable[[], None]) -> None:
         self._reactor = reactor
@@ -35,14 +35,14 @@ class ReportLink:
         self._link: Link | None = None
         self._dialling: Deferred[Any] | None = None
         self._cluster = ""
-        self._proxy_id = 0  # of the stream's upstream when this was dialled
+        self._proxy_id = 0  # the id of the main stream's upstream when this connection was dialled
         self._reads = Reads(reactor.seconds())
         self._needed_s = self._retry_s = 0.0
-        #: Whether the upstream has welcomed it, and whether it has confirmed a report since.
+        #: Whether the WELCOME has arrived, and whether a report has been confirmed since.
         self.is_open = self.confirms = False
 
     def tick(self, stream: Link | None, is_delayed: bool, timeout_s: float) -> None:
-        """Open or close it, as the stream needs. One that answers nothing for `timeout_s` is dialled anew."""
+        """Connect if the main `stream` is delayed. Disconnect when no longer needed, or after a response timeout."""
         now_s = self._reactor.seconds()
         if is_delayed:
             self._needed_s = now_s
@@ -61,13 +61,16 @@ class ReportLink:
             dialling.addCallbacks(lambda _link: None, lambda _failure: self.lost(link, ""))
 
     def stream_started(self, stream: Link) -> None:
-        """Leave a former upstream: it may come to follow this proxy, and reports would then go round in a circle."""
+        """Close this connection if the main stream has switched to another upstream.
+
+        The former upstream may start to follow this proxy, and reports would then travel in a loop.
+        """
         assert stream.welcome is not None
         if self._link is not None and (self._link.address, self._proxy_id) != (stream.address, stream.welcome.proxy_id):
             self.close()
 
     def close(self) -> None:
-        """Whoever waits for a confirmation is told that none comes."""
+        """Close the connection, and fail the pending confirmations."""
         link, self._link = self._link, None
         self.is_open = self.confirms = False
         if link is not None and link.transport is not None:
@@ -77,20 +80,21 @@ class ReportLink:
         self._reads.fail_all()
 
     def tell(self, frame: bytes) -> None:
-        """Send a TELL frame, if it is open."""
+        """Send a frame if the connection is open."""
         if self.is_open and self._link is not None and not self._link.send(frame):
             self.close()
 
     def confirm(self, then: Then) -> None:
-        """While it is open: call `then(True)` when the leader, with a quorum, has all that was told before."""
+        """Call `then(True)` once a quorum-backed leader has all reports sent so far. The connection must be open."""
         self._reads.collected.append(then)
         number = self._reads.ask(self._reactor.seconds(), with_collected=True)
         self.tell(wire.encode(Kind.READ, LONG.pack(number)))
 
     def welcomed(self, link: Link) -> None:
-        """LinkEvents. A balancer may have led it to another upstream than the stream's.
+        """Handle the WELCOME frame: start using the connection, or close it if it reached an unsuitable server.
 
-        Any member of the cluster will do, but no other proxy: that may be this one, or one that follows it.
+        Behind a load balancer, the server may differ from the main stream's upstream. Any member of the cluster will
+        do, but no other proxy, since that could be this proxy or one of its downstreams.
         """
         welcome = link.welcome
         assert welcome is not None
@@ -102,7 +106,7 @@ class ReportLink:
         self._report_again()
 
     def lost(self, link: Link, why: str) -> None:
-        """LinkEvents. The stream's own connection logs what is wrong with the upstream."""
+        """Handle the loss of the connection. Nothing is logged, since the main stream logs upstream failures."""
         if link is self._link:
             self.close()
 
@@ -119,7 +123,7 @@ class ReportLink:
 
 
 def either(then: Then) -> Then:
-    """A callback to give to two askers: `then` gets the first confirmation, or else the second failure."""
+    """Return one callback for two parallel attempts. It calls `then` once: on the first success, or when both fail."""
     answers: list[bool] = []
 
     def answered(is_confirmed: bool) -> None:

@@ -1,9 +1,8 @@
-"""The search for an upstream: dials the addresses one after the other, without waiting for those that hang.
+"""Finds an upstream by dialling addresses in turn, without waiting for attempts that hang.
 
-It tries the configured addresses, and those of the members in the proxy's copy.
-
-A proxy that reaches the members under other addresses than their own, as through a tunnel or a load balancer, keeps
-to those until the membership changes. One that follows only other proxies never turns to the members.
+It tries the configured addresses and the members' addresses from the proxy's copy of the tree.
+A proxy that reaches the members indirectly, as through a tunnel or load balancer, uses only the configured addresses
+until the membership changes. A proxy that follows only other proxies never dials the members.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from znoded.zab_raft.membership.members import Membership
 
 
 class Addresses:
-    """`configured` is `proxy.upstream`."""
+    """The possible upstream addresses: those in `proxy.upstream`, and those learned from the membership."""
 
     def __init__(self, configured: Iterable[str]) -> None:
         self.configured = list(dict.fromkeys(configured))
@@ -36,12 +35,12 @@ class Addresses:
 
     @property
     def all(self) -> list[str]:
-        """The configured ones stay: a restored cluster may come up there."""
+        """All addresses to try. The configured ones are always included, since a restored cluster may start there."""
         return list(dict.fromkeys([*self.configured, *(self._members if self._follows_members else ())]))
 
     @property
     def warning(self) -> str:
-        """What would strand this proxy; empty if nothing is known to. A standalone server has no alternative."""
+        """A warning if this proxy knows too few upstreams; otherwise empty, as it is with a standalone server."""
         if not self._members:
             return ""
         findings = []
@@ -56,16 +55,16 @@ class Addresses:
         return "; ".join(findings)
 
     def met_member(self) -> None:
-        """An upstream is a member."""
+        """Record that this proxy has followed a member, rather than only proxies."""
         self._has_met_member = True
 
     def avoid(self, left_behind: Iterable[str]) -> None:
-        """The upstream says that these may be of the cluster that its own was copied from. `learn` leaves them out."""
+        """Set the addresses that `learn` ignores because they may belong to the original of this copied cluster."""
         if self.left_behind != (addresses := frozenset(left_behind)):
             self.left_behind, self._membership = addresses, b""
 
     def learn(self, membership: bytes) -> bool:
-        """Take the encoded membership of the copy. True if the members' addresses have changed."""
+        """Update the members' addresses from an encoded membership. Return whether they changed."""
         if membership == self._membership:
             return False
         self._membership, before = membership, self._members
@@ -80,21 +79,21 @@ class Addresses:
 
 log = Logger()
 
-#: An address that failed is left alone for this long, doubled with each failure in a row.
+#: The bounds of the delay before a failed address is retried. It doubles with each consecutive failure.
 MIN_RETRY_S = 0.05
 MAX_RETRY_S = 1.0
-#: An upstream that was welcome and not chosen is given up after this time.
+#: A candidate that is not chosen within this time after its WELCOME is disconnected.
 SPARE_S = 1.0
-#: One that confirms no read for this long is dialled anew: its name or its balancer may lead to a better one.
+#: A link without a WELCOME after this time is redialled: DNS or a load balancer may lead to a better server.
 WELCOME_S = 5.0
-#: The same reason is logged for an address once in this time.
+#: The minimum interval between identical warnings about one address.
 LOG_AGAIN_S = 60.0
 
 
 class Search:
-    """Keeps the links that are not in use. `on_welcome()` is called when there is one more in `candidates`.
+    """Dials possible upstreams, and owns their links until one is chosen with `take`.
 
-    `on_lost(link, why)` is called for a link that was `take`n.
+    `on_welcome()` is called for each new link in `candidates`, and `on_lost(link, why)` when the chosen link closes.
     """
 
     def __init__(
@@ -107,7 +106,7 @@ class Search:
         *,
         is_quiet: bool = False,
     ) -> None:
-        """The addresses are tried in the order given. Failures are logged unless it `is_quiet`."""
+        """Create a search that tries `addresses` in order. Failures are logged unless `is_quiet` is true."""
         self._is_quiet = is_quiet
         self._reactor = reactor
         self._route = route
@@ -116,9 +115,9 @@ class Search:
         self._on_lost = on_lost
         self._links: dict[str, Link] = {}
         self._dialling: dict[Link, Deferred[Any]] = {}
-        self._retry: dict[str, tuple[float, Backoff]] = {}  # when, and the delays after that
+        self._retry: dict[str, tuple[float, Backoff]] = {}  # address -> (next retry time, backoff)
         self._logged: dict[str, tuple[str, float]] = {}
-        #: By address: why it failed last, and the cluster that it welcomed this proxy to last.
+        #: By address: the reason for the last failure, and the cluster id in the last WELCOME.
         self.failures: dict[str, str] = {}
         self.clusters: dict[str, str] = {}
 
@@ -128,7 +127,7 @@ class Search:
         return [link for link in self._links.values() if link.welcome is not None and not link.closing]
 
     def dial_next(self) -> None:
-        """Dial one more address, if any is due. The one in use is the last: its name may lead elsewhere now."""
+        """Drop stale links and dial the next due address. The address in use is last: it may lead elsewhere now."""
         now_s = self._reactor.seconds()
         for link in self.candidates:
             if now_s - link.welcomed_s > SPARE_S:
@@ -136,7 +135,7 @@ class Search:
         for link in list(self._links.values()):
             if link.welcome is None and link.opened_s is not None and now_s - link.opened_s > WELCOME_S:
                 self.reject(link, f"it confirmed no read within {WELCOME_S:g} s; it may have no leader")
-                del self._retry[link.address]  # without a pause, so that the end of an election is seen at once
+                del self._retry[link.address]  # no backoff, so that the end of an election is noticed at once
         for address in self._turns:
             if address not in self._links and self._retry.get(address, (0.0,))[0] <= now_s:
                 self._turns.remove(address)
@@ -147,7 +146,7 @@ class Search:
                 return
 
     def look_at(self, addresses: Sequence[str]) -> None:
-        """Search at these from now on. New ones are tried after the others, in the order given."""
+        """Replace the addresses to search. New addresses are tried last, in the given order."""
         for gone in set(self._turns).difference(addresses):
             self._turns.remove(gone)
             for known in self._retry, self._logged, self.failures, self.clusters:
@@ -155,23 +154,23 @@ class Search:
         self._turns += [address for address in addresses if address not in self._turns]
 
     def take(self, link: Link) -> None:
-        """This one is used from now on, and the search ends."""
+        """Hand `link` over to the caller as the chosen upstream, and close the other links."""
         del self._links[link.address]
         self.failures.pop(link.address, None)
         self.stop()
 
     def succeeded(self, address: str) -> None:
-        """The upstream there has confirmed a read after the subscription."""
+        """Reset the retry backoff of `address`, whose upstream has confirmed a read after the subscription."""
         self._retry.pop(address, None)
 
     def reject(self, link: Link, why: str = "") -> None:
-        """This one will not do, for a reason that is logged, if one is given."""
+        """Close an unsuitable link and back off from its address. Log `why` unless it is empty."""
         del self._links[link.address]
         link.close()
         self.failed(link.address, why)
 
     def failed(self, address: str, why: str) -> None:
-        """Leave the address alone for a while."""
+        """Delay the next attempt at `address`, and log `why`, if any, at a limited rate."""
         now_s = self._reactor.seconds()
         backoff = self._retry[address][1] if address in self._retry else Backoff(MIN_RETRY_S, MAX_RETRY_S)
         self._retry[address] = now_s + backoff.next(), backoff

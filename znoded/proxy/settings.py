@@ -1,4 +1,4 @@
-"""Puts the settings that a proxy inherits from its cluster in force."""
+"""Applies the settings that a proxy inherits from its cluster."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _WHO_IS_SUPER = attrgetter("skip_acl", "super_digest", "superusers")
 
 
 class InheritedSettings:
-    """`own_keys` are not inherited."""
+    """Merges the upstream's settings into the proxy's configuration, except for the keys in `own_keys`."""
 
     def __init__(
         self,
@@ -32,17 +32,17 @@ class InheritedSettings:
         on_inherited: Callable[[Config], None],
         on_changed: Callable[[], None],
     ) -> None:
-        """`on_inherited` is called each time, and `on_changed` if other settings were in force while it served."""
+        """Set the callbacks: `on_inherited` runs on every `inherit`, `on_changed` if settings change while serving."""
         self._state = state
         self._availability = availability
         self._own_config, self._own_keys = state.config, own_keys
         self._on_inherited = on_inherited
         self._on_changed = on_changed
-        #: The settings in which this proxy is laxer than its upstream.
+        #: A description of the settings in which this proxy is less strict than its upstream.
         self.laxer = ""
 
     def inherit(self, settings: Mapping[str, Any]) -> None:
-        """Put the settings of an upstream in force. Raises ConfigError."""
+        """Apply the settings received from an upstream. Raises ConfigError."""
         before, config = self._state.config, inherit(self._own_config, self._own_keys, settings)
         laxer = "" if self._state.is_worker else ", ".join(laxer_than(config, settings))
         if laxer and laxer != self.laxer:
@@ -56,7 +56,7 @@ class InheritedSettings:
         self._withdraw_rights(before.auth, config.auth)
 
     def _withdraw_rights(self, before: AuthConfig, auth: AuthConfig) -> None:
-        """A member gets such settings by a restart, which closes all its connections."""
+        """Close the connections whose rights the new auth settings may revoke. At a member, its restart does that."""
         if not auth.skip_acl and _WHO_IS_SUPER(auth) != _WHO_IS_SUPER(before):
             self._state.access_changes += 1
             self._state.admission.abort(lambda each: SUPER in each.identities)

@@ -1,4 +1,4 @@
-"""What a proxy reports about itself: its readiness, its name, and its upstream in words, metrics and the web page."""
+"""A proxy's readiness, name and upstream state, for four-letter words, metrics and the web page."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ log = Logger()
 
 
 class ProxyHealth:
-    """Says why the proxy, or one of its cells, is not ready."""
+    """Reports whether the proxy, or one of its cells, is ready, and if not, why."""
 
     def __init__(self, state: ServerState, availability: Availability, upstream: Upstream, reactor: Reactor) -> None:
         self._state = state
@@ -38,7 +38,7 @@ class ProxyHealth:
         self._failure = ""
 
     def cell_failed(self, error: BaseException) -> None:
-        """The copy of this cell cannot be trusted. The process goes on, for the clients of the others."""
+        """Stop serving this cell, whose copy cannot be trusted. The process keeps serving the other cells."""
         self._availability.serving = False
         self._failure = f"{str(error) or repr(error)}; restart the proxy to serve this cell again"
         log.error("the copy of cell {cell} has failed: {failure}", cell=self._state.cell_name, failure=self._failure)
@@ -46,13 +46,13 @@ class ProxyHealth:
 
     @property
     def fault(self) -> str:
-        """Why it takes no new clients; empty if it does."""
+        """The reason why the proxy accepts no new clients; empty if it does accept them."""
         if self._availability.is_draining:
             return DRAINING
         return self._missing() if self._availability.turns_clients_away else self._upstream.fault
 
     def readiness(self) -> Deferred[str]:
-        """Fires with what keeps a linearizable read from being answered, as a probe asks; empty if nothing does."""
+        """Run a readiness probe. Fires with the reason why a linearizable read cannot be served, or with ""."""
         if self._availability.is_draining or self._availability.turns_clients_away:
             return succeed(self.fault)
         return self._readiness.look()
@@ -68,7 +68,7 @@ class ProxyHealth:
 
 
 class ProxyIdentity:
-    """How a proxy is named in the log and in `/proxies`."""
+    """The name and address of a proxy, for the log and `/proxies`."""
 
     def __init__(self, state: StateView, listeners: ListenersView) -> None:
         self._state = state
@@ -77,20 +77,20 @@ class ProxyIdentity:
 
     @property
     def name(self) -> str:
-        """The name has no control characters, since `mntr` has it on a line."""
+        """The configured name, or else the address. Control characters are removed: they would break `mntr` lines."""
         return "".join(filter(str.isprintable, self._state.config.proxy.name or "")) or self.address
 
     @property
     def address(self) -> str:
-        """Where clients reach it, as far as it knows."""
+        """This host's name and client port, as a best guess at where clients connect."""
         port = max(first_port(self._listeners.plain_addresses), first_port(self._listeners.tls_addresses))
         return f"{self.host_name}:{port}"
 
 
 class UpstreamStatus:
-    """The `BackendView` of a proxy. `cells()` has that of each cell, if the process has several."""
+    """A proxy's `BackendView`, for status reports. With several cells, `cells()` returns the view of each by name."""
 
-    #: Of the modes that ZooKeeper's tools know, the one of a server without a vote.
+    #: ZooKeeper's mode for a server without a vote, which its tools recognize.
     mode = "observer"
     is_proxy = True
     is_syncing = False
@@ -135,11 +135,11 @@ class UpstreamStatus:
         return {}
 
     def proxies(self) -> list[dict[str, object]]:
-        """Those below this process."""
+        """Return a `/proxies` row for each proxy downstream of this process."""
         return listed_proxies(self._feed.proxies(), None)
 
     def statuses(self, laxer: str) -> list[ProxyStatus]:
-        """What it reports to its upstream: its own status, and those of the proxies below it."""
+        """Return the status report for the upstream: this proxy first, then its downstream proxies."""
         name, address, connections = self._identity.name, self._identity.address, len(self._state.clients.connections())
         lag_ms, warning = self._upstream.lag_ms, self._upstream.addresses.warning
         own = ProxyStatus(name, address, __version__, connections, lag_ms, "", laxer, warning)
@@ -159,7 +159,7 @@ class UpstreamStatus:
         yield from map(zookeeper_only, self._observer_metrics())
 
     def _observer_metrics(self) -> Iterator[Metric]:
-        """What ZooKeeper's tools expect of every server. To find an upstream is a proxy's election."""
+        """Yield the metrics that ZooKeeper's tools expect of every server. Upstream searches count as elections."""
         upstream = self._upstream
         yield counter("commit_count", index_of(self._state.tree), "entries", "Log entries applied", PARENT)
         yield counter("looking_count", upstream.outage_count, "times", "No upstream confirmed reads", PARENT)
@@ -183,11 +183,11 @@ class UpstreamStatus:
         }
 
     def cells(self) -> list[dict[str, object]]:
-        """The state of each cell of a process that has several."""
+        """Return a summary of each cell; empty unless the proxy is configured with cells."""
         return [{"name": name, **status.summary()} for name, status in self._cells().items()]
 
     def summary(self) -> dict[str, object]:
-        """Its row among the cells."""
+        """Return this cell's row for the list of cells."""
         upstream, tree = self._upstream, self._state.tree
         return {
             "cluster": upstream.cluster_id,

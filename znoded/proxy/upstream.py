@@ -1,8 +1,8 @@
-"""The back end of a proxy: one stream of committed commands from a member or another proxy, and the way back up.
+"""The back end of a proxy: receives committed commands from a member or another proxy, and forwards requests to it.
 
-An upstream that confirms no read for an election timeout is replaced, but only once another one has confirmed one. The
-new one continues the stream where it stopped and gets all open proposals and reads again, so clients notice nothing.
-In the same way a proxy moves to a member that is fitter, or in its own zone.
+An upstream that confirms no read for an election timeout is "late". It is replaced once another upstream has confirmed
+a read. The new upstream resumes the stream and is resent all pending proposals and reads, so clients notice nothing. In
+the same way a proxy moves to a member that is healthier, or in its own zone.
 """
 
 from __future__ import annotations
@@ -38,25 +38,25 @@ from znoded.zab_raft.replica.waiters import Waiters
 
 log = Logger()
 
-#: In an election timeout, an idle proxy asks for so many reads.
+#: The number of heartbeat reads that an idle proxy sends per election timeout.
 PROBES_PER_ELECTION = 4
-#: Reads fail after so many election timeouts without an upstream; until then they wait for the next one.
+#: Reads fail after this many election timeouts without an upstream. Until then they wait for the next upstream.
 FAIL_READS_ELECTIONS = 3
-#: A snapshot may pause for so many before another upstream is looked for.
+#: A snapshot may stall for this many election timeouts before the proxy searches for another upstream.
 SNAPSHOT_ELECTIONS = 5
-#: A new upstream is given an election timeout, and twice as long after each change that did not help, up to this.
-#: Sessions must outlast it at an upstream that hangs. A frame that moves is given this time again and again.
+#: The longest grace period of a new upstream, in election timeouts. It starts at 1 and doubles after each switch that
+#: did not help. Sessions must outlast it if the upstream hangs. Progress of a large frame restarts the period.
 MAX_BACKOFF_ELECTIONS = 4
-#: An upstream before 0.5 does not report that a frame moves, so the whole frame has to arrive in this time.
+#: The same limit for an upstream before 0.5, which reports no progress, so a whole frame must arrive within it.
 OLD_MAX_BACKOFF_ELECTIONS = 32
 STATUS_S = 1.0
 STOP_TIMEOUT_S = 2.0
-#: The history and the record of changes are put away when this much was applied, and with each status.
+#: `Copy.store_history` runs when this many bytes have changed, and with each status report.
 STORE_BYTES = 4 << 20
 
 
 class UpstreamListener(CopyListener, Protocol):
-    """All that an `Upstream` calls."""
+    """The callbacks from an `Upstream` to the proxy that it serves."""
 
     @property
     def has_storm(self) -> bool: ...
@@ -64,17 +64,17 @@ class UpstreamListener(CopyListener, Protocol):
     def leader_reached(self) -> None: ...
 
     def inherit(self, settings: Mapping[str, Any]) -> None:
-        """Put the settings of an upstream in force. Raises ConfigError."""
+        """Apply the settings received from an upstream. Raises ConfigError."""
 
     def statuses(self) -> list[ProxyStatus]:
-        """The status of this proxy, and of those below it."""
+        """Return the status of this proxy and of its downstream proxies."""
 
     def failed(self, error: BaseException) -> None:
-        """The copy cannot be trusted any more, and must not be served."""
+        """Called after a fatal error. The copy cannot be trusted and must no longer be served."""
 
 
 class Upstream:
-    """The `Backend` of a proxy. `history` is what the tree of `state` reads."""
+    """A proxy's `Backend`: follows one upstream at a time, with failover. `history` stores the tree's history."""
 
     standalone = False
     leads = False
@@ -92,7 +92,7 @@ class Upstream:
         self.grade: int = FIT
         #: How often the upstream was replaced, and how many snapshots were loaded.
         self.changes = self.snapshots = 0
-        #: How often it had no upstream that confirms reads, its start included, and how long those times lasted.
+        #: The number and the durations of the periods without a working upstream. Startup counts as one.
         self.outage_count = 1
         self.outages = Histogram()
         self._reactor = reactor
@@ -106,7 +106,7 @@ class Upstream:
         self._reports = ReportLink(reactor, route, self._leader_reached)
         self._waiters = Waiters(reactor)
         self._link: Link | None = None
-        self._is_started = False  # the link has caught up, and takes frames
+        self._is_started = False  # the copy has caught up on this link, so requests may be sent
         self._is_late = True  # no read was confirmed for an election timeout, or none yet by this link
         self._was_current = False
         self._is_closed = False
@@ -115,16 +115,16 @@ class Upstream:
         self._timer: IDelayedCall | None = None
         self._ticked_s = self._status_s = self._late_since_s = reactor.seconds()
         self._committed_s = 0.0  # when commands last arrived
-        self._settled_s = 0.0  # until then a new upstream is given time
-        self._vain_changes = 0  # upstreams given up since one last served well
-        self._looks = Backoff(LASTING_S, 4 * LASTING_S)  # between two searches for a better upstream
+        self._settled_s = 0.0  # the end of the upstream's grace period
+        self._vain_changes = 0  # upstreams abandoned since one last worked well
+        self._looks = Backoff(LASTING_S, 4 * LASTING_S)  # between searches for a better upstream
         self._looks_until_s = 0.0
 
-    # ---- what it is
+    # ---- state
 
     @property
     def config(self) -> Config:
-        """With the inherited settings."""
+        """The proxy's configuration, including the inherited settings."""
         return self._state.config
 
     @property
@@ -137,7 +137,7 @@ class Upstream:
 
     @property
     def address(self) -> str:
-        """That of the upstream in use; empty if there is none."""
+        """The address of the current upstream; empty if there is none."""
         return self._link.address if self._link else ""
 
     @property
@@ -146,7 +146,7 @@ class Upstream:
 
     @property
     def leader_silent_ms(self) -> int:
-        """The age of the copy: all that was committed before then is applied."""
+        """The age of the copy: everything that was committed more than this many ms ago is applied."""
         return int((self._reactor.seconds() - self._reads.fresh_s) * 1000)
 
     @property
@@ -155,14 +155,14 @@ class Upstream:
 
     @property
     def lag_ms(self) -> int:
-        """The time that the last read took to be confirmed; more if the next one is overdue."""
+        """The estimated lag behind the cluster: the last read's round-trip time, or more if the next is overdue."""
         if self._is_late:
             return self.leader_silent_ms
         return max(int(self._reads.took_s * 1000), self.leader_silent_ms - 2 * int(self._probe_s * 1000))
 
     @property
     def latest_digest(self) -> tuple[int, int]:
-        """The log index and the value."""
+        """The copy's latest state digest, as (log index, value)."""
         return self._copy.latest_digest
 
     @property
@@ -204,10 +204,10 @@ class Upstream:
     def _probe_s(self) -> float:
         return self._election_s / PROBES_PER_ELECTION
 
-    # ---- life
+    # ---- lifecycle
 
     def start(self, listener: UpstreamListener) -> Deferred[None]:
-        """Fires when the copy is current for the first time, however long that takes; it can be cancelled."""
+        """Start connecting. The cancellable Deferred fires when the copy is first current; there is no timeout."""
         self._listener = listener
         self._copy.start(listener)
         self._tick()
@@ -231,7 +231,7 @@ class Upstream:
             link.close_when_sent()
         self._reads.fail_all()
 
-    # ---- what is asked of it
+    # ---- requests from the front end
 
     def propose(self, commands: list[bytes]) -> bool:
         return self.writable and self._propose(Kind.PROPOSE, commands)
@@ -240,18 +240,21 @@ class Upstream:
         return self._propose(Kind.PROPOSE, commands)
 
     def propose_attach(self, command: bytes) -> bool:
-        """On a full disk a standalone server may have room for it. A member of a cluster sends the client elsewhere."""
+        """Propose the command that moves a session to a new connection. Return False if it is rejected.
+
+        With a full disk, a standalone server may still accept it, whereas a cluster's client should go elsewhere.
+        """
         return (self.writable or not self._state.tree.membership) and self._propose(Kind.ATTACH, [command])
 
     def propose_change(self, command: bytes) -> bool:
         return self.writable and self._propose(Kind.CHANGE, [command])
 
     def propose_ahead_of_reads(self, commands: list[bytes]) -> bool:
-        """Only a leader can."""
+        """Return False, since only a leader can order proposals ahead of reads."""
         return False
 
     def open_session(self, attach: int, timeout_ms: int, assigned: Callable[[int], None]) -> bool:
-        """See `OpenSession`."""
+        """Request a new session from the upstream. Return False if it accepts no writes. See `OpenSession`."""
         if self.writable:
             self._proposals.open_session(attach, timeout_ms, assigned)
             self._wake()
@@ -268,7 +271,10 @@ class Upstream:
         self._wake()
 
     def confirm_reports(self, then: Then) -> None:
-        """`then(True)` comes when the leader has all reports sent so far. A copy that is too old keeps no clients."""
+        """Call `then(True)` once the leader has all session reports sent so far, or `then(False)` on failure.
+
+        The report link is skipped if the copy is older than `proxy.max_lag_ms`: a stale proxy must lose its clients.
+        """
         if self._reports.is_open and not self._is_too_old:
             then = either(then)
             self._reports.confirm(then)
@@ -283,7 +289,7 @@ class Upstream:
         self._send(wire.encode(Kind.USAGE, payload))
 
     def neighbour(self) -> Neighbour:
-        """For a survey. An answer goes only to the link that its question came by."""
+        """Return the upstream as a target of cluster-wide queries. Messages are dropped once the link is replaced."""
         link = self._link
 
         def send(message: bytes) -> None:
@@ -306,9 +312,10 @@ class Upstream:
             self._call_soon(self._flush)
 
     def _flush(self) -> None:
-        """All of a turn in one send. Reports come before the read: who is answered counts on a full timeout.
+        """Send the frames of this reactor iteration in one write.
 
-        While the upstream is late only probes are sent: other reads have to wait until reports are repeated.
+        Session reports precede the read, because a client that gets a reply relies on a full session timeout.
+        While the upstream is late, the only reads sent are probes: the others wait until the reports are resent.
         """
         self._flush_is_due = False
         link = self._link
@@ -330,16 +337,16 @@ class Upstream:
         if self._is_started:
             self._send(self._read_frame(with_collected=False))
 
-    # ---- watching over the upstream
+    # ---- monitoring and failover
 
     def _tick(self) -> None:
         now_s, reads = self._reactor.seconds(), self._reads
         tick_s = self._probe_s / 2
         self._timer = self._reactor.callLater(tick_s, self._tick)
-        was_busy = now_s - self._ticked_s > 2 * self._probe_s  # answers may wait unread
+        was_busy = now_s - self._ticked_s > 2 * self._probe_s  # this process stalled, so replies may be unread
         was_busy |= (
             self._listener.has_storm and now_s - self._committed_s < self._election_s
-        )  # or behind these commands
+        )  # in a reconnect storm, replies may be queued after commands
         self._ticked_s = now_s
         if now_s - reads.asked_s >= self._probe_s * 0.9:
             self._probe()
@@ -368,20 +375,20 @@ class Upstream:
             self._copy.store_history()
 
     def _follow_membership(self) -> None:
-        """A worker has only its parent."""
+        """Update the addresses to search from the cluster's membership. A worker follows only its parent."""
         if not self._state.is_worker and self.addresses.learn(self._state.tree.membership):
             self._search.look_at(self._shuffled_addresses())
             if warning := self.addresses.warning:
                 log.warn("this proxy may lose its cluster: {warning}", warning=warning)
 
     def _shuffled_addresses(self) -> list[str]:
-        """So that proxies spread over the members."""
+        """Return the upstream addresses in random order, so that proxies spread over the members."""
         order = self.addresses.all
         self._shuffle(order)
         return order
 
     def _avoid_delays(self, unanswered_s: float) -> None:
-        """Keep reports and reads from waiting behind large frames."""
+        """Adapt the proposal window and the report link to the read latency, which large frames can raise."""
         delay_s = max(self._reads.took_s, unanswered_s)
         is_delayed = delay_s > 1.5 * self._probe_s
         if is_delayed:
@@ -406,16 +413,19 @@ class Upstream:
 
     @property
     def _drawbacks(self) -> tuple[bool, ...]:
-        """Of the upstream in use, while that confirms reads."""
+        """The current upstream's drawbacks (see `_drawbacks_of`); empty unless it is confirming reads."""
         welcome = None if self._is_late or self._link is None else self._link.welcome
         return self._drawbacks_of(self.grade, welcome.zone) if welcome else ()
 
     def _drawbacks_of(self, grade: int, zone: str) -> tuple[bool, ...]:
-        """The worst first."""
+        """Return an upstream's sort key, (is unfit, is in another zone, is graded far). Lower is better."""
         return grade >= UNFIT, self.config.zone not in ("", zone), grade == FAR
 
     def _give_time(self) -> None:
-        """A change discards a frame that is under way. On a slow link, a large one would never get through."""
+        """Restart the grace period in which the current upstream is not replaced.
+
+        A switch discards a frame in transit, so without this a large frame would never get through a slow link.
+        """
         is_old = self._link is not None and self._link.level < wire.NO_READ_LEVEL
         backoff = min(
             1 << max(0, self._vain_changes - 1), OLD_MAX_BACKOFF_ELECTIONS if is_old else MAX_BACKOFF_ELECTIONS
@@ -424,14 +434,14 @@ class Upstream:
         self._settled_s = self._reactor.seconds() + elections * self._election_s
 
     def _frame_advanced(self, link: Link) -> None:
-        """A large frame is not given up while it moves, except once to see whether another upstream is faster."""
+        """Extend the grace period because a large frame made progress, but allow one try for a faster upstream."""
         if self._vain_changes or self._copy.awaits_snapshot or len(self.addresses.all) == 1:
             self._give_time()
-        if self._copy.awaits_snapshot:  # an empty report: the upstream drops a silent proxy
+        if self._copy.awaits_snapshot:  # an empty report as a keepalive: the upstream drops a silent proxy
             link.send(wire.encode(Kind.TELL))
 
     def _choose(self) -> None:
-        """Take the first candidate that will do. One that needs a snapshot waits a moment for a better one."""
+        """Subscribe to the first suitable candidate. If it would require a snapshot, wait briefly for a better one."""
         now_s, index = self._reactor.seconds(), self._copy.position.log_index
         is_alone = len(self.addresses.all) == 1
         for link in self._search.candidates:
@@ -453,13 +463,17 @@ class Upstream:
                 return
 
     def _is_as_busy(self, candidate: Link, now_s: float) -> bool:
-        """In an overloaded cluster all upstreams are slow, and a change would only add to the wait."""
+        """Return whether `candidate` is about as slow as the current upstream, so a switch would only add delay."""
         is_streaming = self._is_started and self.writable and now_s - self._committed_s < self._election_s
         assert candidate.opened_s is not None
         return is_streaming and 3 * (candidate.welcomed_s - candidate.opened_s) > now_s - self._reads.fresh_s
 
     def _why_not_cluster(self, welcome: Welcome) -> str:
-        """Going back and forth between two clusters would hand out each lock twice. A majority cannot be in both."""
+        """Return why an upstream from a different cluster is rejected, or "" if its cluster is acceptable.
+
+        Alternating between two clusters would grant each lock twice. So a change of cluster needs a majority of the
+        configured addresses, which only one cluster can have.
+        """
         own, configured = self._copy.cluster, self.addresses.configured
         count = sum(self._search.clusters.get(address) == welcome.cluster for address in configured)
         if own in ("", welcome.cluster) or 2 * count > len(configured):
@@ -517,7 +531,7 @@ class Upstream:
             self._take(link, kind, reader)
         except JuteError:
             raise
-        except Exception as error:  # as at a member: whatever went wrong in the tree, it must not be served
+        except Exception as error:  # as at a member: after an unexpected error the tree must not be served
             self._is_closed = True
             self._close()
             self._listener.failed(error)
@@ -554,7 +568,7 @@ class Upstream:
 
     def _committed(self, first_index: int, commands: list[bytes]) -> None:
         self._committed_s = self._reactor.seconds()
-        self._proposals.applied(commands)  # first: clients that are answered go on writing, and need the room
+        self._proposals.applied(commands)  # first, to free the window: clients that get a reply will write again
         self._copy.committed(first_index, commands)
         if self._proposals.has_more:
             self._wake()
@@ -586,7 +600,10 @@ class Upstream:
         self._probe()
 
     def _graded(self, grade: int) -> None:
-        """A worker cannot leave its parent, so its clients have to; those of a proxy stay."""
+        """Record the upstream's health grade, capped at UNFIT so that the proxy moves and its clients stay.
+
+        A worker cannot leave its parent, so it keeps the full grade and its clients have to move.
+        """
         if self.grade < UNFIT <= grade:
             self._looks.reset()
         self.grade = grade if self._state.is_worker else min(grade, UNFIT)

@@ -1,4 +1,4 @@
-"""One port of the HTTP API for all cells: each request goes to the cell of its keys, or else of its session."""
+"""Serves the HTTP API of all cells on one port. Each request is routed by its keys, or else by its session."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from znoded.proxy.cells.routes import Caller, Target
 from znoded.tree.acl import Identities
 from znoded.tree.moves.state import TenantState, is_above_tenants, roots_of, tenant_of
 
-#: In every response that a cell gave. Revisions of different cells cannot be compared.
+#: The response header that names the cell that answered. Revisions of different cells cannot be compared.
 CELL_HEADER = b"znoded-cell"
 
 Found = TypeVar("Found")
@@ -40,7 +40,7 @@ log = Logger()
 
 
 class SharedSite(ApiSite):
-    """Holds the connections and their limits. Each cell has a site without a port, from when it is first reached."""
+    """The API site that owns the port, its connections and their limits, and passes requests to per-cell sites."""
 
     def __init__(self, router: Router, make_backend: Callable[[Cell], Backend]) -> None:
         super().__init__(make_backend(router.default))
@@ -51,7 +51,7 @@ class SharedSite(ApiSite):
         router.on_change.append(self._end_stray_streams)
 
     def add(self, cell: Cell) -> None:
-        """The cell has begun to serve."""
+        """Create and start the site of a cell that has begun to serve."""
         site = self.sites[cell] = ApiSite(self._make_backend(cell), self.unread, self.large_calls)
         site.start()
         self.body_limit_bytes = max(each.body_limit_bytes for each in self.sites.values())
@@ -64,18 +64,18 @@ class SharedSite(ApiSite):
             await site.stop()
 
     def metrics(self) -> Iterator[Metric]:
-        """Those that belong to no cell."""
+        """Yield the API metrics that are not specific to a cell."""
         yield from self.request_metrics()
         yield from self.connection_metrics()
 
     def metrics_of(self, cell: Cell) -> Iterator[Metric]:
-        """Those of one cell."""
+        """Yield the request and stream metrics of one cell."""
         if site := self.sites.get(cell):
             yield from site.request_metrics()
             yield from site.stream_metrics()
 
     def _end_stray_streams(self) -> None:
-        """A stream that waits for a name here would never hear of a tenant of that name in another cell."""
+        """End the watch streams on tenants that now live in another cell, since they would never get an event."""
         for cell, site in self.sites.items():
             for path in site.feed.paths():
                 if self._is_elsewhere(cell, tenant_of(path)):
@@ -86,6 +86,8 @@ class SharedSite(ApiSite):
 
 
 class _RoutingApi(Api):
+    """The resource that picks a cell for each request and delegates to that cell's API."""
+
     def __init__(self, site: SharedSite) -> None:
         super().__init__(
             backend=site.backend,
@@ -99,7 +101,7 @@ class _RoutingApi(Api):
         self._shared = site
 
     def identities(self, request: Call) -> Identities:
-        """They depend on the cell's settings."""
+        """Return no identities. Authentication depends on the cell's settings, so it happens after routing."""
         return ()
 
     async def answer(self, request: Call, operation: str, asked: Fields, identities: Identities) -> None:
@@ -122,7 +124,7 @@ class _RoutingApi(Api):
             await api.answer(request, operation, asked, identities)
 
     async def _cell(self, request: Call, operation: str, asked: Fields) -> Cell:
-        """Raises ApiError."""
+        """Return the cell that should handle the request. Raises ApiError if the request cannot be routed."""
         router = self._shared.router
         try:
             return await _Choice(router, self._shared.reactor, request).cell(operation, asked)
@@ -136,7 +138,7 @@ class _RoutingApi(Api):
         raise error
 
     def _require_any_login(self, request: Call) -> None:
-        """Whoever no cell would let in is not told where tenants are."""
+        """Raise ApiError if every cell rejects the request's credentials, so that tenant locations are not leaked."""
         refusals = []
         for cell in self._shared.sites:
             config = cell.state.config
@@ -151,7 +153,7 @@ class _RoutingApi(Api):
 
 
 async def require_cell(router: Router, name: str, request: Call, asked: Fields) -> None:
-    """Raise ApiError unless a transaction from the web page of the cell `name` belongs in that cell."""
+    """Raise ApiError unless a transaction, submitted on the web page of cell `name`, routes to that same cell."""
     choice = _Choice(router, request.channel.site.reactor, request)
     choice._target = Target(cell=name)
     try:
@@ -169,13 +171,13 @@ def _error_of(unplaced: Unplaced) -> errors.ApiError:
 
 
 class _Choice:
-    """Chooses the cell of one request. Its methods raise Unplaced and ApiError."""
+    """Chooses the cell for one API request. Its methods raise RoutingError and ApiError."""
 
     def __init__(self, router: Router, reactor: Reactor, request: Call) -> None:
         self._router = router
         self._reactor = reactor
         self._transport = request.transport
-        #: The cells that did not answer when all were asked for this request; None before that.
+        #: The cells whose copies could not be confirmed as current for this request; None until that was tried.
         self._unconfirmed: list[Cell] | None = None
 
     @cached_property
@@ -206,11 +208,11 @@ class _Choice:
         raise errors.cross_cell(places, text_of(key))
 
     async def _by_cell(self, keys: list[bytes]) -> dict[Cell, bytes]:
-        """The first key of each cell."""
+        """Map each cell that holds some of `keys` to the first key that it holds."""
         return await self._current(lambda: {self._cell_of_key(key): key for key in reversed(keys)})
 
     async def _current(self, look_up: Callable[[], Found]) -> Found:
-        """What `look_up` finds in the copies as they are, or after they have caught up if it finds no place."""
+        """Return `look_up()`. If it raises RoutingError, wait for the local copies to catch up and retry once."""
         if self._unconfirmed is None:
             with suppress(Unplaced):
                 return look_up()
@@ -225,7 +227,10 @@ class _Choice:
         return self._router.cell_of(self._target)
 
     def _cell_of_key(self, key: bytes) -> Cell:
-        """A key outside the tenants is in the connection's cell. A name that is new there may be a new tenant's."""
+        """Return the cell of the key's tenant, or the connection's own cell if the key belongs to no tenant.
+
+        An unknown top-level name may be a new tenant elsewhere, so it raises RoutingError until the copies are current.
+        """
         name = tenant_of(key)
         home = self._router.placements.home(name) if name else None
         if home is not None:
@@ -241,7 +246,7 @@ class _Choice:
         return own
 
     async def _cell_of_session(self, secret: str, preferred: Cell | None) -> Cell:
-        """Ids of different cells can be equal, so the password decides. It tells the cell of an ended session too."""
+        """Return the cell that issued a session, even an ended one. Ids can collide, so the password decides."""
         while True:
             cells = [cell for cell in self._router.cells.values() if cell.availability.serving]
             holders = [cell for cell in cells if is_open(cell.state.tree, secret)]

@@ -1,4 +1,4 @@
-"""One cell as a proxy with several sees it, and the wait until copies of cells are current."""
+"""The `Cell` record of a multi-cluster proxy, and a function that waits until the cells' local copies are current."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from znoded.server.state import ServerState
 from znoded.status.server_status import ServerStatus
 from znoded.tree.moves.state import TenantState, Whereabouts
 
-#: How long a request waits for another cell's confirmation. Pings wait behind it, so this is well below a timeout.
+#: The timeout for another cell's read confirmation. Pings are blocked meanwhile, so it is well below a session timeout.
 CONFIRM_TIMEOUT_S = 1.0
 _NOWHERE = Whereabouts(TenantState.ABSENT, 0)
 
 
 @dataclass(frozen=True, eq=False)
 class Cell:
-    """A name from the configuration, and what routing uses of the proxy that follows the cell."""
+    """One cluster behind the proxy: its configured name, and the parts of its server that routing needs."""
 
     name: str
     state: ServerState
@@ -37,23 +37,23 @@ class Cell:
 
     @property
     def is_reachable(self) -> bool:
-        """Whether the copy of its tree is being kept current."""
+        """Whether the local copy of the cell's tree is being kept current."""
         return self.availability.serving and not self.upstream.fault
 
     @property
     def age_s(self) -> float:
-        """The copy has all that was committed this long ago."""
+        """The age of the local copy: it contains everything that was committed more than this many seconds ago."""
         return self.upstream.leader_silent_ms / 1000
 
     def whereabouts(self, tenant: bytes) -> Whereabouts:
-        """The last that was heard. A copy that never was current, or has failed, says nothing."""
+        """Return the tenant's last known state in this cell; ABSENT if the copy was never current or has failed."""
         return self.state.tree.moves.whereabouts(tenant) if self.availability.serving else _NOWHERE
 
 
 def confirmed(cells: Collection[Cell], reactor: Reactor) -> Deferred[list[Cell]]:
-    """Wait until the copies have all that was committed before this call. Fires with the cells that did not say so.
+    """Wait until the local copy of each cell contains everything that was committed before this call.
 
-    Cells that are known to be unreachable are not waited for.
+    Fires with the cells that did not confirm this in time. Cells known to be unreachable are listed without a wait.
     """
     unconfirmed = list(cells)
     waiting = {cell for cell in cells if cell.is_reachable}
@@ -66,7 +66,7 @@ def confirmed(cells: Collection[Cell], reactor: Reactor) -> Deferred[list[Cell]]
         if is_confirmed:
             unconfirmed.remove(cell)
         if not waiting:
-            timer.reset(0)  # not from within the upstream's frame: what follows serves clients of other cells
+            timer.reset(0)  # fire outside the upstream's frame handler: callbacks serve clients of other cells
 
     timer = reactor.callLater(CONFIRM_TIMEOUT_S if waiting else 0, done.callback, unconfirmed)
     for cell in list(waiting):

@@ -1,6 +1,6 @@
-"""Keeps the sessions of one cell out of the tenants of the others.
+"""Rejects requests from one cell's sessions for paths whose tenant lives in another cell.
 
-Without it a read would say that such a tenant's znodes do not exist, and a create would begin a second copy.
+Otherwise a read would report the tenant's znodes as missing, and a create would start a second copy of the tenant.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ _UNCHECKED: Verdict = (UNCHECKED, *GRANTED_ONCE[1:])
 _HELD: Verdict = (HELD, *GRANTED_ONCE[1:])
 _REFUSED: Verdict = (REFUSED, *GRANTED_ONCE[1:])
 
-#: Counts and logs a refusal: the client's address, the reason for the metric, and the message.
+#: Counts and logs a refusal, given the client's address, the metric's `reason` label and the message.
 Complain = Callable[[str, str, str], None]
 
 
 class Guard:
-    """`admit` stands in front of the throttle's in the pipeline of the cell with this `state`."""
+    """Checks the paths of one cell's requests against the other cells' tenants, before the throttle sees them."""
 
     def __init__(
         self,
@@ -51,22 +51,25 @@ class Guard:
         self._placements = placements
         self._reactor = reactor
         self._complain = complain
-        #: The connection whose first request has just waited for the other cells, and those that did not answer.
+        #: While a held request is retried: its connection, and the cells that were not confirmed as current.
         self._confirmed: tuple[ClientConnection, list[Cell]] | None = None
 
     def admit(
         self, tenants: Tenants | None, connection: ClientConnection, op: int, data: bytes, start: int, end: int
     ) -> Verdict:
-        """As `Throttle.admit`. A request that is REFUSED has been answered."""
+        """Reject a request for another cell's tenant with an error reply, and pass other requests to the throttle.
+
+        A create of a possible tenant root is HELD until the copies of the other cells are current.
+        """
         waited, self._confirmed = self._confirmed, None
         unconfirmed = waited[1] if waited and waited[0] is connection else None
         must_confirm = False
         for kind, path in _paths(op, data, start, end):
             if op in PATH_OPS and not path.startswith(b"/"):
-                return _UNCHECKED  # the tree refuses it, and no lane may open for what follows its first byte
+                return _UNCHECKED  # the tree rejects a relative path; the throttle must not open a fast path for it
             name = tenant_of(path)
             if not name or (tenants is not None and (name in tenants.by_name or name in tenants.hidden)):
-                continue  # the tree knows what to answer
+                continue  # not a tenant's path, or this cell's tree knows the tenant
             begins_copy = kind in _CREATES and path not in self._tree.nodes and path in roots_of(name)
             try:
                 is_local = b"/" + name in self._tree.nodes and not begins_copy
@@ -74,7 +77,7 @@ class Guard:
                 if home is None and begins_copy and unconfirmed:
                     raise maybe_in(name, unconfirmed)
             except Unplaced as unplaced:
-                # As for a full disk: no code means "not now", and every client knows this one.
+                # No error code means "try later". As for a full disk, use SYSTEM_ERROR, which every client knows.
                 error = ErrorCode.SYSTEM_ERROR if unplaced.reason == "unreachable" else ErrorCode.NO_AUTH
                 return self._refuse(connection, data, start, error, unplaced.reason, str(unplaced))
             if home is not None:
@@ -104,7 +107,7 @@ class Guard:
 
 
 def _paths(op: int, data: bytes, start: int, end: int) -> list[tuple[int, bytes]]:
-    """Each operation in a request with its path. A request that cannot be decoded has none: the tree refuses it."""
+    """Return (op, path) for each operation in a request; empty for a malformed request, which the tree rejects."""
     if op in PATH_OPS and end >= start + 16:
         return [(op, data[start + 16 : min(start + 16 + INT.unpack_from(data, start + 12)[0], end)])]
     try:

@@ -1,4 +1,4 @@
-"""The admin listener of a proxy with several cells: the state, readiness and metrics of all."""
+"""The admin endpoints of a proxy with several cells: the state, readiness and metrics of every cell."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from znoded.proxy.cells.cell import Cell
 from znoded.proxy.cells.router import Router
 from znoded.status.prometheus import MetricCollector
 
-#: After its start a proxy is not ready while a cell loads its first snapshot, but for no longer than this.
+#: The longest time after startup for which a cell that is loading its first snapshot keeps the proxy unready.
 LOADING_S = 60.0
-#: So long after the start, a cell that has no upstream yet counts as loading.
+#: For this long after startup, a cell that has no upstream yet also counts as loading.
 DIALLING_S = 3.0
 
 
 class ByCell(Collector):
-    """The metrics of each cell with the label `cell`, and those of the process without it."""
+    """A Prometheus collector that merges per-cell metrics, labelled `cell`, with unlabelled process metrics."""
 
     def __init__(self, cells: Mapping[str, Collector], process: Collector | None = None) -> None:
         self._collectors = [({"cell": name}, collector) for name, collector in cells.items()]
@@ -44,7 +44,7 @@ class ByCell(Collector):
 
 
 class CellsOperators(OperatorListeners):
-    """`of_cell(cell)` gives further metrics of a cell, and `sources` those of the process."""
+    """The admin listeners of a multi-cell proxy. `cell_metrics` adds per-cell metrics, and `sources` process ones."""
 
     def __init__(
         self, router: Router, reactor: Reactor, of_cell: Callable[[Cell], Iterator[Metric]], *sources: MetricSource
@@ -70,7 +70,7 @@ class CellsOperators(OperatorListeners):
 
 
 class Cells:
-    """The routes about all cells. `other_fault()` is why the process is not ready although its cells are, or empty."""
+    """Handles the admin routes that span all cells. `other_fault()` returns any other reason to be unready, or ""."""
 
     def __init__(self, router: Router, clock: IReactorTime, other_fault: Callable[[], str]) -> None:
         self.by_name = router.cells
@@ -82,23 +82,24 @@ class Cells:
         self._was_ready = False
 
     async def show(self, call: Call) -> Answer:
-        """The state of each cell."""
+        """Return the state of each cell, the name of the default cell, and any tenant conflicts."""
         cells, conflicts = self.default.upstream_status.cells(), sorted(self._router.conflicts)
         return {"default": self.default.name, "cells": cells, "conflicts": conflicts}
 
     async def default_page(self, call: Call) -> Reply:
-        """Leads to the web page of the default cell."""
+        """Redirect to the web page of the default cell."""
         return redirect(f"cells/{self.default.name}/")
 
     async def page(self, call: Call) -> Reply:
-        """The web page has relative links, so its address has to end with a slash."""
+        """Redirect `/cells/NAME` to `/cells/NAME/`, because the web page uses relative links."""
         if call.name not in self.by_name:
             raise not_found(f"No such cell. There are {', '.join(self.by_name)}.")
         return redirect(f"{call.name}/")
 
     async def readiness(self, call: Call) -> Reply:
-        """200 while any cell is served: a cell that is down is down at every proxy, and must not take them all out of
-        a load balancer. With `cell=NAME` it is about that cell alone.
+        """Answer a readiness probe: 200 if any cell is ready or, with `cell=NAME`, if the named cells are.
+
+        A cell that is down is down at every proxy, and must not take all proxies out of a load balancer.
         """
         names = [name.decode(errors="replace") for name in call.texts("cell")]
         if not self.by_name.keys() >= set(names):
@@ -116,6 +117,6 @@ class Cells:
         return Reply("".join(["ready\n" if is_ready else "not ready\n", *lines]).encode(), status=status)
 
     def _is_loading(self, cell: Cell) -> bool:
-        """Otherwise a rolling restart would move on while the proxy still refuses the clients of a large cell."""
+        """Return whether a cell is still loading its first snapshot, which a rolling restart should wait for."""
         waited_s = self._clock.seconds() - self._started_s
         return not cell.availability.serving and waited_s < (LOADING_S if cell.upstream.address else DIALLING_S)

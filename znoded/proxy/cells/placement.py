@@ -1,7 +1,7 @@
-"""Where a tenant lives: in the cell whose tree has its policy in force. There is no other directory.
+"""Finds the cell of a tenant: the cell whose tree holds the tenant's active policy. There is no separate directory.
 
-A copy may be behind, and then names the cell that the tenant is leaving. That is safe: the cell refuses its writes
-from the freeze on, and its linearizable reads from the release on.
+A stale copy may name the cell that the tenant is leaving. That is safe: the old cell rejects writes once the tenant is
+frozen, and linearizable reads once it is released.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from znoded.tree.moves.state import TenantState
 
 #: The states in which a cell serves a tenant.
 CLAIMS = (TenantState.ACTIVE, TenantState.FROZEN)
-#: A refusal names a tenant with so many characters at most.
+#: The maximum length of a tenant's name in an error message.
 MAX_NAME_CHARACTERS = 200
 
 Claims = dict[Cell, int]
 
 
 class Unplaced(Exception):
-    """A tenant's cell cannot be told. `reason` is `moving`, `unreachable`, `conflict` or `no_tenant`."""
+    """A tenant's cell cannot be determined. `reason` is `moving`, `unreachable`, `conflict` or `no_tenant`."""
 
     def __init__(self, reason: str, tenant: bytes, why: str) -> None:
         name = printable(tenant.decode(errors="replace")[:MAX_NAME_CHARACTERS])
@@ -31,21 +31,21 @@ class Unplaced(Exception):
 
 
 def maybe_in(tenant: bytes, unreachable: Iterable[Cell]) -> Unplaced:
-    """No cell that answers has the tenant."""
+    """Return the error for a tenant that is in no reachable cell, but may be in one of the `unreachable` cells."""
     return Unplaced("unreachable", tenant, f"it may be a tenant of {_named(unreachable)}, which cannot be reached")
 
 
 class Placements:
-    """Reads the copies of the cells' trees. `seconds` is a clock."""
+    """Looks up the cell of a tenant in the local copies of all cells' trees. `seconds` is a clock."""
 
     def __init__(self, cells: Collection[Cell], seconds: Callable[[], float]) -> None:
         self._cells = cells
         self._seconds = seconds
-        #: For a tenant that several cells claim: their generations, and since when it has been so.
+        #: For each tenant that several cells claim: each cell's move generation, and when that was first seen.
         self._disputed: dict[bytes, tuple[Claims, float]] = {}
 
     def home(self, tenant: bytes) -> Cell | None:
-        """The cell of a tenant; None if no copy knows of one. Raises Unplaced."""
+        """Return the tenant's cell; None if no cell has it. Raises RoutingError if that cannot be determined."""
         claims: Claims = {}
         arriving: list[Cell] = []
         left, left_generation, settled_generation = None, 0, 0
@@ -69,7 +69,10 @@ class Placements:
         return self._decide(tenant, claims) if len(claims) > 1 else next(iter(claims), None)
 
     def _decide(self, tenant: bytes, claims: Claims) -> Cell:
-        """An older generation is taken for a copy that has yet to see a move, until that copy has caught up."""
+        """Of several cells that claim a tenant, return the one with the highest move generation.
+
+        An older claim counts as stale until its copy has caught up. After that, or on a tie, raise RoutingError.
+        """
         now_s = self._seconds()
         before, since_s = self._disputed.get(tenant, ({}, now_s))
         if before != claims:
@@ -81,14 +84,14 @@ class Placements:
         return newest
 
     def reachable_home(self, tenant: bytes) -> Cell | None:
-        """As `home`, but None only if every cell can be reached."""
+        """Return the tenant's cell like `home`, but raise RoutingError instead of None if a cell is unreachable."""
         home = self.home(tenant)
         if home is None and (unreachable := [cell for cell in self._cells if not cell.is_reachable]):
             raise maybe_in(tenant, unreachable)
         return home
 
     def conflicts(self) -> list[Unplaced]:
-        """One for each tenant that several cells claim."""
+        """Return an error for each tenant that several cells claim."""
         seen: set[bytes] = set()
         shared: set[bytes] = set(self._disputed)
         for cell in self._cells:

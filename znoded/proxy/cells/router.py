@@ -1,7 +1,7 @@
-"""The cells of one process behind shared client ports.
+"""Routes the connections on a proxy's shared client ports to its cells.
 
-The default cell's proxy owns the ports, and holds each connection until its first bytes. By then TLS is up, and the
-connection is handed to its cell. Every cell's limits on connections count those of all.
+The default cell owns the ports and holds each connection until its first bytes arrive. By then the TLS handshake is
+done, and the connection is handed to its cell. Each cell's connection limits count the connections of all cells.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from znoded.server.state import ServerState
 
 log = Logger()
 
-#: Between two looks for tenants that have changed their cell.
+#: The interval between checks for tenants that have moved to another cell.
 LOOK_S = 0.1
 LOGGED_CHARACTERS = 600
 REASONS = ("conflict", "moving", "no_tenant", "other_cell", "unreachable")
 
 
 class Router:
-    """`make_cell(name, router)` makes each cell; it is called in the order of `proxy.cells`."""
+    """Owns the cells and assigns connections to them. `make_cell` builds each, in the order of `proxy.cells`."""
 
     def __init__(self, config: Config, reactor: Reactor, make_cell: Callable[[str, Router], Cell]) -> None:
         self._reactor = reactor
@@ -45,7 +45,7 @@ class Router:
             self.cells[name] = make_cell(name, self)
         self.default = self.cells[default_cell(config)]
         self.routes = Routes(config.proxy.routes)
-        #: Called after a tenant may have changed its cell.
+        #: Callbacks to run when a tenant may have moved to another cell.
         self.on_change: list[Callable[[], None]] = []
         self._refusals = Counter(dict.fromkeys(REASONS, 0))
         #: A message for each tenant that several cells claim.
@@ -57,13 +57,13 @@ class Router:
         self._looking = Periodic(reactor, self._look)
 
     def guard(self, state: ServerState, throttle: Admit) -> Admit:
-        """What sees each request of a cell, in front of its throttle."""
+        """Return an admission hook that rejects requests for other cells' tenants, and calls `throttle` otherwise."""
         return Guard(state, throttle, self.cells.values(), self.placements, self._reactor, self.complain).admit
 
-    # ---- life
+    # ---- lifecycle
 
     def start(self) -> None:
-        """Begin to watch the placements. The caller starts each cell's proxy, and need not wait for any."""
+        """Start checking for moved tenants. The caller starts the cells' proxies, and need not wait for them."""
         self._looking.start(LOOK_S, now=False)
 
     def stop(self) -> None:
@@ -72,7 +72,7 @@ class Router:
     # ---- connections
 
     def serve(self, received: Sequence[tuple[ClientConnection, bytes]]) -> None:
-        """Serve what the poller has read, each connection in its cell."""
+        """Pass the bytes that the poller has read to the cell of each connection."""
         by_server: dict[Any, list[tuple[ClientConnection, bytes]]] = {}
         for each in received:
             by_server.setdefault(each[0].server, []).append(each)
@@ -80,7 +80,7 @@ class Router:
             server.serve_polled(its)
 
     def cell_of(self, target: Target) -> Cell:
-        """Where a route leads now. Raises Unplaced."""
+        """Return the cell that a route's target currently resolves to. Raises RoutingError."""
         if not target.tenant:
             return self.cells[target.cell] if target.cell else self.default
         home = self.placements.reachable_home(target.tenant)
@@ -89,7 +89,7 @@ class Router:
         return home
 
     def hand_over(self, connection: ClientConnection, data: bytes) -> bool:
-        """Route a new connection. True if another cell's proxy has taken it, with `data`."""
+        """Route a new connection. Return True if the connection and its first bytes, `data`, went to another cell."""
         if connection.is_own:
             return False
         target = self.routes.target(Caller(connection.transport))
@@ -97,7 +97,7 @@ class Router:
         try:
             server = self.cell_of(target).connections
         except Unplaced:
-            return False  # it may only want a four-letter word; `admits` refuses it a session
+            return False  # four-letter words still work here; `admits` rejects a session request
         if server is connection.server:
             return False
         connection.move_to(server)
@@ -106,7 +106,7 @@ class Router:
         return True
 
     def admits(self, connection: ClientConnection) -> bool:
-        """Whether a connection may have a session where it is; if not, it is closed, and its client tries again."""
+        """Return whether a connection is in the right cell for a session. If not, close it, so the client retries."""
         try:
             if not connection.tenant or self.cell_of(Target(tenant=connection.tenant)).connections is connection.server:
                 return True
@@ -116,15 +116,15 @@ class Router:
         return False
 
     def complain(self, host: str, reason: str, why: str) -> None:
-        """Count a refusal, and log it at a limited rate."""
+        """Count a request or connection that routing refused, and log it at a limited rate."""
         self._refusals[reason] += 1
         if self.default.state.client_log.allows(reason):
             log.warn("client {host}: {why}", host=host, why="".join(filter(str.isprintable, why[:LOGGED_CHARACTERS])))
 
-    # ---- changes
+    # ---- placement changes
 
     def has_left(self, cell: Cell, tenant: bytes) -> bool:
-        """Whether those who came to this cell for a tenant are now in the wrong one."""
+        """Return whether `cell` is no longer the right cell for the clients of `tenant`."""
         try:
             return self.placements.home(tenant) not in (cell, None)
         except Unplaced as unplaced:
@@ -144,6 +144,7 @@ class Router:
             self._log_changes()
 
     def _close_strays(self, cell: Cell) -> None:
+        """Close the cell's connections that were routed by a tenant that has since left."""
         has_left = cache(partial(self.has_left, cell))
         strays = [each for each in cell.state.admission if each.tenant and not each.has_ended and has_left(each.tenant)]
         for connection in strays:
@@ -167,7 +168,7 @@ class Router:
             log.error("{twins}", twins=twins)
 
     def _describe_twins(self) -> Iterator[str]:
-        """Cells with one secret give equal passwords to sessions with equal ids, which are then not told apart."""
+        """Yield an error message for each cell that has another cell's secret, which makes sessions ambiguous."""
         firsts: dict[bytes, Cell] = {}
         for cell in self.cells.values():
             first = firsts.setdefault(cell.state.tree.cell_secret, cell) if cell.availability.serving else cell
@@ -182,7 +183,7 @@ class Router:
                 )
 
     def metrics(self) -> Iterator[Metric]:
-        """Those of the routing."""
+        """Yield the metrics on tenant conflicts and routing refusals."""
         yield gauge("proxy_tenant_conflicts", len(self.conflicts), "tenants", "Claimed by several cells", PARENT)
         for reason, count in self._refusals.items():
             text = "Connections and requests refused because of a tenant's cell"

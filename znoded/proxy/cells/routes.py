@@ -1,4 +1,4 @@
-"""Which cell or tenant a connection is for, by its port, its TLS server name and its client certificate."""
+"""Matches a connection to a cell or a tenant by its port, TLS server name and client certificate."""
 
 from __future__ import annotations
 
@@ -13,32 +13,32 @@ from znoded.net.tls.printed_names import attributes_of, decode_name, readings
 
 
 class Target(NamedTuple):
-    """At most one of the two is set. With neither, it is the default cell."""
+    """The destination of a route: a cell or a tenant, never both. If neither is set, the default cell."""
 
     cell: str = ""
     tenant: bytes = b""
 
 
 class Caller:
-    """What routes can ask about a connection whose TLS handshake is over. Nothing is looked up before they ask."""
+    """The properties of a connection that routes match on, read lazily. Any TLS handshake must be complete."""
 
     def __init__(self, transport: Any) -> None:
         self._transport = transport
 
     @cached_property
     def port(self) -> int:
-        """The one that it connected to; 0 for a Unix socket."""
+        """The local port that the client connected to; 0 for a Unix socket."""
         return int(getattr(self._transport.getHost(), "port", 0))
 
     @cached_property
     def server_name(self) -> str:
-        """In lower case; empty if it sent none."""
+        """The TLS server name (SNI) in lower case; empty if the client sent none."""
         name = self._transport.getHandle().get_servername() if self._is_tls else None
         return (name or b"").decode(errors="replace").lower().removesuffix(".")
 
     @cached_property
     def subject(self) -> list[tuple[str, str]]:
-        """The attributes of its certificate's subject; none without a certificate."""
+        """The (type, value) attributes of the client certificate's subject; empty without a certificate."""
         certificate = self._transport.getPeerCertificate() if self._is_tls else None
         if certificate is None:
             return []
@@ -50,13 +50,13 @@ class Caller:
 
 
 class Routes:
-    """The first route that matches counts."""
+    """The routing table from `proxy.routes`."""
 
     def __init__(self, routes: Sequence[RouteConfig]) -> None:
         self._routes = [_Route(route) for route in routes]
 
     def target(self, caller: Caller) -> Target:
-        """Where a connection is to go."""
+        """Return the target of the first route that matches the connection, or else the default target."""
         for route in self._routes:
             if target := route.target(caller):
                 return target

@@ -1,1 +1,6 @@
-"""The feed: what a member, or a proxy, gives to the proxies that follow it, and what it takes from them."""
+"""The feed: the side of a member or proxy that streams committed commands to the proxies that follow it.
+
+Proxies connect to the peer port, or to the port in `listener.py`. `feed.py` sends each committed batch to all of them,
+and keeps it in `backlog.py` for proxies that resume later. `downstream.py` handles one proxy: it sends the snapshot and
+passes the proxy's writes and reads to the back end. Start reading at `wire.py`, which defines the protocol.
+"""

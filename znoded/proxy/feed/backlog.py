@@ -1,4 +1,4 @@
-"""The latest committed commands, from which a proxy resumes after it has changed its upstream."""
+"""A buffer of recently committed commands, which lets a proxy switch upstreams without a snapshot."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections import deque
 from znoded.jute.checksum import crc32c
 from znoded.proxy.feed.wire import UNKNOWN, Position
 
-#: What Python takes for a batch and for a command, beside their bytes.
+#: Python's memory overhead per batch and per command.
 BATCH_OVERHEAD_BYTES = 200
 COMMAND_OVERHEAD_BYTES = 48
 
@@ -16,14 +16,14 @@ Batch = tuple[int, list[bytes]]
 
 
 class Backlog:
-    """All commands after `oldest`, in about `limit_bytes` of memory; the last batch is kept whatever its size."""
+    """Buffers the newest committed batches in about `limit_bytes` of memory. The last batch is always kept."""
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit_bytes = limit_bytes
         self.reset(Position(0, UNKNOWN))
 
     def reset(self, position: Position) -> None:
-        """The state was replaced by one at this position."""
+        """Empty the backlog and restart it at `position`, after the tree was replaced."""
         self._batches: deque[tuple[int, list[bytes], int]] = deque()
         self._size_bytes = 0
         self._loaded = position
@@ -40,7 +40,7 @@ class Backlog:
         return _end_of(*self._batches[-1][:2]) if self._batches else self.oldest
 
     def add(self, first_index: int, commands: list[bytes]) -> None:
-        """These were committed. The list must not be changed afterwards."""
+        """Append a committed batch, and evict old batches if over the limit. Do not modify `commands` afterwards."""
         size_bytes = BATCH_OVERHEAD_BYTES + COMMAND_OVERHEAD_BYTES * len(commands) + sum(map(len, commands))
         batches = self._batches
         batches.append((first_index, commands, size_bytes))
@@ -51,7 +51,7 @@ class Backlog:
             self._dropped = first_index, commands
 
     def after(self, position: Position) -> list[Batch] | None:
-        """What follows `position`; None if that is not kept, or the position is not of this history."""
+        """Return the batches after `position`; None if it is out of range or its checksum does not match."""
         later: list[Batch] = []
         found = self.oldest
         for first_index, commands, _ in reversed(self._batches):

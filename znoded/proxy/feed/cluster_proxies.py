@@ -13,27 +13,27 @@ from znoded.jute.primitives import JuteError, Reader
 from znoded.proxy.feed.wire import ProxyStatus, decode_statuses
 
 REPORT_MS = 1_000
-#: A list is forgotten when this many reports in a row are missing.
+#: A member's proxy list expires after this many missed reports in a row.
 MISSED_REPORTS = 5
-#: Reports share a connection with the log. This is room for about 3,000 proxies.
+#: The maximum size of a report, which shares a connection with log replication. It fits about 3,000 proxies.
 REPORT_BYTES_LIMIT = 256 << 10
 
 
 class ClusterProxies:
-    """`own()` gives the proxies below this member, and `send(report)` sends to all other members."""
+    """Exchanges proxy lists with the other members. `own()` returns this member's list, and `send` broadcasts it."""
 
     def __init__(self, own: Callable[[], list[ProxyStatus]], send: Callable[[bytes], None], tick_ms: float) -> None:
-        """`tick` is called every `tick_ms`."""
+        """Create the exchange. The caller must call `tick` every `tick_ms`."""
         self._own = own
         self._send = send
         self._kept_ms = MISSED_REPORTS * max(REPORT_MS, tick_ms)
         self._due_ms = 0
         self._had_proxies = False
-        #: Raft id -> its last report, and when that came.
+        #: Raft id -> (that member's last report, its arrival time in ms).
         self._reports: dict[int, tuple[bytes, int]] = {}
 
     def tick(self, now_ms: int) -> None:
-        """Report if it is time. A member without proxies sends one empty list and then nothing."""
+        """Broadcast this member's proxy list if it is due. An empty list is sent once, when the last proxy is gone."""
         if now_ms < self._due_ms:
             return
         self._due_ms = now_ms + REPORT_MS
@@ -46,11 +46,11 @@ class ClusterProxies:
             self._send(report)
 
     def reported(self, raft_id: int, report: bytes, now_ms: int) -> None:
-        """Another member's report came. It is decoded only when somebody looks."""
+        """Store another member's proxy list. It is decoded only on demand."""
         self._reports[raft_id] = report, now_ms
 
     def elsewhere(self, connected: Collection[int]) -> dict[int, list[ProxyStatus]]:
-        """The proxies of those other members whose raft id is in `connected`."""
+        """Return the proxies of the other members by raft id, for the members in `connected`."""
         lists = {}
         for raft_id, (report, _) in self._reports.items():
             if raft_id in connected:
@@ -60,5 +60,5 @@ class ClusterProxies:
 
 
 def listed_proxies(statuses: Iterable[ProxyStatus], member: int | None) -> list[dict[str, object]]:
-    """The rows of `/proxies`, by name. `member` is the number of the member that they are below."""
+    """Return the rows for `/proxies`, sorted by name. `member` is the number of the member that the proxies follow."""
     return [{**status._asdict(), "member": member} for status in sorted(statuses)]

@@ -1,4 +1,4 @@
-"""One proxy, as its upstream sees it: its subscription, its snapshot, and what it asks for."""
+"""The upstream's handler for one connected proxy: its subscription, its snapshot and its requests."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 log = Logger()
 
-#: The commands that a proxy may propose. Terms, membership, expiries and sweeps are for the leader to decide.
+#: The commands that a proxy may propose. Only the leader decides terms, membership, expiries and sweeps.
 ALLOWED_OPS = {
     Kind.PROPOSE: frozenset(
         {*CLIENT_OPS, Command.RECEIPTS, Command.BARRIER, Command.END_SESSIONS, Command.RAISE_ALARM}
@@ -45,40 +45,40 @@ ALLOWED_OPS = {
     Kind.ATTACH: frozenset({ATTACH}),
     Kind.CHANGE: frozenset({int(Op.RECONFIG)}),
 }
-#: A ROWS frame is made in one go, while the upstream's own clients wait.
+#: Limits on snapshot frames. Encoding a ROWS frame blocks the upstream's own clients.
 ROWS_PER_FRAME = 1_000
 ROWS_FRAME_BYTES = MIB // 2
 ROWS_FRAMES_IN_FLIGHT = 4
-#: The send queue holds a whole backlog and this much more, or the ROWS in flight if large znodes make those larger.
+#: The send queue's space beyond a full backlog. If the ROWS frames in flight need more, they get it.
 QUEUE_MARGIN_BYTES = 16 * MIB
-#: What a proxy may have waiting while the log takes nothing. A proxy itself sends less.
+#: The maximum size of a proxy's proposals that are buffered while the log accepts none. A correct proxy sends less.
 HELD_BYTES_LIMIT = FRAME_BYTES_MOST + 16 * MIB
-#: In a cluster. The members would refuse each other's frames with a larger command, again and again.
+#: The largest command in a cluster. With a larger one, the members would reject each other's frames endlessly.
 COMMAND_BYTES_LIMIT = CELL_COMMAND_BYTES_MOST + MIB // 2
 STATUSES_LIMIT = 1_000
 RETRY_S = 0.05
-#: While a frame takes longer than this to arrive, the proxy is told so often that it does.
+#: The interval between progress notices (`wire.NO_READ`) to a proxy while one of its frames is still arriving.
 ARRIVING_MS = 100
 
 
 class Downstream:
-    """The upstream's end of a connection whose handshake is done."""
+    """Serves one proxy's connection at its upstream, after the handshake."""
 
     def __init__(self, feed: Feed, connection: Incoming) -> None:
         self._feed = feed
         self._state = feed.state
         self._connection = connection
         self._out: list[bytes] = []
-        #: Whether it was told which cluster this is.
+        #: Whether the proxy was sent the WELCOME frame, which names this cluster.
         self.is_welcomed = False
-        #: Whether it is sent every committed command.
+        #: Whether the proxy is sent every committed command.
         self.is_subscribed = False
-        #: Whether it is a proxy's second connection, which has reports and their confirmations alone.
+        #: Whether this is a proxy's second connection, which carries only session reports and their confirmations.
         self.only_reports = False
         self._has_asked = False
         self._counts_on_room = True
         self._rows: Iterator[Row] | None = None
-        #: Proposals that the back end has not taken yet, in order.
+        #: Proposals that the back end has not accepted yet, in order.
         self._held: deque[tuple[Kind, list[bytes]]] = deque()
         self._held_bytes = 0
         self._statuses: list[ProxyStatus] = []
@@ -97,17 +97,17 @@ class Downstream:
 
     @property
     def name(self) -> str:
-        """For the log."""
+        """The proxy's name, if known, and its address, for log messages."""
         where = self._connection.where
         return f"{printable(self._statuses[0].name)} ({where})" if self._statuses else where
 
     def statuses(self) -> list[ProxyStatus]:
-        """What it reported last, of itself and of the proxies below it. Overdue reports count as lag."""
+        """Return the last reported status of the proxy and of its downstream proxies. An overdue report adds lag."""
         overdue_ms = max(0, self._state.monotonic_ms() - self._reported_ms - 2_000)
         return [status._replace(lag_ms=status.lag_ms + overdue_ms) for status in self._statuses]
 
     def neighbours(self) -> list[Neighbour]:
-        """For a survey: this proxy, and if it cannot be asked, also those below it."""
+        """Return this proxy as a target of cluster-wide queries. If it cannot answer, list its downstreams too."""
         own = self._neighbour()
         below = self._statuses[1:] if own.fault else []
         return [own, *(own._replace(name=each.name, fault=f"is behind a proxy that {own.fault}") for each in below)]
@@ -123,13 +123,13 @@ class Downstream:
     # ---- sending
 
     def send(self, frame: bytes) -> None:
-        """Send a frame at the end of this turn of the reactor, or with the next commands."""
+        """Queue a frame to be sent at the end of this reactor iteration, or with the next `send_now`."""
         if not self._out:
             self._feed.call_soon(self.flush)
         self._out.append(frame)
 
     def send_now(self, frame: bytes) -> None:
-        """Send a frame, and those before it. A proxy that has fallen too far behind is dropped."""
+        """Send the queued frames and then `frame`. Disconnect the proxy if its send queue overflows."""
         if self._out:
             frame = b"".join((*self._out, frame))
             self._out.clear()
@@ -143,20 +143,20 @@ class Downstream:
             self.send_now(b"")
 
     def close(self, why: str) -> None:
-        """The reason reaches the proxy only if it keeps up."""
+        """Close the connection at once. A lagging proxy may not receive the reason, `why`."""
         self.send_now(wire.encode(Kind.CLOSE, why.encode()))
         self._connection.push()
         self._connection.close()
 
     def close_when_sent(self, why: str) -> None:
-        """Unlike `close`, it loses no frame."""
+        """Close the connection after all queued frames and the reason, `why`, have been sent."""
         self.send_now(wire.encode(Kind.CLOSE, why.encode()))
         self._connection.close_when_sent()
 
     # ---- subscribing
 
     def _when_confirmed(self, then: Callable[[], None], is_confirmed: bool | None = None) -> None:
-        """Call `then` once all that is committed now is applied here, however long there is no leader."""
+        """Call `then` once everything committed so far is applied here. Retry for as long as there is no leader."""
         backend = self._feed.backend
         if self._connection.closing:
             return
@@ -236,7 +236,7 @@ class Downstream:
             self._send_confirmed(wire.NO_READ)
 
     def _received(self, payload: bytes) -> None:
-        """Raises JuteError, which closes the connection."""
+        """Handle a frame from the proxy. Raises JuteError, which closes the connection."""
         kind, reader = wire.decode(payload)
         self._frame_began_ms = None
         backend = self._feed.backend
@@ -269,7 +269,10 @@ class Downstream:
             raise JuteError(f"the proxy sent a frame of the unknown kind {kind}")
 
     def _take_statuses(self, statuses: list[ProxyStatus]) -> None:
-        """The first is the proxy's own. What it inherits is fixed for a connection, so one warning is enough."""
+        """Store a status report, in which the proxy's own status comes first, and warn if its settings are laxer.
+
+        Inherited settings are fixed for the life of a connection, so one warning is enough.
+        """
         is_first = not self._statuses
         self._statuses, self._reported_ms = statuses, self.heard_ms
         if is_first and statuses and statuses[0].laxer:
@@ -286,7 +289,10 @@ class Downstream:
             self._feed.confirm_reports(partial(self._confirmed, reader.long()))
 
     def _asked_to_subscribe(self, reader: Reader) -> None:
-        """A proxy may be ahead of a follower. If it is still ahead after a confirmed read, its history is another."""
+        """Handle a SUBSCRIBE frame: confirm a read, then start the stream at the proxy's position.
+
+        A proxy may be ahead of a follower. If it is still ahead after the read, it has a different history.
+        """
         cluster, index, checksum, history_bytes = reader.unpack(wire.SUBSCRIBE)
         self._has_asked = True
         if index and not any(cluster):
@@ -320,18 +326,18 @@ class Downstream:
         if self._held_bytes > HELD_BYTES_LIMIT:
             raise JuteError(f"the proxy sent more than {HELD_BYTES_LIMIT} bytes of commands that have to wait")
         held = [(kind, commands)] if kind is Kind.PROPOSE else [(kind, [each]) for each in commands]
-        if kind is Kind.ATTACH:  # a full disk may have room for it, and without it the client cannot even read
+        if kind is Kind.ATTACH:  # goes first: a full disk may accept it, and the client cannot read without it
             self._held.extendleft(reversed(held))
         else:
             self._held.extend(held)
         if self._counts_on_room and not self._feed.backend.writable:
-            # The proxy asks for a read at once, and its confirmation makes it refuse further writes.
+            # RETELL makes the proxy send a read at once, whose confirmation tells it to reject further writes.
             self._counts_on_room = False
             self.send_now(wire.encode(Kind.RETELL))
         self._propose_held()
 
     def _propose_held(self) -> None:
-        """The time in a command is a member's: the clock of a proxy decides nothing."""
+        """Propose the buffered commands until one is rejected. They are restamped: a proxy's clock is not trusted."""
         backend = self._feed.backend
         while self._held:
             kind, commands = self._held[0]

@@ -1,4 +1,4 @@
-"""Streams committed commands to the proxies that follow this process. Nothing here ever waits for one of them."""
+"""Streams committed commands to the proxies that follow this process. It never blocks on a slow proxy."""
 
 from __future__ import annotations
 
@@ -29,25 +29,25 @@ from znoded.zab_raft.peers.connection import PeerConnection
 log = Logger()
 
 MAX_PROXIES = 1_000
-#: Each snapshot under way keeps the znodes as they were when it began.
+#: The maximum number of concurrent snapshots. Each keeps the znodes in memory as they were when it began.
 MAX_SNAPSHOTS = 8
-#: A proxy asks for a read several times a second, unless it is loading a snapshot.
+#: A proxy that is silent for this long is dropped. Except during a snapshot, it sends several reads a second.
 MAX_SILENT_MS = 60_000
 CHECK_S = 5.0
 
 
 def takes_proxies(config: Config) -> bool:
-    """Whether proxies or workers can follow a process with this configuration."""
+    """Return whether proxies or workers can follow a process with this configuration."""
     return bool(config.proxy.listen or config.client.workers or (config.cell.members and not config.is_proxy))
 
 
 class UsageListener(Protocol):
     def reported(self, sender: int, report: bytes) -> None:
-        """Another process has reported its tenants' usage."""
+        """Handle another process's report of its tenants' usage."""
 
 
 class Feed(TreeObserver):
-    """The proxies of one front end. Surveys and usage reports travel on the same connections."""
+    """Streams commands to the proxies of one front end, and relays cluster-wide queries and tenant usage reports."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Feed(TreeObserver):
         uplink: Uplink,
         publish_index: Callable[[int], None] | None,
     ) -> None:
-        """Where there are workers, `publish_index` gets the log index of the last command before that is sent."""
+        """Create the feed. If there are workers, `publish_index` gets a batch's last log index before it is sent."""
         self.state = state
         self.availability = availability
         self.backend = backend
@@ -72,15 +72,15 @@ class Feed(TreeObserver):
         self.is_enabled = takes_proxies(state.config)
         self.backlog = Backlog(state.config.proxy.backlog_bytes)
         self._publish_index = publish_index
-        #: Snapshots begun, and proxies dropped for being too slow.
+        #: The number of snapshots started, and of proxies dropped for being too slow.
         self.snapshot_count = self.dropped_count = 0
-        #: Subscriptions that went on from the backlog, without a snapshot.
+        #: The number of subscriptions that resumed from the backlog, without a snapshot.
         self.resumed_count = 0
         #: How often a proxy asked for a snapshot because its copy differed.
         self.diverged_proxies = 0
         self._downstreams: dict[PeerConnection, Downstream] = {}
-        self._sender = secrets.randbits(62) | 1 << 62  # of this process' usage reports; no raft id is that high
-        #: For the `Welcome`.
+        self._sender = secrets.randbits(62) | 1 << 62  # the sender id in usage reports; above every raft id
+        #: This proxy's random id, sent in the `Welcome`; 0 at a member.
         self.proxy_id = self._sender if state.config.is_proxy else 0
         self._checking: Any = None
         self._is_stopped = False
@@ -93,17 +93,17 @@ class Feed(TreeObserver):
         return bool(self._subscribed())
 
     def proxies(self) -> list[ProxyStatus]:
-        """All proxies below this process, those that follow another proxy included."""
+        """Return the status of every proxy that follows this process, directly or through another proxy."""
         return [status for each in self._downstreams.values() for status in each.statuses()]
 
     def _neighbours(self) -> list[Neighbour]:
-        """The proxies and workers that follow this process, for its survey."""
+        """Return the subscribed proxies and workers, as targets of cluster-wide queries."""
         return [neighbour for each in self._subscribed() for neighbour in each.neighbours()]
 
     # ---- connections
 
     def accepted(self, connection: Incoming) -> None:
-        """A proxy has completed the handshake."""
+        """Register a proxy that has completed the handshake, or reject it if the feed is stopped or full."""
         downstream = Downstream(self, connection)
         if self._is_stopped or len(self._downstreams) >= MAX_PROXIES:
             downstream.close("it is stopping" if self._is_stopped else f"it has {MAX_PROXIES} proxies already")
@@ -112,7 +112,7 @@ class Feed(TreeObserver):
         self._checking = self._checking or self.reactor.callLater(CHECK_S, self._check)
 
     def gone(self, connection: PeerConnection) -> None:
-        """Its connection is closed."""
+        """Forget a proxy whose connection has closed."""
         downstream = self._downstreams.pop(connection, None)
         if downstream is not None and downstream.is_subscribed and not self._is_stopped:
             log.info("proxy {name} disconnected", name=downstream.name)
@@ -121,7 +121,7 @@ class Feed(TreeObserver):
         return sum(each.takes_snapshot for each in self._downstreams.values()) < MAX_SNAPSHOTS
 
     def stopping(self) -> None:
-        """Send the proxies to another upstream."""
+        """Disconnect all proxies at shutdown, so that they switch to another upstream."""
         self._is_stopped = True
         if self._checking is not None:
             self._checking.cancel()
@@ -129,7 +129,6 @@ class Feed(TreeObserver):
         self._dismiss("it is stopping")
 
     def _dismiss(self, why: str) -> None:
-        """Close all connections."""
         for downstream in list(self._downstreams.values()):
             downstream.close(why)
 
@@ -140,7 +139,7 @@ class Feed(TreeObserver):
             if now_ms - downstream.heard_ms > MAX_SILENT_MS:
                 downstream.close(f"the proxy was silent for {MAX_SILENT_MS // 1000} s")
 
-    # ---- what happens at the front end
+    # ---- events from the front end
 
     def committed(self, first_index: int, commands: list[bytes]) -> None:
         if not self.is_enabled:
@@ -154,9 +153,9 @@ class Feed(TreeObserver):
                     downstream.send_now(frame)
 
     def state_replaced(self) -> None:
-        """The tree was loaded from a checkpoint or a snapshot, so the stream has a gap.
+        """Reset the backlog and disconnect the proxies, because loading a checkpoint or snapshot leaves a gap.
 
-        It may be that of another cluster, so no welcome holds any more, whether or not its proxy has subscribed.
+        The new tree may be another cluster's, so proxies that were welcomed but have not subscribed are dropped too.
         """
         self.backlog.reset(Position(wire.index_of(self.state.tree), UNKNOWN))
         for downstream in list(self._downstreams.values()):
@@ -164,32 +163,35 @@ class Feed(TreeObserver):
                 downstream.close("it has loaded a snapshot")
 
     def settings_changed(self) -> None:
-        """This proxy has inherited other settings. Those below it get them when they connect again."""
+        """Disconnect the downstream proxies, so that they inherit this proxy's new settings when they reconnect."""
         self._dismiss("its settings have changed")
 
     def digest_begun(self, index: int) -> None:
-        """All commands up to this log index are sent, and no later one: the proxies compute their digests."""
+        """Ask the proxies to compute their state digests. The stream must be exactly at log index `index`."""
         self._send_digest_frame(wire.encode(Kind.DIGEST_REQUEST, LONG.pack(index)))
 
     def digest_settled(self, index: int, value: int) -> None:
-        """The digest that they should have got."""
+        """Send the proxies the cluster's digest at log index `index`, to compare with their own."""
         self._send_digest_frame(wire.encode(Kind.DIGEST, wire.DIGEST.pack(index, value)))
 
     def state_doubted(self, why: str, index: int, expected: int) -> None:
-        """The tree differs from the cluster's. A proxy may have got it from here, so it compares before it leaves."""
+        """Disconnect the proxies because this server's tree has diverged from the cluster's.
+
+        They may have copied the bad state, so they are first sent the `expected` digest to compare.
+        """
         self.digest_settled(index, expected)
         for downstream in list(self._downstreams.values()):
             downstream.close_when_sent(why)
 
     def _send_digest_frame(self, frame: bytes) -> None:
-        """A proxy that has applied the rise to level 4 knows these frames."""
+        """Send a digest frame to each proxy with a complete copy, if the cluster's feature level allows it."""
         if self.state.tree.level >= Level.SAFETY:
             for downstream in self._subscribed():
                 if not downstream.takes_snapshot:
                     downstream.send_now(frame)
 
     def leader_reached(self) -> None:
-        """There is a new connection to a leader: what the proxies told the leader lately may be lost."""
+        """Ask the proxies to resend their session reports, which may have been lost with the old leader connection."""
         for downstream in list(self._downstreams.values()):
             if downstream.is_subscribed or downstream.only_reports:
                 downstream.send_now(wire.encode(Kind.RETELL))
@@ -197,19 +199,19 @@ class Feed(TreeObserver):
     # ---- the tenants' usage, which every member and proxy reports to all others
 
     def share_usage(self, report: bytes) -> None:
-        """This process' own report."""
+        """Send this process's tenant usage report to the other members (or the upstream) and to the proxies."""
         backend = self.backend
         if not backend.standalone:
             backend.tell_members(from_sender(self._sender, report) if self.state.config.is_proxy else report)
         self._pass_down(from_sender(self._sender, report))
 
     def usage_from_above(self, sender: int, report: bytes) -> None:
-        """A report from another member, or from a proxy's upstream."""
+        """Record a usage report from another member or from the upstream, and forward it to the proxies."""
         self._usage.reported(sender, report)
         self._pass_down(from_sender(sender, report))
 
     def usage_from_below(self, source: Downstream, report: bytes) -> None:
-        """A report from a proxy, which names its sender itself."""
+        """Record a usage report from a proxy, and forward it in all other directions. It contains its sender's id."""
         self._usage.reported(0, report)
         if not self.backend.standalone:
             self.backend.tell_members(report)
@@ -225,7 +227,7 @@ class Feed(TreeObserver):
 
 
 def feed_metrics(feed: Feed) -> Iterator[Metric]:
-    """The proxies that follow this process."""
+    """Yield the metrics on the proxies that follow this process."""
     direct = sum(not each.via for each in feed.proxies())
     yield gauge("feed_proxies", direct, "proxies", "Proxies that follow this process", PARENT)
     yield counter("feed_snapshots", feed.snapshot_count, "snapshots", "Snapshots begun for proxies", PARENT)
@@ -233,6 +235,6 @@ def feed_metrics(feed: Feed) -> Iterator[Metric]:
 
 
 def sync_metrics(feed: Feed, from_log: int = 0, from_snapshot: int = 0) -> Iterator[Metric]:
-    """The syncs of the proxies that follow this process, added to those of members that it has led."""
+    """Yield the counts of syncs with and without a snapshot: the proxies', plus the given counts for members."""
     yield counter("diff_count", from_log + feed.resumed_count, "syncs", "Servers synced without a snapshot", PARENT)
     yield counter("snap_count", from_snapshot + feed.snapshot_count, "syncs", "Servers synced by a snapshot", PARENT)

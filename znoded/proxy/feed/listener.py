@@ -1,4 +1,4 @@
-"""A port for proxies alone, which a standalone server or a proxy needs since it has no peer port."""
+"""The `proxy.listen` port, on which a server without a peer port (standalone, or a proxy) accepts proxies."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ log = Logger()
 
 
 class _OnlyProxies:
-    """The `Guests` of an acceptor that has nothing for members, and knows none."""
+    """A handler for incoming peer connections that passes proxies to the feed and rejects members."""
 
     def __init__(self, feed: Proxies) -> None:
         self._feed = feed
@@ -46,7 +46,7 @@ class _OnlyProxies:
 
 
 def proxy_acceptor(reactor: Reactor, config: Config, feed: Proxies) -> Acceptor:
-    """A factory of connections that authenticate as at a peer port, and then belong to `feed`."""
+    """Return a protocol factory that authenticates proxies as a peer port does, and passes them to `feed`."""
     guests = _OnlyProxies(feed)
     pinning = None
     if tls := config.cell.tls:

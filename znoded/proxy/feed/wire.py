@@ -29,27 +29,27 @@ from znoded.jute.primitives import INT, LONG, JuteError, Reader
 from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.fitness.ranking import FIT
 
-#: A frame takes no more items once it has this many bytes.
+#: A list is continued in a new frame once the current frame has this many bytes.
 CHUNK_BYTES = MIB
-#: A row of the history has the data of a znode before and after a change.
+#: The maximum frame size. A history row contains a znode's data twice: before and after a change.
 FRAME_BYTES_LIMIT = 2 * FRAME_BYTES_MOST + 16 * MIB
 MAX_TEXT_CHARACTERS = 200
-#: The `host` of a worker's connection to its parent begins with this.
+#: The prefix of `host` on a worker's connection to its parent.
 WORKER = "worker "
 
 _HEAD = Struct(">iB")
-#: The number of the read; whether the upstream takes writes; its `summary`. A byte with its grade follows
-#: unless that is `FIT`.
+#: The read's number, whether the upstream accepts writes, and the `summary` of its tree. A byte with its health grade
+#: follows unless that is `FIT`.
 CONFIRMED = Struct(">q?qqq")
 #: A CONFIRMED with this number confirms no read: it says that the proxy's frame is still arriving.
 NO_READ = 0
-#: An upstream that supports this feature level sends it.
+#: The feature level from which an upstream sends `NO_READ`.
 NO_READ_LEVEL = Level.HEALING
 #: The cluster id, zero for a new or diverged copy; the `Position`; how many bytes of history the proxy keeps.
 SUBSCRIBE = Struct(">16sqqq")
-#: The number of the request, the attach and the timeout.
+#: The request number, the attach (the session's ownership token) and the session timeout in ms.
 OPEN = Struct(">qqi")
-#: The number of the request and the session id, which is 0 if there will be no session.
+#: The request number and the new session's id; 0 if the session was rejected.
 ASSIGNED = Struct(">qq")
 #: The log index and the digest.
 DIGEST = Struct(">qQ")
@@ -57,19 +57,19 @@ DIGEST = Struct(">qQ")
 
 @unique
 class Kind(IntEnum):
-    """What a frame carries. A list is a count, the lengths, and the items."""
+    """The type of a frame. A list is encoded as a count, the items' lengths, and then the items."""
 
     #: A `Welcome`.
     WELCOME = 1
     SUBSCRIBE = 2
     #: Long: the checksum of the `Position` of the snapshot that follows. Later COMMANDS come between its ROWS.
     SNAPSHOT = 3
-    #: A list: table, key, value, and so on. The proxy answers each with TAKEN.
+    #: A flat list of (table, key, value) triples. The proxy acknowledges each frame with TAKEN.
     ROWS = 4
     TAKEN = 5
-    #: The proxy has all that the upstream has applied, and may send the frames below.
+    #: The proxy has caught up with the upstream, and may now send requests.
     STARTED = 6
-    #: Long: the log index of the first; a list of committed commands.
+    #: Long: the log index of the first command; then a list of committed commands.
     COMMANDS = 7
     #: Lists of commands for `Backend.propose`, `propose_attach` and `propose_change`.
     PROPOSE = 8
@@ -77,22 +77,22 @@ class Kind(IntEnum):
     CHANGE = 10
     OPEN = 11
     ASSIGNED = 12
-    #: Long: a number that grows. CONFIRMED answers it and all lower ones; without a leader nothing does.
+    #: Long: an increasing read number. CONFIRMED answers it and all lower numbers, but only while there is a leader.
     READ = 13
     CONFIRMED = 14
-    #: For `Backend.tell_leader`.
+    #: A session report, for `Backend.send_to_leader`.
     TELL = 15
     #: TELL frames may have been lost: the proxy reports its sessions again, and repeats its reads after that.
     RETELL = 16
-    #: A report of `Tenancy`, in either direction.
+    #: A tenant usage report, in either direction.
     USAGE = 17
-    #: JSON: a `ProxyStatus` for the proxy and for each one below it.
+    #: JSON: a `ProxyStatus` for the proxy and for each of its downstream proxies.
     STATUS = 18
     #: Text: why the upstream closes the connection.
     CLOSE = 19
-    #: Long: a log index, at which the proxy is now: it computes the digest of its copy.
+    #: Long: the log index that the proxy has reached. Asks the proxy to compute the digest of its copy.
     DIGEST_REQUEST = 30
-    #: The cluster's digest at the index of a request, which need not be the upstream's.
+    #: The cluster's digest at the index of a DIGEST_REQUEST. The upstream's own digest may differ.
     DIGEST = 31
     #: In either direction: a message of a `ClusterSurvey`.
     SURVEY = 32
@@ -104,9 +104,9 @@ SURVEY_LEVEL = FRAME_LEVELS[Kind.SURVEY]
 
 
 class Position(NamedTuple):
-    """The log index of the last command applied, and the CRC of that command; `UNKNOWN` after a checkpoint was loaded.
+    """A position in the stream: the last applied command's log index and CRC (`UNKNOWN` after loading a checkpoint).
 
-    The checksum tells apart two histories of one cluster, as after a copy of its data directories was put back.
+    The checksum distinguishes two histories of one cluster, as when old copies of its data directories were restored.
     """
 
     log_index: int
@@ -117,35 +117,38 @@ UNKNOWN = -1
 
 
 def index_of(tree: Tree) -> int:
-    """The log index of the last command applied."""
+    """Return the log index of the last command applied to `tree`."""
     return tree.zxid - tree.base
 
 
 def summary(tree: Tree) -> tuple[int, int, int]:
-    """Figures that are equal in two copies of a tree, and cost nothing to compare."""
+    """Return (zxid, znode count, session count), as a cheap check that two copies of a tree agree."""
     return tree.zxid, len(tree.nodes), len(tree.sessions)
 
 
 class Welcome(NamedTuple):
-    """A proxy at `oldest_index` or later can resume without a snapshot. `settings` are those that it inherits."""
+    """The upstream's first frame, which describes the upstream so that a proxy can decide whether to follow it.
+
+    A proxy at `oldest_index` or later can resume without a snapshot. The proxy inherits `settings`.
+    """
 
     cluster: str
     oldest_index: int
     writable: bool
     settings: dict[str, Any]
     takes_reports: bool
-    #: Tells apart the proxies behind one address; 0 at a member.
+    #: The upstream's random id, which distinguishes proxies that share an address; 0 if it is a member.
     proxy_id: int
     #: The numbers of all members, if the upstream is a member of a cluster.
     members: Sequence[int] = ()
     grade: int = FIT
     zone: str = ""
-    #: Addresses in the membership that may belong to the original of a copied cluster.
+    #: Member addresses not to dial: this cluster is a copy, and they may still belong to the original.
     left_behind: Sequence[str] = ()
 
 
 class ProxyStatus(NamedTuple):
-    """What a proxy reports of itself. `via` is the proxy that it follows; empty if it follows whoever has this."""
+    """A proxy's status report. `via` names the proxy that it follows; empty if it follows the recipient directly."""
 
     name: str
     address: str
@@ -153,36 +156,36 @@ class ProxyStatus(NamedTuple):
     connections: int
     lag_ms: int
     via: str
-    #: The settings in which it is laxer than its upstream, in words.
+    #: A description of the settings in which the proxy is less strict than its upstream.
     laxer: str = ""
-    #: What would leave it without an upstream, in words.
+    #: A description of any risk that the proxy is left without an upstream.
     warning: str = ""
 
 
 def encode(kind: Kind, *parts: bytes) -> bytes:
-    """A whole frame, with its length."""
+    """Encode a frame, including its length prefix."""
     return b"".join((_HEAD.pack(1 + sum(map(len, parts)), kind), *parts))
 
 
 def decode(payload: bytes) -> tuple[int, Reader]:
-    """The kind of a frame, and a reader of its record. Raises JuteError."""
+    """Return a frame's kind and a reader for its body. Raises JuteError."""
     if not payload:
         raise JuteError("an empty frame")
     return payload[0], Reader(payload, 1)
 
 
 def rest(reader: Reader) -> bytes:
-    """The bytes that were not read yet."""
+    """Return the reader's unread bytes."""
     return reader.data[reader.position :]
 
 
 def encode_list(kind: Kind, items: Sequence[bytes], head: bytes = b"") -> bytes:
-    """A frame with a list, after `head`."""
+    """Encode a frame that contains `head` followed by a list of `items`."""
     return encode(kind, head, pack(f">{len(items) + 1}I", len(items), *map(len, items)), *items)
 
 
 def decode_list(reader: Reader) -> list[bytes]:
-    """The list at the end of a frame. Raises JuteError."""
+    """Decode the list at the end of a frame. Raises JuteError."""
     count = reader.int()
     if not 0 <= count <= reader.remaining // INT.size:
         raise JuteError(f"a list of {count} items in {reader.remaining} bytes")
@@ -196,7 +199,7 @@ def decode_list(reader: Reader) -> list[bytes]:
 
 
 def chunks(items: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
-    """The items in order, as many at a time as belong in one frame."""
+    """Split `items` into consecutive groups of about `CHUNK_BYTES`, one per frame."""
     start = size_bytes = 0
     if sum(map(len, items)) > CHUNK_BYTES:
         for end, item in enumerate(items, 1):
@@ -209,7 +212,7 @@ def chunks(items: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
 
 
 def command_frames(first_index: int, commands: Sequence[bytes]) -> Iterator[bytes]:
-    """The COMMANDS frames for a batch."""
+    """Encode a committed batch as one or more COMMANDS frames."""
     for chunk in chunks(commands):
         yield encode_list(Kind.COMMANDS, chunk, LONG.pack(first_index))
         first_index += len(chunk)
@@ -220,7 +223,7 @@ def encode_welcome(welcome: Welcome) -> bytes:
 
 
 def decode_welcome(reader: Reader) -> Welcome:
-    """Raises JuteError. Fields of later versions are ignored."""
+    """Decode a WELCOME frame, ignoring fields from later versions. Raises JuteError."""
     match fields := _json(reader):
         case {"cluster": str(cluster), "oldest_index": int(oldest), "writable": bool(writable), "settings": dict(keys)}:
             takes_reports = fields.get("takes_reports") is True
@@ -240,7 +243,7 @@ def encode_statuses(statuses: Sequence[ProxyStatus]) -> bytes:
 
 
 def decode_statuses(reader: Reader) -> list[ProxyStatus]:
-    """Raises JuteError. Fields of later versions are ignored."""
+    """Decode a STATUS frame, ignoring fields from later versions. Raises JuteError."""
     rows = _json(reader)
     if not isinstance(rows, list):
         raise JuteError("invalid status frame")

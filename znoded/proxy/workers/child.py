@@ -1,4 +1,4 @@
-"""One process of a worker as its parent sees it, from its start to its end."""
+"""The parent's handle on one worker process, from spawn to exit."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from znoded.net.rate_limited_log import printable
 from znoded.net.reactor.interface import Reactor
 from znoded.proxy.workers.messages import CHANNEL_DESCRIPTOR, MAILBOX_DESCRIPTOR, MEMORY_DESCRIPTOR, Channel, Heartbeat
 
-#: What systemd tells the main process, and is not meant for its children.
+#: The environment variables that systemd sets for the main process, and that children must not inherit.
 SYSTEMD_VARIABLES = ("NOTIFY_SOCKET", "LISTEN_FDS", "LISTEN_FDNAMES", "LISTEN_PID", "WATCHDOG_PID", "WATCHDOG_USEC")
 STDOUT, STDERR = 1, 2
 
@@ -33,25 +33,25 @@ class ChildEvents(Protocol):
     def received(self, child: Child, message: object) -> None: ...
 
     def ended(self, child: Child, how: str) -> None:
-        """The process is gone. Its mailboxes are closed after this call."""
+        """Called when the worker process has exited. Its mailboxes are closed after this call."""
 
 
 class Child(ProcessProtocol):
-    """Sockets for the worker are sent at `mailbox`, and wait at `inbox` until the worker or its parent takes them."""
+    """One worker process. Sockets sent to `mailbox` queue in `inbox` until the worker or the parent takes them."""
 
     transport: Any
 
     def __init__(self, reactor: Reactor, number: int, mark: int, memory: int, events: ChildEvents) -> None:
-        """Starts the process. `memory` is the descriptor of the shared memory. Raises OSError."""
+        """Spawn the process. `memory` is the file descriptor of the shared memory. Raises OSError."""
         self.number, self.mark = number, mark
         self.started_s: float = reactor.seconds()
-        #: For each cell, whether it serves clients. Empty before its first heartbeat.
+        #: For each cell, whether the worker is serving it. Empty before the first heartbeat.
         self.serves: list[bool] = []
-        #: It has left connections or a survey waiting since its last heartbeat.
+        #: Whether the worker has failed to take a connection or answer a query since its last heartbeat.
         self.is_stalled = False
-        #: How often its parent has looked since its last heartbeat.
+        #: The number of the parent's periodic checks since the worker's last heartbeat.
         self.silent_looks = 0
-        #: Its open connections at its last heartbeat, and those that it was sent since.
+        #: The worker's open connections at its last heartbeat, plus those sent to it since.
         self.load = 0
         self.is_killed = False
         self._sent_count = 0
@@ -71,7 +71,7 @@ class Child(ProcessProtocol):
         self.pid: int = self.transport.pid
 
     def _spawn(self, reactor: Reactor, descriptors: dict[int, int]) -> None:
-        """It imports from where its parent did, and inherits no descriptor but these."""
+        """Start the worker with the parent's import path. It inherits only `descriptors` and its stdio pipes."""
         environment = {name: value for name, value in os.environ.items() if name not in SYSTEMD_VARIABLES}
         environment["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, sys.path))
         arguments = [sys.executable, "-P", "-m", "znoded.daemon.worker_main", str(self.number), __version__]
@@ -80,14 +80,14 @@ class Child(ProcessProtocol):
 
     @property
     def is_responsive(self) -> bool:
-        """Whether it can be expected to react at once."""
+        """Whether the worker has sent a recent heartbeat and is not stalled."""
         return bool(self.serves) and not self.is_stalled and self.silent_looks <= 2
 
     def send(self, message: object) -> None:
         self._channel.send(message)
 
     def hand_over(self, label: str, clients: list[socket.socket]) -> bool:
-        """Send it connections. False, and nothing done, if too many wait for it."""
+        """Pass client sockets to the worker. If its mailbox is full, send none, mark it stalled and return False."""
         if not self.mailbox.send(label, clients):
             self.is_stalled = True
             return False
@@ -95,7 +95,7 @@ class Child(ProcessProtocol):
         return True
 
     def take_back(self, place: Callable[[str, list[socket.socket]], None]) -> None:
-        """Call `place` with the connections that it has not taken."""
+        """Reclaim the sockets that the worker has not picked up, and pass them to `dispatch`."""
         self.is_stalled = True
         while (datagram := self.inbox.receive()) is not None:
             self._sent_count -= len(datagram[1])
@@ -116,7 +116,7 @@ class Child(ProcessProtocol):
         self._events.received(self, message)
 
     def mark_stalled(self) -> None:
-        """Give it no connections and no questions until its next heartbeat."""
+        """Send the worker no connections or queries until its next heartbeat."""
         self.is_stalled = True
 
     def childDataReceived(self, childFD: int, data: bytes) -> None:
@@ -129,7 +129,7 @@ class Child(ProcessProtocol):
             self.childDataReceived(childFD, b"\n")
 
     def _log(self, line: str) -> None:
-        """Its log is lines of JSON. Anything else is what Python or a library printed."""
+        """Copy a line of the worker's output to the parent's log. Anything but a JSON record is logged as an error."""
         record: Any = None
         with suppress(ValueError):
             record = json.loads(line)

@@ -1,4 +1,4 @@
-"""The parent accepts every connection, and gives it to the process that has the fewest, itself included.
+"""Accepts all connections in the parent, and passes each to the process with the fewest, the parent included.
 
 With SO_REUSEPORT the kernel would spread them instead. But it also queues them for a process that hangs, lets any
 other server of the same user share the port, and does not work for Unix sockets or those from systemd.
@@ -22,15 +22,15 @@ from znoded.net.reactor.scheduler import scheduler_of
 from znoded.proxy.workers.child import Child
 from znoded.server.listeners import Ports
 
-#: A worker that has not taken a connection after this time loses it, and gets no more until its next heartbeat.
+#: A connection that a worker has not picked up in this time is reassigned, and the worker is marked as stalled.
 TAKE_S = 0.25
 
 
 class Dispatcher(Ports):
-    """The client ports of a parent."""
+    """The client ports of a process with workers. Balances new connections over that process and its workers."""
 
     def __init__(self, reactor: Reactor, takers: Callable[[], list[Child]], may_accept: Callable[[], bool]) -> None:
-        """`takers()` are the workers that can serve a client now. Unless `may_accept()`, clients wait for `resume`."""
+        """Create the dispatcher. When `may_accept()` returns False, accepting pauses until `resume` is called."""
         super().__init__(reactor)
         self._takers = takers
         self._may_accept = may_accept
@@ -38,7 +38,7 @@ class Dispatcher(Ports):
         self._paused: list[Port] = []
         self._watched: set[Child] = set()
         self._max_descriptors = room_for_connections()
-        #: As `Child.load`. If it were more current than those, the parent would get all short-lived connections.
+        #: The parent's `Child.load`. If it were fresher than the workers', the parent would get all short connections.
         self.own_load = 0
 
     def opened(self, label: str, listener: Listener, poller: SocketPoller) -> None:
@@ -49,7 +49,7 @@ class Dispatcher(Ports):
                 port.doRead = partial(self._accept, label, port, port.doRead)  # type: ignore[method-assign]
 
     def resume(self) -> None:
-        """Accept again, if that is allowed now."""
+        """Resume accepting on the paused ports, if `may_accept()` now allows it."""
         if self._paused and self._may_accept():
             paused, self._paused = self._paused, []
             for port in paused:
@@ -57,11 +57,14 @@ class Dispatcher(Ports):
                     port.startReading()
 
     def _accept(self, label: str, port: Port, accept_here: Callable[[], None]) -> None:
-        """Accept one batch now, and more as queued work."""
+        """Accept one batch of connections now, and schedule further batches."""
         scheduler_of(self._reactor).repeat(partial(self._accept_batch, label, port, accept_here), (self, port))
 
     def _accept_batch(self, label: str, port: Port, accept_here: Callable[[], None]) -> bool:
-        """Returns whether more may wait and there are descriptors for them: refused ones are closed only later."""
+        """Accept and dispatch a batch of connections. Return whether to continue with another batch.
+
+        It stops when file descriptors run low, because rejected connections are closed only later.
+        """
         if not port.connected or port.disconnecting:
             return False
         if not self._may_accept():
@@ -78,14 +81,14 @@ class Dispatcher(Ports):
             except BlockingIOError:
                 break
             except OSError:
-                accept_here()  # which knows what to do when descriptors or memory run out
+                accept_here()  # Twisted's own accept handles running out of descriptors or memory
                 break
         may_go_on = len(clients) == SOCKETS_MOST and clients[-1].fileno() < self._max_descriptors
         self.place(label, clients)
         return may_go_on
 
     def place(self, label: str, clients: Sequence[socket.socket]) -> None:
-        """Find a process for each of these connections."""
+        """Assign each client socket to the least loaded process. `label` identifies the port that accepted them."""
         takers = self._takers()
         shares: dict[Child, list[socket.socket]] = {}
         own = []
@@ -107,6 +110,7 @@ class Dispatcher(Ports):
         poller.adopt(own, factory)
 
     def _check(self, child: Child) -> None:
+        """Reassign the sockets in a worker's inbox if the oldest has timed out."""
         age_s = child.inbox.oldest_age_s()
         if age_s is not None and age_s < TAKE_S:
             self._reactor.callLater(TAKE_S - age_s, self._check, child)

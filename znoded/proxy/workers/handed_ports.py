@@ -14,7 +14,7 @@ from znoded.server.listeners import Ports, label_of
 
 
 class HandedPorts(Ports):
-    """The client ports of a worker. It listens nowhere, and serves what its parent has accepted."""
+    """The client ports of a worker, which do not listen, but adopt the sockets that the parent has accepted."""
 
     def __init__(self, reactor: Reactor) -> None:
         super().__init__(reactor)
@@ -30,7 +30,7 @@ class HandedPorts(Ports):
         return []
 
     def take(self, label: str, clients: list[socket.socket]) -> None:
-        """Serve these."""
+        """Start serving client sockets that the parent accepted on the port `label`."""
         self.taken_count += len(clients)
         poller, factory = self._entrances[label]
         poller.adopt(clients, factory)

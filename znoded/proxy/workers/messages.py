@@ -1,7 +1,7 @@
-"""What a parent and its worker tell each other.
+"""The control messages between a parent process and its workers.
 
 Messages are pickled. Both ends are the same program of the same user, and the socket pair has no name that another
-process could connect to. A cell is given by its place among the front ends of the process.
+process could connect to. A cell is identified by its index among the front ends of the process.
 """
 
 from __future__ import annotations
@@ -23,23 +23,23 @@ from znoded.status.worker_report import Lists, Report
 CHANNEL_DESCRIPTOR = 3
 MAILBOX_DESCRIPTOR = 4
 MEMORY_DESCRIPTOR = 5
-#: Between two heartbeats of a worker, and two looks of its parent.
+#: The interval between a worker's heartbeats, and between the parent's checks for them.
 HEARTBEAT_S = 0.5
 
 
 class Start(NamedTuple):
-    """The first message to a worker. Its connections attach to sessions with `member_number` and `mark`."""
+    """The first message to a worker. `member_number` and the random id `mark` identify it as a session's owner."""
 
     config: Config
     member_number: int
     mark: int
     log_level: str
-    #: Those in force, by their files, which may be missing or damaged by now.
+    #: The current certificate revocation lists by file name. The files may be missing or corrupt by now.
     revocation_lists: dict[str, list[RevocationList]]
 
 
 class Settings(NamedTuple):
-    """What changes while the parent runs: the SASL users, each cell's keys that a proxy inherits, the log level."""
+    """Sends a worker the settings that change at run time: SASL users, each cell's inherited keys, the log level."""
 
     sasl_users: dict[str, str]
     inherited: list[dict[str, Any]]
@@ -47,23 +47,23 @@ class Settings(NamedTuple):
 
 
 class Stop(NamedTuple):
-    """To a worker. One without a drain ends a drain that is under way."""
+    """Tells a worker to stop. If `with_drain` is false, a drain in progress is cut short."""
 
     with_drain: bool
 
 
 class Heartbeat(NamedTuple):
-    """From a worker. `serves` and `reports` have an item for each cell; `taken_count` is of all sockets so far."""
+    """A worker's periodic status. The lists have an item per cell; `taken_count` counts all sockets received."""
 
     serves: list[bool]
     reports: list[Report]
     taken_count: int
-    #: The CPU time that it has used since its last heartbeat.
+    #: The CPU time that the worker has used since its last heartbeat.
     cpu_s: float
 
 
 class Survey(NamedTuple):
-    """To a worker: an encoded `Ask`, with one of the `QUESTIONS`."""
+    """Asks a worker for the data that a four-letter word needs. `message` is the encoded survey request."""
 
     cell: int
     message: bytes
@@ -77,7 +77,7 @@ class SurveyAnswer(NamedTuple):
 
 
 class Word(NamedTuple):
-    """A client of a worker sent a four-letter word."""
+    """Forwards a four-letter word from a worker's client to the parent, which replies with a `WordAnswer`."""
 
     cell: int
     number: int
@@ -91,7 +91,7 @@ class WordAnswer(NamedTuple):
 
 
 class Channel(Int32StringReceiver):
-    """Either end of the connection between the two."""
+    """Either end of the control connection between a parent and a worker. It carries pickled messages."""
 
     MAX_LENGTH = (1 << 31) - 1
 
@@ -100,7 +100,7 @@ class Channel(Int32StringReceiver):
         self._on_lost = on_lost
 
     def adopt(self, reactor: Reactor, descriptor: int, family: int) -> None:
-        """Use a copy of this descriptor."""
+        """Run this channel on a duplicate of the socket `descriptor`."""
         factory = Factory.forProtocol(lambda: self)
         reactor.adoptStreamConnection(descriptor, family, factory)
 

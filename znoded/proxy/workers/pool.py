@@ -1,4 +1,4 @@
-"""The workers of a parent: starts them, feeds them, restarts them and stops them."""
+"""Starts, monitors, restarts and stops a server's worker processes, and connects them to its feed."""
 
 from __future__ import annotations
 
@@ -50,19 +50,19 @@ from znoded.status.survey_messages import Row
 from znoded.status.worker_report import QUESTIONS
 from znoded.zab_raft.replica.waiters import Waiters
 
-#: A worker without a heartbeat for so long is killed. One that does not serve yet may be loading a large snapshot.
+#: A worker without a heartbeat for this long is killed. A starting worker gets longer, to load a large snapshot.
 HUNG_S = 10
 HUNG_WHILE_STARTING_S = 60
-#: The delay of a restart doubles with each end in a row; a worker that lived for `STABLE_S` breaks the row.
+#: The restart delay doubles with each consecutive exit, and is reset once a worker has run for `STABLE_S`.
 MIN_RESTART_S = 0.1
 MAX_RESTART_S = 30.0
 STABLE_S = 60.0
-#: How long the parent's start waits for the workers' interpreters, and its stop for their end.
+#: How long the parent waits for the worker processes to launch, and to exit.
 LAUNCH_S = 10.0
 STOP_S = 5.0
-#: How long clients may wait for the first workers.
+#: The longest time that new connections are held back at startup, until the workers serve.
 MAX_HOLD_S = 2.0
-#: How long a worker may take for its counts, and for long lists. After that its last counts are used, without lists.
+#: The timeouts for a worker's counters and for its long lists. On a timeout its last counters are used, without lists.
 COUNTS_TIMEOUT_MS = 500
 LISTS_TIMEOUT_MS = 2_000
 
@@ -71,30 +71,31 @@ log = Logger()
 
 @dataclass(slots=True)
 class _Slot:
-    """A worker, through all its processes."""
+    """The state of one worker that persists across restarts of its process."""
 
     number: int
     child: Child | None = None
     restart_count: int = 0
     backoff: Backoff = field(default_factory=lambda: Backoff(MIN_RESTART_S, MAX_RESTART_S))
     timer: IDelayedCall | None = None
-    #: Its first process has neither served nor ended yet.
+    #: True until the worker's first process starts serving or exits.
     is_new: bool = True
 
 
 class _Cell(NamedTuple):
-    """What the pool uses of one front end of the parent."""
+    """The parts of one of the parent's front ends that the pool uses."""
 
     state: ServerState
     availability: Availability
     feed: Feed
     words: Words
-    #: Over the channels. Unlike the feed, they need no quorum, take any size, and keep reports and heartbeats in order.
+    #: Queries over the control channels, which unlike the feed need no quorum, have no size limit, and keep reports and
+    #: heartbeats in order.
     survey: ClusterSurvey
 
 
 class Pool:
-    """The parent's front ends use its `listeners` and its `mark`, and are added before the start."""
+    """Supervises the worker processes. Front ends use its `listeners` and `mark`, and are added before `start`."""
 
     def __init__(self, reactor: Reactor, config: Config) -> None:
         self._reactor = reactor
@@ -115,7 +116,7 @@ class Pool:
         self.cpu_s = 0.0
 
     def next_publisher(self) -> Callable[[int], None]:
-        """Tells the workers the log index of the last command, for the cell that is added next."""
+        """Return a function that shares the newest log index with the workers, for the next cell to be added."""
         cell = len(self._cells)
 
         def publish(index: int) -> None:
@@ -124,7 +125,7 @@ class Pool:
         return publish
 
     def add_cell(self, state: ServerState, availability: Availability, feed: Feed, status: ServerStatus) -> Words:
-        """In the order of `proxy.cells`. Returns the cell's four-letter words, which ask the workers first."""
+        """Register a cell, in `proxy.cells` order. Return its four-letter word handler, which includes the workers."""
         cell = len(self._cells)
         survey = ClusterSurvey(self._reactor, lambda: "parent", None, partial(self._neighbours, cell))
         survey.on("words", lambda _question: None, is_paced=False)
@@ -141,10 +142,10 @@ class Pool:
     def _children(self) -> list[Child]:
         return [slot.child for slot in self._slots if slot.child is not None]
 
-    # ---- life
+    # ---- lifecycle
 
     def start(self) -> Deferred[None]:
-        """Fires when the processes run, so that they lack only their copies of the tree. Raises OSError."""
+        """Spawn the workers. Fires when they run, which may be before they have loaded the tree. Raises OSError."""
         self._memory = new_memory(len(self._cells))
         self._newest_indexes = indexes_in(self._memory)
         self._settings = self._current_settings()
@@ -154,13 +155,13 @@ class Pool:
         return self._waiters.until(lambda: all(child.serves for child in self._children), LAUNCH_S)
 
     def drain(self) -> Deferred[None]:
-        """Have the workers close their connections over `client.drain_ms` and end. Fires then, or when cancelled."""
+        """Tell the workers to drain and exit. Fires when they have, after `client.drain_ms`, or when cancelled."""
         self._ask_to_stop(with_drain=True)
         ended = self._waiters.until(lambda: not self._children, self._config.client.drain_ms / 1000)
         return ended.addErrback(lambda _cancelled: None)
 
     async def stop(self) -> None:
-        """End all processes. The front ends have to serve until then, so that writes under way are answered."""
+        """Stop all workers. The front ends must serve until this returns, so that writes in flight are answered."""
         self._ask_to_stop(with_drain=False)
         await self._waiters.until(lambda: not self._children, STOP_S)
         for child in self._children:
@@ -207,7 +208,10 @@ class Pool:
         slot.timer = self._reactor.callLater(delay_s, self._spawn, slot)
 
     def _look(self) -> None:
-        """Silence is counted in looks: a parent that was paused itself has not read the heartbeats yet."""
+        """Refresh the parent's load, kill hung workers, and send the workers any changed settings.
+
+        Silence is counted in checks, not in seconds: a parent that was paused has not read the heartbeats yet.
+        """
         self.ports.own_load = sum(len(cell.state.admission) for cell in self._cells)
         self.ports.resume()
         for child in self._children:
@@ -225,10 +229,10 @@ class Pool:
         inherited = [settings_of(each.state.config) for each in self._cells]
         return Settings(dict(self._config.auth.sasl_users), inherited, threshold.name)
 
-    # ---- what the workers do
+    # ---- events from the workers
 
     def _dialled(self, child: Child, label: str, ends: list[socket.socket]) -> None:
-        """A worker sends a socket for each connection to the feed of a cell. It needs no secret and no TLS."""
+        """Connect sockets from a worker to the feed of the cell numbered `label`. They need no secret or TLS."""
         acceptor = proxy_acceptor(self._reactor, Config(), self._cells[int(label)].feed)
         for end in ends:
             with end:
@@ -264,18 +268,21 @@ class Pool:
             self._restart_later(slot, how)
         self._waiters.poke()
 
-    # ---- who gets connections
+    # ---- connection dispatch
 
     def _responsive(self) -> list[Child]:
         return [child for child in self._children if child.is_responsive]
 
     def _serves_all(self, child: Child) -> bool:
-        """Whether it serves every cell that its parent does."""
+        """Return whether the worker serves every cell that the parent serves."""
         return all(serves or not own.has_leader for serves, own in zip(child.serves, self._servers, strict=True))
 
     @property
     def _shares(self) -> bool:
-        """Not while ZooKeeper orders the writes: the cutover counts on each member to know all its sessions."""
+        """Whether connections may be passed to workers.
+
+        False during a live migration from ZooKeeper, whose cutover needs each member to know all its sessions.
+        """
         if self._is_stopping or any(cell.availability.follows for cell in self._cells):
             return False
         return any(server.has_leader for server in self._servers)
@@ -284,7 +291,7 @@ class Pool:
         return list(filter(self._serves_all, self._responsive())) if self._shares else []
 
     def _awaited_s(self) -> float:
-        """How long the parent could have shared its clients, and has workers that never served. Infinite if none."""
+        """Return how long the ready parent has waited for the workers' first start; infinity if it is not waiting."""
         if not (any(slot.is_new for slot in self._slots) and self._shares):
             return math.inf
         now_s: float = self._reactor.seconds()
@@ -293,10 +300,13 @@ class Pool:
         return now_s - self._awaited_since_s
 
     def _may_accept(self) -> bool:
-        """After a restart all clients come back at once, and would stay with the parent. They can wait a little."""
+        """Return whether to accept connections, which is briefly False while the workers first start.
+
+        After a restart all clients reconnect at once, and would otherwise all end up at the parent.
+        """
         return self._awaited_s() >= min(self._cells[0].state.config.session_timeout_min_ms / 2000, MAX_HOLD_S)
 
-    # ---- what operators are told
+    # ---- status for operators
 
     def _neighbours(self, cell: int) -> list[Neighbour]:
         def send(child: Child, message: bytes) -> None:
@@ -308,7 +318,7 @@ class Pool:
         ]
 
     def _refresh(self, cell: int, word: bytes, then: Callable[[], None]) -> None:
-        """Call `then` while the server has what this word needs from the workers."""
+        """Fetch the workers' data for a four-letter word, then call `then`. Lists are valid only during that call."""
 
         def answer(replies: list[Reply]) -> None:
             clients = self._servers[cell].clients
@@ -325,7 +335,7 @@ class Pool:
 
     @property
     def fault(self) -> str:
-        """Why the server is not ready, if its front ends are. Workers count only until they serve or have failed."""
+        """The reason why the workers keep the server unready (their first start, or shutdown); otherwise empty."""
         if self._is_stopping:
             return "the workers are stopping"
         return "the workers are starting" if self._awaited_s() < HUNG_WHILE_STARTING_S else ""

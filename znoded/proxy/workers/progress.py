@@ -1,8 +1,8 @@
-"""How far a parent has come in the log, in memory that its workers share.
+"""Shares the parent's newest log index with its workers through shared memory, so that they can catch up with it.
 
-A client may learn of a write from one process and then ask another. Linearizable reads see the write anyway. For pings
-and serializable reads, a worker first applies all that its parent has begun to send. So the events of that write come
-before the answer, as at a single process, and the parent is not asked.
+A client may learn of a write from one process and then query another. Linearizable reads see the write anyway. Before a
+ping or a serializable read, a worker applies everything that its parent has begun to send. So the write's watch events
+precede the reply, as with a single process, without a round trip to the parent.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from znoded.net.mailbox import Mailbox
 from znoded.net.reactor.interface import Reactor
 
 INDEX_BYTES = 8
-#: A worker waits at most so long for what its parent is sending.
+#: The longest time that a worker blocks to catch up with its parent.
 CATCH_UP_S = 0.1
 
 
 def new_memory(cell_count: int) -> int:
-    """The descriptor of a file without a name, for `indexes_in`. Raises OSError."""
-    if hasattr(os, "memfd_create"):  # which needs no writable directory
+    """Create an anonymous file with one log index per cell, and return its descriptor. Raises OSError."""
+    if hasattr(os, "memfd_create"):  # needs no writable directory
         descriptor: int = os.memfd_create("znoded")
     else:
         descriptor, path = tempfile.mkstemp()
@@ -39,13 +39,13 @@ def new_memory(cell_count: int) -> int:
 
 
 def indexes_in(descriptor: int) -> list[MutableSequence[int]]:
-    """For each cell, one item that all processes see: the log index of the parent's last command."""
+    """Map the shared memory. Return a one-item view per cell, which holds the parent's newest log index."""
     memory = memoryview(mmap.mmap(descriptor, 0)).cast("q")
     return [cast(MutableSequence[int], memory[cell : cell + 1]) for cell in range(len(memory))]
 
 
 class ParentFeed:
-    """A worker's connection to the feed of one cell."""
+    """A worker's connection to its parent's stream of committed commands, for one cell."""
 
     def __init__(self, reactor: Reactor, mailbox: Mailbox, cell: int, newest_index: MutableSequence[int]) -> None:
         self._reactor = reactor
@@ -56,7 +56,7 @@ class ParentFeed:
         self._transports: list[Any] = []
 
     def connect(self, _address: str, factory: Factory) -> Deferred[Any]:
-        """For a `Route`: make a socket pair, and send the parent one end."""
+        """Connect to the parent's feed by sending it one end of a new socket pair. Serves as `Route.connect`."""
         own, other = socket.socketpair()
         with own, other:
             if not self._mailbox.send(str(self._cell), [other]):
@@ -66,7 +66,7 @@ class ParentFeed:
         return succeed(transport.protocol)
 
     def catch_up(self, applied_index: Callable[[], int]) -> None:
-        """Read the feed until all that the parent has by now is applied. It never waits twice for the same."""
+        """Block until the parent's newest command is applied here: at most `CATCH_UP_S`, and once per log index."""
         index = self._newest_index[0]
         if index == self._awaited_index:
             return
@@ -77,6 +77,6 @@ class ParentFeed:
             poll = select.poll()
             for descriptor in readers:
                 poll.register(descriptor, select.POLLIN)
-            # The end of a connection is left for the reactor to find.
+            # If a connection has closed, leave it to the reactor to handle.
             if not readers or any(readers[descriptor].doRead() for descriptor, _ in poll.poll(left_s * 1000)):
                 return
