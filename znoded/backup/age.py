@@ -1,4 +1,4 @@
-"""Encryption in the format of age (age-encryption.org), by pyrage, so that `age --decrypt` opens a backup too."""
+"""Encrypts and decrypts backups in the age format (age-encryption.org) with pyrage, so `age --decrypt` works too."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from znoded.common.input_files import read_text
 
 Read = Callable[[int], bytes]
 
-#: For 10,000 recipients. The time that pyrage takes grows with the square, so it only gets a header that has an end.
+#: Enough for 10,000 recipients. pyrage parses headers in quadratic time, so a longer header is rejected beforehand.
 MAX_HEADER_BYTES = 1 << 20
 _HEADER_END = re.compile(rb"\n--- .{43}\n")
 
 
 class _File:
-    """What pyrage takes for a file. It hides what a call raises behind an error of its own, so that is kept here."""
+    """Wraps a read or write function as a file for pyrage. Saves any exception, which pyrage would hide, in `error`."""
 
     def __init__(self, call: Callable[[Any], Any]) -> None:
         self.error: BaseException | None = None
@@ -41,11 +41,11 @@ class _File:
     write = read
 
     def flush(self) -> None:
-        """Nothing is buffered."""
+        """Do nothing, since writes are not buffered."""
 
 
 def recipients_of(keys: Sequence[str]) -> list[Any]:
-    """Raises BackupError for what is no public key."""
+    """Parse age public keys into pyrage recipients. Raises BackupError for an invalid key."""
     try:
         return [pyrage.x25519.Recipient.from_str(key) for key in keys]
     except pyrage.RecipientError as error:
@@ -53,7 +53,7 @@ def recipients_of(keys: Sequence[str]) -> list[Any]:
 
 
 class _Output(io.RawIOBase):
-    """What a call of pyrage writes, as a file to read. If the call fails, the file ends in that error."""
+    """A readable stream of the output of a pyrage call that runs in a thread. Raises the call's error at EOF."""
 
     def __init__(self, call: Callable[..., None], read: Read, keys: list[Any]) -> None:
         read_end, write_end = os.pipe()
@@ -84,13 +84,13 @@ class _Output(io.RawIOBase):
 
 
 def encrypted(read: Read, recipients: list[Any]) -> BinaryIO:
-    """All that `read` gives, encrypted. Reading it raises what `read` raises. It has to be closed."""
+    """Return a stream, which the caller must close, that encrypts the data from `read`. Read errors propagate."""
     return io.BufferedReader(_Output(pyrage.encrypt_io, read, recipients))
 
 
 @contextmanager
 def decrypting(read: Read, key_file: str) -> Iterator[Read]:
-    """The block reads the plain text. Raises BackupError for a wrong key or changed bytes."""
+    """Yield a function that reads decrypted data from `read`. Raises BackupError for a wrong key or corruption."""
     identities, head = _identities(key_file), io.BytesIO(read(MAX_HEADER_BYTES))
     if not _HEADER_END.search(head.getvalue()):
         raise BackupError(f"it is truncated or damaged: its age header does not end within {MAX_HEADER_BYTES} bytes")
@@ -109,7 +109,7 @@ def _run(call: Callable[..., None], read: Read, sink: BinaryIO, keys: list[Any])
     reader, writer = _File(read), _File(sink.write)
     try:
         call(reader, writer, keys)
-    finally:  # also after a success: it does not report a failure of its last write
+    finally:  # even after a success: pyrage does not report a failure of its last write
         if error := reader.error or writer.error:
             raise error
 

@@ -1,4 +1,4 @@
-"""Backups of a running member: a data directory on its own disk, or an archive for whoever asks."""
+"""Backs up a running member, either as a data directory on its own disk or as an archive to stream."""
 
 from __future__ import annotations
 
@@ -28,11 +28,12 @@ from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter, Header
 from znoded.zab_raft.replica.replica import Replica
 from znoded.zab_raft.storage.checkpoint import DATA_FILE, CheckpointSource
 
-#: A member that cannot confirm within this time that it is up to date backs up what it has: that may be all there is.
+#: How long to wait for a quorum to confirm that the member is up to date. After that it backs up its local state
+#: anyway, which may be the only copy left.
 CONFIRM_S = 3.0
-#: In the data directory, for backups that cannot be put beside it.
+#: The subfolder of the data directory that holds backups if the parent directory is not writable.
 INNER_FOLDER = "backups"
-#: For a caller who is no operator: how many copies may be in one folder, and what each takes beside its checkpoint.
+#: Limits for callers who are not operators: the copies per folder, and each copy's assumed size beyond its checkpoint.
 MAX_COPIES = 10_000
 COPY_OVERHEAD_BYTES = 64 * 1024
 _NOT_WRITABLE = (errno.EROFS, errno.EACCES, errno.EPERM)
@@ -42,15 +43,15 @@ log = Logger()
 
 
 class NothingToBackUp(CheckpointFailed):
-    """The member has no state yet."""
+    """The member has no data to back up, because it has not joined its cluster yet."""
 
 
 class NoRoomForBackup(CheckpointFailed):
-    """One more copy could leave the member without room for its log."""
+    """A local backup is refused, because it could use up the disk space that the log needs."""
 
 
 class Backups:
-    """Makes the backups of one member. Its calls fail with StorageError or OSError."""
+    """Makes one member's backups, one at a time, and keeps their metrics. Calls fail with StorageError or OSError."""
 
     def __init__(self, reactor: Reactor, replica: Replica, tree: Tree) -> None:
         self._reactor = reactor
@@ -62,29 +63,30 @@ class Backups:
         self._request_failed_s: float | None = None
 
     def to_directory(self, is_limited: bool = False) -> Deferred[str]:
-        """Make a seed beside the data directory, or inside it if its parent is read-only. Fires with its path.
+        """Copy the member's state to a new directory from which a cluster can bootstrap. Fires with its path.
 
-        If it `is_limited`, all copies together take at most half of the room that would be free without them.
+        The copy goes beside the data directory, or inside it if the parent is read-only. With `is_limited`, all copies
+        together may use at most half of the disk space that would be free without them.
         """
         return self._one_at_a_time.run(self._to_directory, is_limited).addErrback(self._failed)
 
     def to_archive(self) -> Deferred[ArchiveWriter]:
-        """Fires with the archive of a verified checkpoint. It has to be closed."""
+        """Open a backup archive of a verified checkpoint, and log any failure. The caller must close the archive."""
         return self.open_archive().addErrback(self._failed)
 
     def open_archive(self) -> Deferred[ArchiveWriter]:
-        """As `to_archive`, for a caller that reports the outcome itself, by `done` or `failed`."""
+        """Open a backup archive without logging a failure. The caller reports the outcome with `done` or `failed`."""
         return self._one_at_a_time.run(self._to_archive)
 
     async def next_piece(self, archive: ArchiveWriter) -> bytes:
-        """`archive.next()`, in a thread."""
+        """Read the archive's next piece in a thread. At the end, record the backup as complete and return b""."""
         piece: bytes = await self._in_thread(archive.next).addErrback(self._failed)
         if not piece:
             self.done(f"sent as an archive of {archive.size_bytes} bytes")
         return piece
 
     def metrics(self) -> Iterator[Metric]:
-        """How the backups of this process went."""
+        """Yield the number of failed backups, and the times of the last success and the last failed request."""
         yield counter("backup_failures", self._failure_count, "backups", "Backups that failed at this member", PARENT)
         if self._last_done_s is not None:
             text = "When this member last finished a backup"
@@ -94,16 +96,16 @@ class Backups:
             yield gauge("failed_backup_timestamp_seconds", self._request_failed_s, "seconds since 1970", text, PARENT)
 
     def found(self, time_s: float) -> None:
-        """A backup of this time is stored, though another member or process may have made it."""
+        """Advance the last-backup time to that of a backup found in the store, which any member may have made."""
         self._last_done_s = max(time_s, self._last_done_s or 0)
 
     def done(self, how: str) -> None:
-        """Count and log a backup that is complete."""
+        """Log a completed backup and record its time."""
         self._last_done_s, self._request_failed_s = time.time(), None
         log.info("a backup was {how}", how=how)
 
     def failed(self, why: str) -> None:
-        """Count and log a backup that could not be made."""
+        """Count and log a failed backup."""
         self._failure_count += 1
         log.error("a backup failed: {error}", error=why)
 
@@ -159,7 +161,7 @@ class Backups:
             raise
 
     def _catch_up(self) -> Deferred[bool]:
-        """Fires with True once every acknowledged write is applied here, or with False if no quorum says so."""
+        """Wait until every acknowledged write is applied here. Fires with False if no quorum confirms that in time."""
         if not self._replica.has_entered or not self._replica.applied_index:
             raise NothingToBackUp("the member has not joined its cluster yet: there is nothing to back up")
         confirmed: Deferred[bool] = Deferred()
@@ -170,7 +172,7 @@ class Backups:
 def _copies_bytes(prefix: str) -> list[int]:
     sizes = []
     for path in glob.glob(os.path.join(glob.escape(prefix) + "*", "state", DATA_FILE)):
-        with suppress(OSError):  # it is being moved away
+        with suppress(OSError):  # the copy may be moved away meanwhile
             sizes.append(os.path.getsize(path) + COPY_OVERHEAD_BYTES)
     return sizes
 

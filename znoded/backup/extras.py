@@ -1,4 +1,4 @@
-"""The parts that need the extra `backup`, imported when they are used."""
+"""Lazily imports the modules that need the optional dependencies of `znoded[backup]`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ S3 = "s3://"
 
 @contextmanager
 def extra_needed(purpose: str) -> Iterator[None]:
-    """Turns a failed import in the block into a BackupError that says what to install."""
+    """Turn a failed import in the block into a BackupError that says what to install."""
     try:
         yield
     except ModuleNotFoundError as error:
@@ -20,7 +20,7 @@ def extra_needed(purpose: str) -> Iterator[None]:
 
 
 def open_store(destination: str, s3_endpoint: str | None = None, s3_region: str | None = None) -> Store:
-    """The store at a path or an s3:// URL. Raises BackupError."""
+    """Return the backup store for a directory path or an s3:// URL. Raises BackupError."""
     if not destination.startswith(S3):
         return DirectoryStore(destination)
     with extra_needed("S3"):

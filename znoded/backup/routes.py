@@ -1,4 +1,4 @@
-"""Backups on request: a copy on the member's own disk, or an archive to download."""
+"""The admin HTTP routes that make a backup: a copy on the member's own disk, or an archive to download."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from znoded.http.route import Answer, Call
 from znoded.zab_raft.errors import BackupExists, StorageError
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter
 
-#: Each holds a read transaction of the checkpoint, or a spool on its disk.
+#: The maximum number of concurrent downloads. Each holds a read transaction on the checkpoint, or a spool file.
 DOWNLOADS_LIMIT = 2
-#: Any other failure is one of the disk.
+#: Exception type -> HTTP status and error code. Any other exception is a disk failure.
 _REFUSALS: dict[type[Exception], tuple[int, str]] = {
     BackupExists: (HTTPStatus.CONFLICT, "conflict"),
     NothingToBackUp: (HTTPStatus.SERVICE_UNAVAILABLE, "unavailable"),
@@ -23,21 +23,21 @@ _REFUSALS: dict[type[Exception], tuple[int, str]] = {
 
 
 class Backup:
-    """`Backups` logs and counts each failure."""
+    """The HTTP handlers for backup requests. They leave logging and counting failures to `Backups`."""
 
     def __init__(self, backups: Backups) -> None:
         self._backups = backups
         self._downloads = 0
 
     async def copy(self, call: Call) -> Answer:
-        """Answers when the copy is there, with its path. Where it is put is not the caller's choice."""
+        """Make a backup on the member's disk, and respond with its path. The caller cannot choose the location."""
         try:
             return {"path": await self._backups.to_directory(is_limited=not call.is_operator), "error": None}
         except (StorageError, OSError) as error:
             raise _failed(error, path=None) from None
 
     async def download(self, call: Call) -> Download:
-        """The archive has all data, and the secret that session passwords use."""
+        """Stream a backup archive to the caller. It contains all data, including the secret for session passwords."""
         if self._downloads >= DOWNLOADS_LIMIT:
             message = f"{DOWNLOADS_LIMIT} backups are being downloaded already; retry later or use another member"
             raise RouteError(HTTPStatus.TOO_MANY_REQUESTS, "busy", message)

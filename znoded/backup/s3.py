@@ -1,4 +1,4 @@
-"""Backups in S3-compatible storage, by boto3. An upload holds one part at a time in memory."""
+"""Stores backups in S3-compatible storage with boto3. An upload holds one part at a time in memory."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from znoded.backup.store import BackupError, Source, is_of_cell
 
-#: S3 takes 10,000 parts of at least 5 MiB: this is enough for 160 GiB.
+#: The size of an upload's parts. S3 allows 10,000 parts of at least 5 MiB, so this is enough for 156 GiB.
 PART_BYTES = 16 << 20
-#: The schedule retries by itself. Many stores know only Content-MD5 of S3's checksums.
+#: Few retries, since the schedule retries too. No optional checksums, since many stores support only Content-MD5.
 _CLIENT = Config(
     connect_timeout=10,
     read_timeout=30,
@@ -29,7 +29,7 @@ _CLIENT = Config(
 
 
 class S3Store:
-    """`url` is s3://BUCKET or s3://BUCKET/PREFIX. Credentials are found as by any AWS tool."""
+    """A backup store at s3://BUCKET or s3://BUCKET/PREFIX. It finds credentials in the standard AWS ways."""
 
     def __init__(self, url: str, endpoint: str | None = None, region: str | None = None) -> None:
         self._bucket, _, prefix = url.removeprefix("s3://").partition("/")
@@ -47,7 +47,7 @@ class S3Store:
             return [item["Key"].removeprefix(self._prefix) for page in pages for item in page.get("Contents", ())]
 
     def put(self, name: str, content: BinaryIO) -> None:
-        """Parts have one size, as Cloudflare R2 requires. No thread is made: an exit would join it."""
+        """Upload a backup in equal parts, as Cloudflare R2 requires. Uses no threads, which would delay an exit."""
         transfer = TransferConfig(
             multipart_threshold=PART_BYTES,
             multipart_chunksize=PART_BYTES,
@@ -67,7 +67,10 @@ class S3Store:
             self._client.delete_object(**self._key(name))
 
     def drop_unfinished(self, cell: str) -> None:
-        """Best effort: a key need not have the right to list uploads, and a bucket can have a rule for them."""
+        """Abort this cluster's incomplete multipart uploads, ignoring errors.
+
+        The credentials may lack permission to list uploads, and a lifecycle rule on the bucket can remove them instead.
+        """
         with suppress(BotoCoreError, ClientError):
             pages = self._client.get_paginator("list_multipart_uploads").paginate(
                 Bucket=self._bucket, Prefix=self._prefix
@@ -99,7 +102,7 @@ class S3Store:
 
 
 def _add_md5(params: dict[str, Any], **_context: object) -> None:
-    """The store checks it, and a bucket with Object Lock takes no upload without a checksum."""
+    """Add Content-MD5 to an upload request. The store verifies it, and buckets with Object Lock require a checksum."""
     body = params["Body"]
     params["ContentMD5"] = base64.b64encode(hashlib.md5(body.read(), usedforsecurity=False).digest()).decode()
     body.seek(0)

@@ -1,7 +1,7 @@
-"""Scheduled backups. The leader takes one when the newest in the store is older than the interval.
+"""Scheduled backups. The leader takes one when the newest backup in the store is older than the interval.
 
-The store is the only record, so a restart or a failover neither skips a backup nor takes two. Retention counts this
-cell's backups alone: a cell that was started empty by mistake must not rotate out those of the one before it.
+The store is the only record, so a restart or a failover neither skips a backup nor takes two. Retention counts only
+this cluster's backups: a cluster that was started empty by mistake must not rotate out its predecessor's backups.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from znoded.zab_raft.replica.checkpoints.archive import ArchiveWriter
 from znoded.zab_raft.replica.replica import Replica
 
 CHECK_S = 0.5
-#: The pause after a failure doubles from the first to the last.
+#: The initial and maximum delay of the exponential backoff after a failure.
 RETRY_FIRST_S, RETRY_LAST_S = 2.0, 300.0
 _STOPPING = "the member is stopping"
 
@@ -38,7 +38,10 @@ log = Logger()
 
 
 class Schedule:
-    """Raises BackupError if a library or a key is missing, so that the member does not start without its backups."""
+    """Takes periodic backups while this member is the leader, and deletes old ones.
+
+    The constructor raises BackupError for a missing library or a bad key, so the member never starts without backups.
+    """
 
     def __init__(self, config: BackupConfig, backups: Backups, replica: Replica, reactor: Reactor) -> None:
         self._config, self._backups, self._replica, self._reactor = config, backups, replica, reactor
@@ -48,7 +51,7 @@ class Schedule:
         self._due_s = 0.0
         self._backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S)
         self._term = 0
-        #: Since when this leader owes a backup, and how often it has failed to take it.
+        #: When the pending backup became due at this leader, and how many attempts have failed since.
         self._owed_since_s: float | None = None
         self._failures = 0
         self._running: Deferred[None] | None = None
@@ -58,7 +61,7 @@ class Schedule:
         self._checks.start(CHECK_S, now=False)
 
     async def stop(self) -> None:
-        """Give up a backup that is under way. Waits until it has let go of the checkpoint, but never for the store."""
+        """Stop the schedule and abort a running backup. Waits for the checkpoint's release, but never for the store."""
         self._checks.stop()
         if self._store_call is not None and not self._store_call.called:
             self._store_call.errback(BackupError(_STOPPING))
@@ -66,7 +69,7 @@ class Schedule:
             await self._running
 
     def metrics(self) -> Iterator[Metric]:
-        """How the backup that is due is going. A backup on request changes nothing here."""
+        """Yield how long the scheduled backup has been due, and its failed attempts. Requested backups do not count."""
         due_s = 0 if self._owed_since_s is None else self._reactor.seconds() - self._owed_since_s
         yield gauge("scheduled_backup_due_seconds", due_s, "seconds", "For how long a backup has been due", PARENT)
         yield gauge("scheduled_backup_failures", self._failures, "attempts", "Failures since it became due", PARENT)
@@ -91,7 +94,7 @@ class Schedule:
             stored = [each for each in backups_among(await self._in_thread(self._store.names)) if each.cell == cell]
             if stored:
                 self._backups.found(stored[-1].time_s)
-            # Any recent one counts: one from a member whose clock was ahead can sort last for as long as nobody writes.
+            # Check all backups, not just the last: one dated by a fast clock can sort last until the next write.
             wait_s = max((interval_s - abs(time.time() - each.time_s) for each in stored), default=0.0)
             if wait_s <= 0:
                 await self._take(cell)
@@ -118,13 +121,13 @@ class Schedule:
             self._store.put(name, content)
 
     def _clean_up(self, cell: str, older: list[Stored]) -> None:
-        """Only after a new backup is whole."""
+        """Delete backups beyond the retention count, and unfinished uploads. Call only once a new backup is stored."""
         for backup in older[: max(0, len(older) + 1 - self._config.keep)]:
             self._store.delete(backup.name)
         self._store.drop_unfinished(cell)
 
     def _in_thread(self, call: Callable[..., Any], *arguments: object) -> Deferred[Any]:
-        """Not in the reactor's pool, whose threads an exit waits for: a store may hang for any time."""
+        """Run a store call in a daemon thread. A store may hang forever, and an exit waits for the reactor's pool."""
         if not self._checks.running:
             raise BackupError(_STOPPING)
         result: Deferred[Any] = Deferred()
@@ -146,7 +149,7 @@ class Schedule:
 
 
 def check_backup_config(config: BackupConfig) -> None:
-    """Raises the BackupError that would stop a member at its start. Contacts nothing."""
+    """Raise BackupError if the backup settings would stop a member from starting. Does not contact the store."""
     open_store(config.destination, config.s3_endpoint, config.s3_region)
     _encoder(config)
 

@@ -1,4 +1,4 @@
-"""Where scheduled backups are kept, and what they are called there. Everything here blocks."""
+"""The interface of backup stores, the naming of backup files, and a store in a local directory. All I/O blocks."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Source(Protocol):
 
 
 class Stored(NamedTuple):
-    """A backup, as its name tells. Those of one cell sort by age, whatever the members' clocks said."""
+    """The fields of a backup's file name. One cluster's backups sort by zxid, so clock skew cannot reorder them."""
 
     cell: str
     zxid: int
@@ -44,7 +44,7 @@ class Stored(NamedTuple):
 
 
 def backups_among(names: Iterable[str]) -> list[Stored]:
-    """The oldest first, by cell. Any other name is somebody else's file."""
+    """Parse file names into backups, sorted by cluster and then oldest first. Ignores names of other files."""
     found = []
     for match in filter(None, map(_NAME.fullmatch, names)):
         with suppress(ValueError):
@@ -54,24 +54,24 @@ def backups_among(names: Iterable[str]) -> list[Stored]:
 
 
 class Store(Protocol):
-    """A directory or a prefix in a bucket. Every method raises BackupError or OSError."""
+    """A place that holds backups: a directory, or a prefix in a bucket. Methods raise BackupError or OSError."""
 
     def place_of(self, name: str) -> str:
-        """The path or URL of a backup."""
+        """Return the path or URL of a backup."""
 
     def names(self) -> list[str]:
-        """Of all that is there."""
+        """Return the names of all files in the store, including those that are not backups."""
 
     def put(self, name: str, content: BinaryIO) -> None:
-        """The name appears, whole and durable, if and when this returns. Also raises what reading `content` does."""
+        """Store `content` under `name`, atomically and durably. Errors from reading `content` propagate."""
 
     def open(self, name: str) -> tuple[Source, int]:
-        """A backup and its size in bytes."""
+        """Open a backup for reading, and return the stream and its size in bytes."""
 
     def delete(self, name: str) -> None: ...
 
     def drop_unfinished(self, cell: str) -> None:
-        """Remove what members of this cell left that were killed while they wrote."""
+        """Remove partial backups left by members of this cluster that were killed while writing."""
 
 
 def is_of_cell(name: str, cell: str) -> bool:
@@ -79,7 +79,7 @@ def is_of_cell(name: str, cell: str) -> bool:
 
 
 class DirectoryStore:
-    """A directory, which is made at the first write."""
+    """A backup store in a local directory, which is created on the first write."""
 
     def __init__(self, path: str) -> None:
         self._path = path

@@ -1,13 +1,13 @@
-"""How the members of a cluster change, as pure functions: the way of the Raft core from one membership to the next.
+"""Computes the Raft configuration changes that lead from one membership to the next, and members' status. Pure.
 
-A member that is to vote joins as a learner, since a voter that has nothing yet only weakens the cluster. The leader
-promotes it when it has caught up; until then the membership already calls it a voter.
+A new voter joins as a learner, since a voter without data only weakens the cluster. The leader promotes it when it has
+caught up. The membership lists it as a voter from the start.
 
-A voter leaves as a learner, too. First the voters that go are demoted, in one joint change if it is more than one; the
-membership stays as it is. Only the next entry has the client's command. A majority of the remaining voters commits that
-entry, and stores with it that the demotion is committed. So once the client has its answer, or the membership shows the
-change, those voters need the others no more, even after a crash. If the request is lost in between, the membership
-still calls the demoted members voters, and they are promoted again.
+A voter also leaves as a learner. First the leaving voters are demoted, in a joint change if there are several, while
+the membership stays unchanged. The next entry carries the client's command. A majority of the remaining voters commits
+that entry, and stores with it that the demotion is committed. So once the client has its response, or the membership
+shows the change, the remaining voters no longer need the removed ones, even after a crash. If the request is lost in
+between, the membership still lists the demoted members as voters, and they are promoted again.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from znoded.zab_raft.membership.members import Membership
 from znoded.zab_raft.membership.server_lines import Role
 from znoded.zab_raft.peers.bootstrap import NO_INCARNATIONS
 
-#: A member that lacks no more than this has caught up: it gets the rest before anybody waits for it.
+#: The largest lag at which a member counts as caught up: it receives the rest before a commit has to wait for it.
 CAUGHT_UP_ENTRIES = 1_000
 
 
 def change(membership: Membership, configuration: Configuration, context: bytes) -> ConfChange:
-    """The change from a configuration that is not joint to `membership`, without the later promotions."""
+    """Return the Raft change from a non-joint `configuration` to `membership`. New voters are added as learners."""
     removed = configuration.members - membership.members.keys()
     demoted = configuration.voters - removed - membership.voters
     added = membership.members.keys() - configuration.members
@@ -42,13 +42,13 @@ def change(membership: Membership, configuration: Configuration, context: bytes)
 
 
 def demotion(before: Configuration, after: Configuration) -> ConfChange | None:
-    """What has to be applied before a change that leads to `after` is proposed; None if no voter goes."""
+    """Return the change that first demotes the voters missing from `after` to learners; None if there are none."""
     steps = [Step(StepKind.ADD_LEARNER, raft_id) for raft_id in sorted(before.voters - after.voters)]
     return ConfChange.of(*steps) if steps else None
 
 
 def promotion(membership: Membership, configuration: Configuration, synced: Collection[int]) -> ConfChange | None:
-    """The next promotion that is due: of one learner that is to vote and has caught up."""
+    """Return a change that promotes one caught-up learner that the membership lists as a voter, or None."""
     if configuration.joint:
         return None
     due = configuration.learners & membership.voters & frozenset(synced)
@@ -56,16 +56,16 @@ def promotion(membership: Membership, configuration: Configuration, synced: Coll
 
 
 def synced(progress: Mapping[int, Progress], committed_index: int, connected: Callable[[int], bool]) -> frozenset[int]:
-    """The members that a leader finds connected and up to date. `connected` is asked of itself too."""
+    """Return the raft ids of the connected, caught-up members. `connected` is also called with the leader's own id."""
     return frozenset(
         member for member, each in progress.items() if connected(member) and not _lacks(each, committed_index)
     )
 
 
 def keeps_quorum(after: Configuration, synced: Collection[int], before: Membership, wanted: Membership) -> bool:
-    """Whether the cluster goes on behind a change to this configuration and to the `wanted` membership.
+    """Return whether the `synced` members still form a quorum after a change to `after` and `wanted`.
 
-    Nobody reaches a member that moves until it is started at its new address; a voter that is alone needs nobody.
+    A member whose address changes does not count, unless it is the only voter: it is unreachable until it restarts.
     """
     moving = {
         raft_id
@@ -77,11 +77,11 @@ def keeps_quorum(after: Configuration, synced: Collection[int], before: Membersh
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One member as an operator sees it.
+    """The status of one member, as shown to operators.
 
-    `match_index` and `lag_entries` are known at the leader only, and not of a member that is away since its election.
-    `phase` says how far it is on its way to its role, `blocks` what it, or a change that waits for it, lacks; empty if
-    nothing. `incarnation` is that of the data directory which the raft id is bound to, in hexadecimal; empty if none.
+    Only the leader knows `match_index` and `lag_entries`, and only for members that it has reached since its election.
+    `phase` is the member's progress towards its role. `blocks` describes what holds up the member, or a change that
+    waits for it. `incarnation` is the hex id of the data directory bound to the raft id. These two may be empty.
     """
 
     number: int
@@ -96,10 +96,10 @@ class MemberStatus:
     lag_entries: int | None
     blocks: str
     incarnation: str = ""
-    #: As the member itself reports them; `priority` is None if it has not reported.
+    #: The zone and priority that the member reports; `priority` is None if it has not reported.
     zone: str = ""
     priority: int | None = None
-    #: Why it is unfit, such as "its fsyncs take 250 ms, and those of a quorum 2 ms"; empty if it is fit.
+    #: Why the member is unfit to lead, such as "its fsyncs take 250 ms, and those of a quorum 2 ms"; empty if fit.
     unfit: str = ""
 
 
@@ -113,14 +113,14 @@ def statuses(
     link_fault: Callable[[int], str] = lambda raft_id: "",
     bindings: Mapping[int, bytes] = NO_INCARNATIONS,
 ) -> list[MemberStatus]:
-    """All members in the order of their numbers, those that are leaving last.
+    """Return the status of every member, sorted by number, with leaving members last.
 
-    `leader` is a raft id; `progress` is empty at a member that does not lead. `connected` is asked of itself too.
-    `link_fault` says what is wrong with the network to a connected member.
+    `leader` is a raft id, and `progress` is empty except at the leader. `connected` is also called with this member's
+    own id. `link_fault` returns a description of the network problem with a member, if any.
     """
     leaving = {raft_id: membership.former[raft_id] for raft_id in configuration.members & membership.former.keys()}
     listed = sorted(membership.members.items(), key=lambda item: item[1].number)
-    # A leader begins with a match of 0 for everybody, which says nothing of a member that is not there to answer.
+    # A new leader starts every match index at 0, which says nothing about a disconnected member.
     known = {raft_id: each for raft_id, each in progress.items() if each.match_index or connected(raft_id)}
     return [
         MemberStatus(
@@ -161,7 +161,7 @@ def _blocks(phase: str, connected: bool, link_fault: str, progress: Progress | N
 
 
 def _lacks(progress: Progress, committed_index: int, link_fault: str = "") -> str:
-    """Why a member that is connected cannot be counted on; empty if it can. The disk is the last suspect."""
+    """Return why a connected member is not caught up, or "" if it is. Blames its disk only if the network is fine."""
     cause = link_fault and f": {link_fault}"
     if progress.mode is Mode.SNAPSHOT:
         return f"receiving a snapshot{cause}"
@@ -172,11 +172,11 @@ def _lacks(progress: Progress, committed_index: int, link_fault: str = "") -> st
             return f"answers only now and then{cause or ': check the network from it, and its load'}"
         return f"answers, but stores nothing{cause or ': its disk may hang or be full'}"
     lag = _lag(progress, committed_index)
-    # However few entries a member lacks that has none of them: a whole state may be on its way to it.
+    # A member with no matched entries is behind however small its lag: it may still need a snapshot.
     is_behind = lag > CAUGHT_UP_ENTRIES or (lag and not progress.match_index)
     return f"catching up: {lag} entries behind{cause}" if is_behind else ""
 
 
 def _lag(progress: Progress, committed_index: int) -> int:
-    """Of what is committed: what is on its way to all of them is load, and no lag."""
+    """Return how many committed entries a member lacks. Uncommitted entries in flight are load, not lag."""
     return max(0, committed_index - progress.match_index)

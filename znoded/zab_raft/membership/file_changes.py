@@ -1,9 +1,9 @@
-"""When edited configuration files change the membership. Pure.
+"""Decides when edits to the members' configuration files change the membership. Pure.
 
 A file that merely differs from the membership may be stale, so only an edit counts: a line that changed between two
-starts of a member. An edit applies to the membership version that the member saw first after that start, and expires
-with the next change. It changes only the edited lines. So restarts with unchanged files change nothing,
-and the membership cannot flap. One edited file may be a mistake, so a majority of the voters has to agree.
+starts of a member. An edit applies to the first membership version that the member saw after that start, and expires
+with the next change. Only the edited lines are applied. So restarts with unchanged files change nothing, and the
+membership cannot flap. One edited file may be a mistake, so a majority of the voters has to agree.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from typing import NamedTuple
 from znoded.common.addresses import Address, is_wildcard, listener_key, with_port
 from znoded.zab_raft.membership.server_lines import Member
 
-#: Member number -> its line.
+#: Member number -> its parsed `server.N` line.
 Members = Mapping[int, Member]
 
 
 class FileReport(NamedTuple):
-    """The members in one member's file, and the numbers whose lines were edited at membership version `version`."""
+    """The member list in one member's configuration file, and the numbers edited at membership version `version`."""
 
     members: Members
     edited: frozenset[int]
@@ -28,29 +28,29 @@ class FileReport(NamedTuple):
 
 
 def edited_numbers(before: Members, after: Members) -> frozenset[int]:
-    """The numbers whose lines were added, removed or changed between two files."""
+    """Return the member numbers whose lines were added, removed or changed between two member lists."""
     return frozenset(number for number in {*before, *after} if _key(before.get(number)) != _key(after.get(number)))
 
 
 def describes(line: Member | None, member: Member | None) -> bool:
-    """Whether a line of a file fits a member. The line may omit the client address and have a wildcard for its host."""
+    """Return whether a configured line matches a member. It may omit the client address or use a wildcard host."""
     if line is None or member is None:
         return line is member
     return _key(_completed(line, member)) == _key(member)
 
 
 def differences(file: Members, members: Members) -> list[int]:
-    """The numbers on which a file disagrees with the membership."""
+    """Return the member numbers for which a configuration file differs from the membership."""
     return sorted(number for number in {*file, *members} if not describes(file.get(number), members.get(number)))
 
 
 def decide(
     members: Members, voters: Collection[int], version: int, reports: Mapping[int, FileReport], moves_only: bool
 ) -> Members | None:
-    """The membership that the files ask for, or None if they ask for no change.
+    """Return the new membership that the edited configuration files agree on, or None for no change.
 
-    `voters` are the numbers of those that vote now, `reports` are by member number. With `moves_only` (reconfig is
-    enabled, so files tend to lag) nothing but addresses changes, and only to where the members already listen.
+    `voters` are the current voters' numbers, and `reports` is keyed by member number. With `moves_only` (reconfig is
+    enabled, so files tend to be stale), only addresses change, and only to where the members already listen.
     """
     edits = {
         number: report
@@ -61,14 +61,14 @@ def decide(
     wishes = {number: wish for number, wish in wishes.items() if edited_numbers(members, wish)}
     for wish in wishes.values():
         editors = {number for number, other in wishes.items() if not edited_numbers(wish, other)}
-        # A member that was down during one change still has the right file for the change back.
+        # Unedited files that match count too: a member that was down during a change has the right file to undo it.
         agreeing = editors | {
             number
             for number in reports.keys() - wishes.keys()
             if number in voters and not differences(reports[number].members, wish)
         }
         staying = wish.keys() & set(voters)
-        # Two members cannot shrink to one by a majority: the one that leaves does not start with a file that omits it.
+        # Shrinking from two members to one never has a majority: a member does not start with a file that omits it.
         only_removes = wish.keys() <= members.keys()
         is_halving = only_removes and editors == wishes.keys() == staying and 2 * len(editors) == len(voters)
         has_support = is_halving or (2 * len(agreeing) > len(voters) and 2 * len(editors) > len(staying))
@@ -78,7 +78,10 @@ def decide(
 
 
 def _with_hosts(members: Members, reports: Mapping[int, FileReport]) -> Members | None:
-    """A member that began alone may be 0.0.0.0 in the membership. Those that join later know its host."""
+    """Return the membership with wildcard hosts replaced by real hosts from the reported files; None if unchanged.
+
+    A member that started alone may be recorded as 0.0.0.0, while members that join later know its host.
+    """
     named = {
         number: replace(line, client=line.client or member.client)
         for number, member in members.items()
@@ -90,7 +93,7 @@ def _with_hosts(members: Members, reports: Mapping[int, FileReport]) -> Members 
 
 
 def _wish(members: Members, number: int, edits: Mapping[int, FileReport]) -> Members:
-    """The membership with the edits of one member's file."""
+    """Return the membership that results from applying the edits in the configuration file of member `number`."""
     wish = dict(members)
     for edited, line in _edited_lines(members, number, edits):
         if line is None:
@@ -103,7 +106,10 @@ def _wish(members: Members, number: int, edits: Mapping[int, FileReport]) -> Mem
 def _edited_lines(
     members: Members, number: int, edits: Mapping[int, FileReport]
 ) -> Iterator[tuple[int, Member | None]]:
-    """A member that calls itself 0.0.0.0 takes its host from another edited file, or else keeps it."""
+    """Yield (member number, new line or None if removed) for each edit in the file of member `number`.
+
+    If that member lists itself as 0.0.0.0, its host comes from another edited file, or else from the membership.
+    """
     report = edits[number]
     own = report.members.get(number)
     if own is None or not is_wildcard(own.peer):
@@ -129,13 +135,13 @@ def _have_moved(members: Members, wish: Members, reports: Mapping[int, FileRepor
 
 
 def _completed(line: Member, member: Member) -> Member:
-    """The line, with what it leaves open taken from the member."""
+    """Return `line` with a wildcard host and a missing client address filled in from `member`."""
     peer = with_port(member.peer, Address.parse(line.peer).port) if is_wildcard(line.peer) else line.peer
     return replace(line, peer=peer, client=line.client or member.client)
 
 
 def _key(member: Member | None) -> object:
-    """What counts of a line: not the election port, which is unused, nor how an address is spelled."""
+    """Return a key for comparing server lines, which ignores the unused election port and the spelling of addresses."""
     if member is None:
         return None
     client = listener_key(member.client, member.peer) if is_wildcard(member.client) else member.client.lower()

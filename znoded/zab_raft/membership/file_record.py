@@ -1,6 +1,6 @@
-"""`DATA/configured`: the members that the configuration listed at the last start, and which lines were edited then.
+"""The file `DATA/configured`, which records the configured members at the last start, and which lines were edited.
 
-It tells an edited file from a stale one (see `file_changes`). The same text is a member's report to its leader:
+It distinguishes an edited configuration from a stale one (see `file_changes`). The leader is sent the same text:
 
     znoded configured members
     format 1
@@ -27,15 +27,14 @@ _TEXT = re.compile(_HEAD + r"version ([0-9a-f]{1,16})\nedited((?: [0-9]{1,3})*)\
 
 
 def encode_report(report: FileReport) -> bytes:
-    """The text of a report."""
     edited = "".join(f" {number}" for number in sorted(report.edited))
     lines = "".join(f"{member.line}\n" for _, member in sorted(report.members.items()))
     return f"{_HEAD}version {report.version:x}\nedited{edited}\n{lines}".encode()
 
 
-@lru_cache(32)  # a leader gets the same ones again and again
+@lru_cache(32)  # the leader receives the same reports repeatedly
 def decode_report(text: bytes) -> FileReport:
-    """Raises ValueError."""
+    """Parse the text written by `encode_report`. Raises ValueError if it is malformed."""
     match = _TEXT.fullmatch(text.decode())
     if match is None:
         raise ValueError("unknown format")
@@ -44,7 +43,10 @@ def decode_report(text: bytes) -> FileReport:
 
 
 def next_report(last: FileReport | None, file: Members, version: int) -> FileReport:
-    """The report of a member that has started with `file` and finds the membership at `version`."""
+    """Return the report for this start, marking the lines of `file` that were edited since the `last` report.
+
+    Earlier edits stay pending while the membership `version` is unchanged.
+    """
     if last is None:
         return FileReport(file, frozenset(), version)
     pending = last.edited if last.version == version else frozenset()
@@ -52,7 +54,7 @@ def next_report(last: FileReport | None, file: Members, version: int) -> FileRep
 
 
 class FileRecord:
-    """The stored report of the member that owns a data directory."""
+    """Reads and writes the file that records the configured member list as of the last start."""
 
     def __init__(self, directory: str, files: Files | None = None) -> None:
         self._path = os.path.join(directory, FILE_NAME)
@@ -62,7 +64,7 @@ class FileRecord:
         return os.path.exists(self._path)
 
     def read(self) -> FileReport | None:
-        """None if there is none. Raises DirectoryError or OSError."""
+        """Return the stored report, or None if the file does not exist. Raises DirectoryError or OSError."""
         try:
             with open(self._path, "rb") as file:
                 return decode_report(without_checksum(file.read(), self._path))
@@ -72,10 +74,10 @@ class FileRecord:
             raise DirectoryError(f"{self._path} is corrupt or has an unknown format") from None
 
     def write(self, report: FileReport) -> None:
-        """Replace it durably, unless it says the same: an ordinary start must not fsync. Raises OSError."""
+        """Store the report durably, unless it is unchanged: an ordinary start must not fsync. Raises OSError."""
         with suppress(DirectoryError, OSError):
             stored = self.read()
-            if stored and not stored.edited:  # the version only dates edits
+            if stored and not stored.edited:  # the version matters only if there are edits
                 stored = stored._replace(version=report.version)
             if stored and encode_report(stored) == encode_report(report):
                 return

@@ -1,10 +1,10 @@
-"""Who the members of a cluster are: for each raft id the member's number, its addresses and its role.
+"""A cluster's membership: the member number, addresses and role for each raft id.
 
-A number, from 0 to 254, is what operators and clients know a member by, and may be used again. A raft id is used once:
-those of the founding members are their numbers (255 for member 0), each later one is above all that ever were. So a
-member that was removed, or lost its disk, and joins again is another one to the Raft core.
+Operators and clients know a member by its number, from 0 to 254, which may be reused. A raft id is never reused. The
+initial members' ids are their numbers (255 for member 0), and each later id is higher than all before it. So a member
+that rejoins after a removal or a lost disk is a new node to the Raft core.
 
-The membership is replicated state: the state machine keeps it, and it changes with the changes of the configuration.
+The membership is replicated state. The state machine holds it, and Raft configuration changes update it.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from znoded.zab_raft.core.configuration import Configuration
 from znoded.zab_raft.membership.server_lines import BadServers, Member, Role
 
 MAX_NUMBER = 254
-#: Raft id 0 means nobody.
+#: The initial raft id of member 0, because raft id 0 means "no member".
 _FOUNDING_ID_OF_ZERO = MAX_NUMBER + 1
 _LEAST_ENTRY_BYTES = 28
 
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """Raft id -> member. No two have one number or one address.
+    """The members of a cluster, by raft id. Member numbers and addresses are unique.
 
-    `former` are those that the last change removed: they are needed until the Raft core has left them behind.
+    `former` holds the members that the last change removed. They are needed until they leave the Raft configuration.
     """
 
     members: Mapping[int, Member] = field(default_factory=dict)
@@ -42,13 +42,14 @@ class Membership:
 
     @classmethod
     def founding(cls, members: Iterable[Member]) -> Membership:
-        """The membership that a cluster begins with. Raises BadServers."""
+        """Return the membership of a new cluster, with member numbers as raft ids. Raises BadServers."""
         return cls({member.number or _FOUNDING_ID_OF_ZERO: member for member in _apart(members)})
 
     def after(self, members: Iterable[Member], highest_id: int, anew: Collection[int] = ()) -> Membership:
-        """The membership of these members. Those whose number is here keep its raft id, unless it is in `anew`.
+        """Return the next membership, which consists of `members`. Raises BadServers.
 
-        `highest_id` is the greatest raft id there ever was. Raises BadServers.
+        Existing members keep their raft ids, unless their number is in `anew`. The rest get new ids above `highest_id`,
+        the highest ever assigned.
         """
         known = {member.number: raft_id for raft_id, member in self.members.items() if member.number not in anew}
         later_ids = count(highest_id + 1)
@@ -57,50 +58,50 @@ class Membership:
         return Membership(after, former)
 
     def joined_by(self, joining: Iterable[Member], leaving: Iterable[int], highest_id: int) -> Membership:
-        """The membership after some left, and then some joined or changed. Raises BadServers."""
+        """Return the membership after removing `leaving`, and then adding or updating `joining`. Raises BadServers."""
         gone = set(leaving)
         members = {number: member for number, member in self.by_number.items() if number not in gone}
         members |= {member.number: member for member in joining}
         return self.after(members.values(), highest_id, anew=gone)
 
     def raft_id(self, number: int) -> int | None:
-        """The raft id of the member with this number."""
+        """Return the raft id of member `number`, or None if there is no such member."""
         return next((raft_id for raft_id, member in self.members.items() if member.number == number), None)
 
     @property
     def by_number(self) -> dict[int, Member]:
-        """Member number -> member."""
+        """The members, keyed by member number."""
         return {member.number: member for member in self.members.values()}
 
     @property
     def configuration(self) -> Configuration:
-        """The configuration that a cluster with this founding membership begins with."""
+        """The initial Raft configuration of a cluster that is bootstrapped with this membership."""
         voters = [raft_id for raft_id, member in self.members.items() if member.role is Role.VOTER]
         return Configuration.of(voters, self.members.keys() - voters)
 
     @property
     def voters(self) -> frozenset[int]:
-        """The raft ids of those that vote, or will when they have caught up."""
+        """The raft ids of the voters, including new voters that are still catching up as learners."""
         return frozenset(raft_id for raft_id, member in self.members.items() if member.role is Role.VOTER)
 
     @property
     def text(self) -> str:
-        """ZooKeeper's configuration text, sorted by number, without the line that tells its version."""
+        """The membership as ZooKeeper's `server.N` lines, sorted by number, without the `version` line."""
         members = sorted(self.members.values(), key=lambda member: member.number)
         return "".join(f"{member.line}\n" for member in members)
 
     @property
     def addresses(self) -> dict[int, tuple[int, str]]:
-        """Raft id -> number and peer address of all members, the former ones too."""
+        """A map of raft id -> (member number, peer address), including the members that the last change removed."""
         return {raft_id: (member.number, member.peer) for raft_id, member in {**self.former, **self.members}.items()}
 
     def encode(self) -> bytes:
-        """The bytes that the checkpoint, snapshots and changes hold."""
+        """Serialize the membership for checkpoints, snapshots and configuration changes."""
         return _encode_members(self.members) + _encode_members(self.former)
 
     @classmethod
     def decode(cls, data: bytes) -> Membership:
-        """Raises JuteError for bytes that are no membership."""
+        """Decode a serialized membership. Raises JuteError if it is malformed."""
         reader = Reader(data)
         membership = cls(_read_members(reader), _read_members(reader))
         if reader.remaining:
@@ -109,7 +110,7 @@ class Membership:
 
 
 def _apart(members: Iterable[Member]) -> list[Member]:
-    """The members by number. Raises BadServers if two have one number, or two listeners one address."""
+    """Return the members sorted by number. Raises BadServers for a duplicate number or listen address."""
     ordered = sorted(members, key=lambda member: member.number)
     for before, member in pairwise(ordered):
         if before.number == member.number:

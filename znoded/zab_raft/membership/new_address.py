@@ -1,4 +1,4 @@
-"""Decides the server line under which an empty process at a new address replaces a dead member. Pure."""
+"""Computes the `server.N` line for a machine without data that replaces a dead member at a new address. Pure."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from znoded.zab_raft.membership.server_lines import BadServers, Member, parse_me
 
 
 def has_left(number: int, address: str, membership: Membership, founding: Membership) -> bool:
-    """Return whether the member had this peer address at the bootstrap, or until the last change replaced it."""
+    """Return whether `address` is an old peer address of the member, from the bootstrap or before the last change."""
     earlier = (*founding.members.values(), *membership.former.values())
     addresses = {each.peer.lower() for each in earlier if each.number == number}
     return address.lower() in addresses - {membership.by_number[number].peer.lower()}
 
 
 def was_replaced_by(line: Member, membership: Membership) -> bool:
-    """Return whether the last change has put a new machine in the member's place, at the address in `line`."""
+    """Return whether the last membership change replaced the member with a new machine at the address in `line`."""
     present = membership.by_number[line.number].peer
     has_moved = any(each.number == line.number and each.peer != present for each in membership.former.values())
     return has_moved and line.peer.lower() == present.lower()
 
 
 def successor(members: Members, number: int, address: str, server_lines: str) -> Member:
-    """Return the member's new line, for a process that answers at `address` and has `server_lines` in its file.
+    """Return the new entry for member `number`, when the process at `address` replaces it. The role is unchanged.
 
-    The role stays. Raises BadServers unless the file agrees with the membership in every other line.
+    `server_lines` is that process' member list. Raises BadServers unless all its other lines match the membership.
     """
     file = {each.number: each for each in parse_members(server_lines)}
     if number not in file:
@@ -33,16 +33,16 @@ def successor(members: Members, number: int, address: str, server_lines: str) ->
     if others := [f"server.{each}" for each in differences(file, members) if each != number]:
         raise BadServers(f"its file also differs from the membership in {', '.join(others)}")
     old, line = members[number], file[number]
-    # A wildcard does not say that the host name has changed, and DNS may only be late.
+    # Keep the host name if the new line has a wildcard: the name may be unchanged, and DNS merely slow to update.
     keeps_name = listens_at(line.peer, old.peer) and not is_ip_address(host_of(old.peer))
     peer = old.peer if keeps_name else address
-    # Curator would know only this member if no other published a client address.
+    # Publish a client address only if the membership already has one, or Curator would use this member alone.
     publishes = any(each.client for each in members.values())
     return Member(number, peer, (line.client or _moved_client(old, peer)) if publishes else "", old.role)
 
 
 def _moved_client(old: Member, peer: str) -> str:
-    """Return the member's client address at its new peer host; empty if it was at some other host."""
+    """Return the member's client address moved to its new peer host; "" if clients used a separate host."""
     if host_of(old.client) == host_of(old.peer):
         return with_port(peer, Address.parse(old.client).port)
     return old.client if is_wildcard(old.client) else ""

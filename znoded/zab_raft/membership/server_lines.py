@@ -1,9 +1,9 @@
-"""The members of a cluster in ZooKeeper's words (protocol facts 12), as configurations and reconfig requests have them:
+"""Parses and formats ZooKeeper's server lines (protocol facts 12), as used in configurations and reconfig requests:
 
     server.1=host:2888:3888:participant;host:2181
 
-A member here has one port for its peers: the first. The second, ZooKeeper's election port, is kept as text, since Java
-clients take no line in which both are equal.
+Peers use only the first port. The second, ZooKeeper's election port, is kept only for display, because Java clients
+reject a line in which both ports are equal.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from enum import IntEnum
 
 from znoded.common.addresses import EVERY_INTERFACE, HOST, PORT_MOST, Address, listener_key, with_port
 
-#: From the port of the peers to the one that is shown for elections, when nobody named one: ZooKeeper's 2888 and 3888.
+#: The offset from the peer port to the default election port, as between ZooKeeper's 2888 and 3888.
 ELECTION_PORT_DISTANCE = 1_000
 
 _ADDRESS = re.compile(rf"({HOST}):(\+?\d{{1,9}}):?", re.ASCII)
@@ -30,15 +30,15 @@ OPERATOR_FORM = "HOST:PORT[:ELECTION_PORT][:participant|:observer][;[CLIENT_HOST
 
 
 class BadServers(ValueError):
-    """The text names no members, or some that cannot be together. The message says what would be right."""
+    """A list of server lines is malformed or has conflicting members. The message says what is expected."""
 
 
 class NoNumber(BadServers):
-    """Something else stands where a number has to be."""
+    """A member number or configuration version is not a valid number."""
 
 
 class Role(IntEnum):
-    """What a member is to be. A voter that has not caught up yet is still a learner of the Raft core."""
+    """A member's intended role. A voter that has not caught up yet is still a learner in the Raft core."""
 
     VOTER = 0
     LEARNER = 1
@@ -50,9 +50,9 @@ ROLES = {"": Role.VOTER} | {text: role for role, text in ROLE_TEXTS.items()}
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member as it is known to all: `number` is ZooKeeper's server id, `peer` and `client` are HOST:PORT texts.
+    """One member's entry in the membership. `number` is ZooKeeper's server id; `peer` and `client` are HOST:PORT.
 
-    `client` may be empty: then nobody is told where clients reach it.
+    `client` is empty if the member publishes no client address.
     """
 
     number: int
@@ -70,12 +70,12 @@ class Member:
 
     @property
     def listeners(self) -> list[str]:
-        """HOST:PORT of all that it listens on; no two members can share one."""
+        """The normalized HOST:PORT of the member's peer and client listeners. No two members may share one."""
         return [listener_key(address, self.peer) for address in (self.peer, self.client) if address]
 
     @property
     def shown_election_port(self) -> int:
-        """The port that is shown for elections, another than that of the peers."""
+        """The election port to show in the server line: the configured one, or one derived from the peer port."""
         if self.election_port:
             return self.election_port
         port = Address.parse(self.peer).port
@@ -84,7 +84,7 @@ class Member:
 
 
 def parse_server(number: int, spec: str) -> Member:
-    """The member that `server.number=spec` is. Raises BadServers."""
+    """Parse `spec`, the value of a `server.N=` line, into a member. Raises BadServers."""
     server, _, client = spec.strip().partition(";")
     if "|" in server:
         raise BadServers(f"server.{number} has several addresses in {server!r}: only one is supported")
@@ -103,7 +103,7 @@ def parse_server(number: int, spec: str) -> Member:
 
 
 def parse_operator_line(line: str) -> Member:
-    """The member of `server.N=SPEC`, which unlike a reconfig's line needs no election port. Raises BadServers."""
+    """Parse one `server.N=SPEC` line. Unlike in a reconfig, the election port is optional. Raises BadServers."""
     short = _WITHOUT_ELECTION_PORT.match(line)
     whole = f"{short[1]}{short[2]}{line[short.end() :]}" if short else line
     try:
@@ -118,20 +118,17 @@ def parse_operator_line(line: str) -> Member:
 
 
 def parse_joining(text: str) -> list[Member]:
-    """Members from `server.N=SPEC,...`, each of which has to say where its clients connect. Raises BadServers."""
+    """Parse a reconfig's joining list, `server.N=SPEC,...`. Each needs a client address. Raises BadServers."""
     return [_joiner(part) for part in _parts(text)]
 
 
 def parse_leaving(text: str) -> list[int]:
-    """Numbers of members from `N,...`. Raises NoNumber."""
+    """Parse a reconfig's leaving list of comma-separated member numbers. Raises NoNumber."""
     return [_number(part) for part in _parts(text)]
 
 
 def parse_members(text: str) -> list[Member]:
-    """Members from a whole configuration, its lines ended by newlines or commas. The last of a number counts.
-
-    Raises BadServers.
-    """
+    """Parse a full member list, separated by newlines or commas. The last line for a number wins. Raises BadServers."""
     members: dict[int, Member] = {}
     for line in _parts(text.replace("\n", ",").replace("\r", ",")):
         if line[0] in "#!":
@@ -159,7 +156,7 @@ def _joiner(text: str) -> Member:
 
 
 def _client_address(text: str, spec: str) -> str:
-    """The HOST:PORT of `[HOST:]PORT`, or nothing of nothing."""
+    """Normalize `[HOST:]PORT` to HOST:PORT, with a wildcard as the default host. Empty text stays empty."""
     if not text:
         return ""
     address = f"{EVERY_INTERFACE[0]}:{text}" if _PORT.fullmatch(text) else text

@@ -1,7 +1,7 @@
-"""`DATA/standing`: this member's place in the membership, for a start that cannot read the checkpoint or the log.
+"""The file `DATA/standing`, which records the other voters for a start that cannot read the checkpoint or the log.
 
-It is stored whenever an applied entry changes it, before the member acts on that entry. The file also tells that a
-directory has been in a cluster or has met one, where its `meta` does not.
+It is rewritten whenever an applied entry changes the record, before the member acts on that entry. Its existence also
+shows that a directory has been in a cluster, or in contact with one, even if `meta` does not.
 """
 
 from __future__ import annotations
@@ -29,11 +29,12 @@ _log = Logger()
 
 
 class Standing(NamedTuple):
-    """As of log index `at` of the cluster `cell`, the raft ids `other_voters` voted, apart from this member's own.
+    """A record of the other voters' raft ids as of log index `at` in the cluster `cell`, for a start with damaged data.
 
-    With two voters, each stores whatever is committed. `pair_term` is the last term in which one of the two was seen to
-    lead, 0 if none; whatever other voters committed before is within `pair_committed`. From feature level 5 on it is
-    `ALL_TERMS`: every version that opens the directory then records a third leader before it stores its entries.
+    With exactly two voters, both store every committed entry. `pair_term` is the last term in which one of the two was
+    seen to lead, or 0. Entries committed by earlier voters end at or before `pair_committed`. From feature level 5,
+    `pair_term` is `ALL_TERMS`: any version that can open the directory records a third leader before storing its
+    entries.
     """
 
     cell: str
@@ -43,23 +44,23 @@ class Standing(NamedTuple):
     pair_committed: LogEnd = NO_FLOOR
 
     def partner(self, floor: LogEnd) -> Partner | None:
-        """The voter that has all that was committed in a log that ended at `floor`, if there is sure to be one."""
+        """Return the other voter of a pair if it is sure to have every committed entry up to `floor`, or else None."""
         if not self.pair_term or floor > LogEnd(self.pair_term + 1, 0):
             return None
         return Partner(self.other_voters[0], self.pair_committed)
 
 
-#: Of an empty member that has met a cluster.
+#: The record of an empty member that has contacted a cluster, but not joined it.
 OUTSIDE = Standing("", 0, ())
 
 
 def has_been_member(path: str) -> bool:
-    """Whether this data directory is or was in a cluster, or has met one."""
+    """Return whether this data directory has ever been in a cluster, or in contact with one."""
     return os.path.exists(os.path.join(path, FILE_NAME))
 
 
 def read_standing(path: str, cell: str | None) -> Standing | None:
-    """The record in a data directory, if it has a whole one of this cluster; with None, of any."""
+    """Read a data directory's `standing` file. Return None if it is missing, corrupt, or not of `cell` (if given)."""
     path = os.path.join(path, FILE_NAME)
     try:
         with open(path, "rb") as file:
@@ -74,20 +75,20 @@ def read_standing(path: str, cell: str | None) -> Standing | None:
 
 
 def write_standing(directory: DataDirectory, standing: Standing) -> None:
-    """Replace the record durably. Raises OSError."""
+    """Durably replace the data directory's `standing` file. Raises OSError."""
     content = with_checksum(_HEAD + json.dumps(standing).encode() + b"\n")
     directory.files.replace(os.path.join(directory.path, FILE_NAME), content)
 
 
 class StandingRecorder:
-    """Keeps the record of a running member up to date."""
+    """Keeps the `standing` file, which records the other voters, up to date while the member runs."""
 
     def __init__(self, directory: DataDirectory) -> None:
         self._directory = directory
         self._stored = read_standing(directory.path, directory.meta.cell)
 
     def note(self, node: Node, leads: bool) -> None:
-        """The configuration or the leadership may have changed. Raises OSError if a wrong record would stay."""
+        """Update the file if the voters or the leader changed. Raises OSError if a stale file cannot be removed."""
         stored, configuration = self._stored, node.configuration
         meta = self._directory.meta
         if meta.standalone or not configuration.members or (stored and node.durably_applied_index < stored.at):
@@ -114,7 +115,7 @@ class StandingRecorder:
         except OSError as error:
             _log.warn("cannot record the membership in {path}: {error}", path=directory.path, error=error)
             self._stored = None
-            with suppress(FileNotFoundError):  # this needs no free space
+            with suppress(FileNotFoundError):  # remove the stale record, which works even on a full disk
                 directory.files.remove(os.path.join(directory.path, FILE_NAME))
                 directory.files.sync_directory(directory.path)
         else:

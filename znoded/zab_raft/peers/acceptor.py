@@ -1,4 +1,4 @@
-"""The other members' connections to here, and everybody else's."""
+"""Accepts incoming connections on the peer port, and runs the server side of their handshake."""
 
 from __future__ import annotations
 
@@ -15,23 +15,23 @@ from znoded.zab_raft.peers.gate import Gate
 from znoded.zab_raft.peers.handshake import NONCE_BYTES, Accepting, Hello, Mistrusted, Purpose, Refused, verdict
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
-#: Connections whose handshake is not done, in all.
+#: The maximum number of connections with an unfinished handshake, from all hosts together.
 STRANGERS_LIMIT = 64
 STRANGERS_PER_HOST = 16
 
 
 class Guests(Protocol):
-    """Who takes over the connections that were accepted."""
+    """Takes over incoming connections once their handshake has succeeded."""
 
     def accepted(self, connection: Incoming, hello: Hello) -> None:
-        """The handshake is done; the connection has to be opened at once."""
+        """Take over a connection that has passed the handshake. Must call its `open` before returning."""
 
     def gone(self, connection: Incoming, by_other: bool) -> None:
-        """A connection that was accepted is closed."""
+        """Called when an accepted connection has closed. `by_other` is False if this end closed it."""
 
 
 class Incoming(PeerConnection):
-    """The acceptor's end. `hello` is the dialler's, proven once the connection was accepted."""
+    """An incoming peer connection. `hello` identifies the dialler, and is trustworthy only after the handshake."""
 
     hello: Hello
     first_payload_timeout_s = HANDSHAKE_TIMEOUT_S
@@ -67,7 +67,7 @@ class Incoming(PeerConnection):
             why = gate.why_not_certificate(self.hello.identity, self.hello.purpose, self.transport, incoming=True)
             why = why or gate.why_not_dialler(self.hello)
             if self._replied_blank and self.hello.purpose is not Purpose.ENTER:
-                # Even if it has joined since: the dialler knows only the identity in the reply.
+                # Reject even if this member has joined since: the dialler knows only the identity in the reply.
                 why = why or f"member {gate.identity.number} {Cause.NOT_JOINED_YET}"
         if why:
             raise Mistrusted(why)
@@ -89,13 +89,14 @@ class Incoming(PeerConnection):
             self._acceptor.guests.gone(self, by_other)
             return
         self._acceptor.known(self)
-        # A health check sends nothing, and a member that leaves after its hello has stopped or needs no answer now.
+        # Do not log a health check, which sends nothing, or a member that disconnects after its hello: that member has
+        # stopped or no longer needs a response.
         if by_other and (self.has_tls_error or (self.received_bytes and self._accepting is None)):
             self.refused(f"the connection closed during the handshake: {why}")
 
 
 class Acceptor(ServerFactory):
-    """Makes the acceptor's ends, and bounds how many may be in their handshake."""
+    """The factory for incoming peer connections. Limits the number of unfinished handshakes."""
 
     noisy = False
 
@@ -113,9 +114,9 @@ class Acceptor(ServerFactory):
         return Incoming(self)
 
     def arrived(self, connection: Incoming) -> None:
-        """A connection whose handshake is to be done. If there are too many, the one that takes longest has to go.
+        """Track a new connection until its handshake ends. Over a limit, close the oldest pending connection.
 
-        A member is soon done: so strangers who say nothing keep none out.
+        Real members finish the handshake quickly, so idle connections cannot lock them out.
         """
         self._strangers[connection] = None
         of_host = [each for each in self._strangers if each.host == connection.host]
@@ -125,5 +126,5 @@ class Acceptor(ServerFactory):
             oldest.refuse("too many connections with an unfinished handshake")
 
     def known(self, connection: Incoming) -> None:
-        """Its handshake is done, or it is closed."""
+        """Stop tracking a connection that has finished its handshake or has closed."""
         self._strangers.pop(connection, None)

@@ -1,24 +1,23 @@
-"""How a blank member comes into a cluster: who founds a new one, and who joins the one that is there. Pure.
+"""Decides whether a member without a cluster bootstraps a new one, joins an existing one or waits. Pure.
 
-A blank member asks all others of its table, in rounds. If any welcomes it, it joins that cluster, unless another denies
-it the same raft id: each knows what it has seen, and one alone may have seen that the id belongs to a disk that was
-lost.
-The lowest-numbered voter founds a new cluster when all voters are there, blank, and agree on who votes. A majority
-would not do: those whose disks were lost are blank too, and the one that they do not reach may be all that is left of a
-cluster.
-Two members agree if their tables are equal, or if they have the same voters and reach the same directories at their
-addresses. All else in the founder's table becomes the cluster's.
-A blank member that knows of a cluster takes no part in a founding, so members that are wiped in turn start no second
-one.
+Such an *unjoined* member polls all other configured members, in rounds. If any of them welcomes it, it joins that
+cluster, unless another denies it the same raft id: perhaps only one member knows that the id belongs to a lost disk.
 
-A member whose directory is a seed (a state from a backup, an import or a standalone server) counts as blank, so it can
-no more split a living cluster than an empty one. But the member with the highest seed founds the cluster, not the
-lowest.
-Zxids say which seed is newer only within one history: between seeds of different ones, the operator has to choose.
-A seed without a client's write yields to any other, and to a cluster.
+The lowest-numbered voter bootstraps a cluster when all voters respond, are unjoined and agree on the set of voters. A
+majority is not enough: members that lost their disks are unjoined too, and the unreachable one may be all that is left
+of a cluster. Two members agree if their member lists are equal, or if they list the same voters and reach the same data
+directories at those addresses. The rest of the membership comes from the member that bootstraps.
 
-An installed member without data objects to a bootstrap, until it sees a seed with data or a voter passes on the
-operator's request for an empty tree. The member itself withdraws its objection, so the founder may be of any version.
+An unjoined member that knows of a cluster blocks a bootstrap, so wiping members one by one never starts a second one.
+
+A *seed* is initial data from a backup, an import or a standalone server. A member with a seed is unjoined too, so it
+cannot split a running cluster. If there are seeds, the member with the newest one bootstraps the cluster. Zxids are
+comparable only within one history; between seeds of different histories, the operator has to choose. An *unused* seed,
+to which no client has written, is discarded in favour of any other seed or an existing cluster.
+
+A member that was installed earlier and now has no data objects to a bootstrap, until it sees a seed with data or a
+voter forwards the operator's request for an empty tree. The member withdraws the objection itself, so the member that
+bootstraps may run any version.
 """
 
 from __future__ import annotations
@@ -36,36 +35,43 @@ from znoded.zab_raft.peers.handshake import ADDRESS_BYTES_LIMIT
 from znoded.zab_raft.peers.identity import NO_CLUSTER
 
 HISTORY_BYTES = 16
-#: The history of a seed without a client's write. It answers with none, and with a zxid so much lower.
+#: The history id of a seed that no client wrote to. Its `Seeded` has no history, and a zxid lowered by the offset.
 UNUSED, _UNUSED_OFFSET = bytes(HISTORY_BYTES), 1 << 62
 NO_INCARNATIONS: Mapping[int, bytes] = MappingProxyType({})
 
 
 class SeedMark(NamedTuple):
-    """Where a seed ends. Seeds with the same `history` are states of one cluster, with no restore between them."""
+    """The version of a seed (a member's initial data): its history id and last zxid.
+
+    Seeds with the same `history` are states of one cluster, with no restore between them.
+    """
 
     history: bytes
     zxid: int
 
     def is_within(self, other: SeedMark) -> bool:
-        """Whether the other seed has all that this one has."""
+        """Return whether the other seed contains every write of this seed."""
         return self.history == other.history and self.zxid <= other.zxid
 
 
 class Table(NamedTuple):
-    """The members in the configuration of a blank member: `digest` differs when anything in it does.
+    """An unjoined member's inputs to the bootstrap decision: its configured member list and its local state.
 
-    `voters` are member numbers; `addresses` are member number -> "host:port", all members, its own included.
-    `seed` is where this member's seed ends, if it has one. `was_standalone`: the seed is the directory that a
-    standalone server ran on. `was_member`: the directory has been in a cluster, or has met one. `migrates`: the member
-    has `[migrate]`. The first leader decides whether the cluster follows ZooKeeper, so all founders must agree on that.
-    `given_up` is a cluster that the member must not join: a recovery has taken its place. `reached` is member
-    number -> incarnation, of this member and of those that answered in its last round. `obstacle` says that there is
-    data one level away from its directory: it may join a cluster, but keeps all from bootstrapping one.
-    `is_seed_empty`: no client ever wrote to the seed, so nothing is lost if it yields to a cluster.
-    `has_old_files`: the member rejoins, and still has the files of a raft id.
-    `may_have_lost_data`: it was installed, and this is not its first start. `sees_data`: a member answered with a seed
-    that has data in the last round. `requests_empty`: the operator asked this member for an empty tree.
+    - `digest`: a hash of the configured member list.
+    - `voters`: the member numbers of the voters.
+    - `addresses`: member number -> "host:port" for all members, including this one.
+    - `seed`: the version of this member's seed (initial data), if it has one.
+    - `was_standalone`: the seed is a directory that a standalone server ran on.
+    - `was_member`: the directory has been in a cluster, or in contact with one.
+    - `migrates`: `[migrate]` is set. All must agree on it, since the first leader decides whether to follow ZooKeeper.
+    - `given_up`: the id of a cluster that was replaced by a recovery, and must not be joined.
+    - `reached`: member number -> incarnation (data directory id), for this member and the last round's responders.
+    - `obstacle`: the error text if there is data one level from the directory. It blocks a bootstrap, but not a join.
+    - `is_seed_empty`: no client ever wrote to the seed, so discarding it to join a cluster loses nothing.
+    - `has_old_files`: the member is rejoining, and still has the files of its earlier raft id.
+    - `may_have_lost_data`: the installer set the member up, and this is not its first start.
+    - `sees_data`: another member reported a seed with data in the last round.
+    - `requests_empty`: the operator asked this member to bootstrap an empty tree.
     """
 
     digest: bytes
@@ -90,7 +96,7 @@ class Table(NamedTuple):
 
     @property
     def answer(self) -> Blank | Seeded:
-        """What this member tells the others while it is in no cluster."""
+        """This member's response to other members' join requests while it has no cluster."""
         if self.was_member:
             return _WAS_MEMBER
         if self.obstacle:
@@ -100,20 +106,20 @@ class Table(NamedTuple):
         digest = sha256(self.digest + b"migrate").digest() if self.migrates else self.digest
         if self.seed is None:
             return Blank(digest, self._voters_digest)
-        if not self.has_data:  # so that older versions, too, rank it below any data
+        if not self.has_data:  # lower the zxid, so that older versions also rank this seed below any with data
             return Seeded(digest, self.seed.zxid - _UNUSED_OFFSET, voters=self._voters_digest)
         return Seeded(digest, self.seed.zxid, self.seed.history, self.was_standalone, self._voters_digest)
 
     @property
     def _voters_digest(self) -> bytes:
-        """Empty until every voter has answered."""
+        """A hash of the voters' numbers and data directory ids; empty until every voter has responded."""
         if not self.voters <= self.reached.keys():
             return b""
         voters = b"".join(_VOTER.pack(number) + self.reached[number] for number in sorted(self.voters))
         return sha256(bytes([self.migrates]) + voters).digest()
 
     def agrees_with(self, answer: Answer) -> bool:
-        """Whether this member and the one that answered may found a cluster together."""
+        """Return whether the responder's configuration matches this member's, so that both can bootstrap together."""
         own = self.answer
         return isinstance(answer, Blank | Seeded) and (
             answer.digest == own.digest or answer.voters == own.voters != b""
@@ -121,7 +127,7 @@ class Table(NamedTuple):
 
     @property
     def question(self) -> bytes:
-        """What this member asks the others with; see `seed_in`."""
+        """The payload of this member's join request: its digest, then any seed version or empty-tree request."""
         if self.seed and self.has_data and not self.is_seed_empty:
             return self.digest + _MARK.pack(*self.seed)
         if self.requests_empty and not self.was_member:
@@ -129,27 +135,33 @@ class Table(NamedTuple):
         return self.digest
 
     def after_question(self, number: int, question: bytes) -> Table:
-        """Return the table after a member's question. A voter's request for an empty tree ends the objection."""
+        """Return the table updated for a join request from member `number`.
+
+        If a voter requests an empty tree, this member stops blocking the bootstrap over possibly lost data.
+        """
         is_request = number in self.voters and question[_DIGEST_BYTES:] == _EMPTY_REQUEST
         return self._replace(may_have_lost_data=False) if is_request else self
 
     def after_round(self, reached: Mapping[int, bytes], answers: Iterable[Answer]) -> Table:
-        """Return the table with what a round of questions has found."""
+        """Return the table updated with the results of one round of polling the other members."""
         sees_data = any(isinstance(answer, Seeded) and answer.zxid >= 0 for answer in answers)
         return self._replace(reached=reached, sees_data=sees_data)
 
 
 class Blank(NamedTuple):
-    """An answer: I am blank too, and this is my table's digest. `voters`, that of my voters, needs level 5."""
+    """A join response: the responder has neither a cluster nor a seed (initial data).
+
+    `digest` is the hash of its member list. `voters`, the hash of its voters, needs feature level 5.
+    """
 
     digest: bytes
     voters: bytes = b""
 
 
 class Seeded(NamedTuple):
-    """An answer: I am in no cluster either, but I have a seed that ends with this zxid. Needs feature level 2.
+    """A join response: the responder has no cluster, but has a seed (initial data) that ends at `zxid`.
 
-    `history` and `was_standalone` (see `Table`) need level 4. `voters` is as in `Blank`.
+    Needs feature level 2; `history` and `was_standalone` (see `Table`) need level 4. `voters` is as in `Empty`.
     """
 
     digest: bytes
@@ -160,11 +172,12 @@ class Seeded(NamedTuple):
 
 
 class Welcome(NamedTuple):
-    """An answer: you belong to this cluster under this raft id. `membership` is the founding one, encoded.
+    """A join response that admits the requester to the cluster `cell` under `raft_id`.
 
-    `founding`: the member was in the cluster from its beginning, and begins with the snapshot of index 0; otherwise
-    with the empty configuration. `members` is raft id -> (member number, "host:port") as of now. `bindings` is raft id
-    -> incarnation, and has the asker's; it is empty below feature level 4.
+    `membership` is the cluster's initial membership, encoded. If `is_initial`, the requester is one of those members
+    and starts from the snapshot at index 0; otherwise it starts with an empty configuration. `members` maps current
+    raft ids to (member number, "host:port"). `bindings` maps raft ids, including the requester's, to incarnations (data
+    directory ids); it is empty below feature level 4.
     """
 
     cell: bytes
@@ -176,9 +189,9 @@ class Welcome(NamedTuple):
 
 
 class Denied(NamedTuple):
-    """An answer: you may not come in, for this reason, which says what to do.
+    """A join response that rejects the requester. `reason` tells the operator what to do.
 
-    `raft_id` is what the answerer knows the member as; 0 if it is not in the membership there.
+    `raft_id` is the requester's id in the responder's membership, or 0 if it is not listed there.
     """
 
     raft_id: int
@@ -186,11 +199,11 @@ class Denied(NamedTuple):
 
 
 Answer = Blank | Seeded | Welcome | Denied
-#: No table has this digest, so older versions do not found a cluster with such a member either.
+#: Responses that block a bootstrap. Their digests match no real member list, so they block older versions too.
 _WAS_MEMBER = Blank(b"was in a cluster")
 _HAS_NEIGHBOUR = Blank(b"is beside a data directory")
 _OBJECTS = Blank(b"may have lost its data")
-#: Follows the digest in a question. Older versions ignore it, since it is shorter than a seed's mark.
+#: Follows the digest in a join request to ask for an empty tree. Older versions ignore it: a `SeedMark` is longer.
 _EMPTY_REQUEST = b"bootstrap"
 
 ANSWER_BYTES_LIMIT = 1 << 20
@@ -213,18 +226,17 @@ class _Kind(IntEnum):
     SEEDED_WITH_HISTORY = 5
     WELCOME_WITH_BINDINGS = 6
     SEEDED_BY_STANDALONE = 7
-    #: The digest of the voters, followed by a `Blank` or a `Seeded`.
+    #: The digest of the voters, followed by an `Empty` or a `Seeded`.
     WITH_VOTERS = 8
 
 
 def seed_in(question: bytes) -> SeedMark | None:
-    """The seed of the member that asks, if it has one and is new enough to say so."""
+    """Return the seed version in a join request; None if the requester has no seed or is too old to report it."""
     mark = question[_DIGEST_BYTES:]
     return SeedMark(*_MARK.unpack(mark)) if len(mark) == _MARK.size else None
 
 
 def encode_answer(answer: Answer) -> bytes:
-    """The payload of an answer."""
     if isinstance(answer, Blank | Seeded) and answer.voters:
         return bytes([_Kind.WITH_VOTERS]) + answer.voters + encode_answer(answer._replace(voters=b""))
     if isinstance(answer, Blank):
@@ -248,7 +260,7 @@ def encode_answer(answer: Answer) -> bytes:
 
 
 def decode_answer(payload: bytes) -> Answer:
-    """Raises JuteError."""
+    """Decode the payload of a join response. Raises JuteError if it is malformed."""
     if payload[:1] != bytes([_Kind.WITH_VOTERS]):
         return _decode_plain(payload)
     answer = _decode_plain(payload[1 + _DIGEST_BYTES :])
@@ -296,24 +308,25 @@ def _decode_welcome(reader: Reader) -> Welcome:
 
 
 class Found(NamedTuple):
-    """Found a new cluster: draw its id, make it durable, then `Peers.adopt` it. Raft ids are the member numbers.
+    """The decision to bootstrap a new cluster, whose raft ids are the member numbers.
 
-    `incarnations` is member number -> incarnation, of this member and of those that answered.
+    The caller generates the cluster id, stores it durably and calls `Peers.adopt`. `incarnations` maps member numbers
+    to data directory ids, for this member and all that responded.
     """
 
     incarnations: Mapping[int, bytes] = NO_INCARNATIONS
-    #: The highest of the unused seeds. Their clients may have seen it.
+    #: The highest zxid of any unused seed. Clients may have seen it, so a cluster started from a seed begins above it.
     unused_zxid: int = 0
 
 
 class Join(NamedTuple):
-    """Become the member that the welcome names."""
+    """The decision to join an existing cluster, under the raft id in `welcome`."""
 
     welcome: Welcome
 
 
 class Wait(NamedTuple):
-    """Nothing to do yet, because of this."""
+    """The decision to poll again, because this member can neither bootstrap nor join yet."""
 
     why: str
 
@@ -335,15 +348,18 @@ _CLUSTER_EXISTS = (
 
 
 def decide(own_number: int, table: Table, answers: Mapping[int, Answer], callers: Iterable[int] = ()) -> Decision:
-    """What the answers of one round, by member number, mean for a blank member that `callers` have dialled."""
+    """Decide whether to bootstrap, join or wait, from one round's responses by member number.
+
+    `callers` are the numbers of the members of a running cluster that have dialled this member.
+    """
     welcomes = [answer for answer in answers.values() if isinstance(answer, Welcome)]
     if len({welcome.cell for welcome in welcomes}) > 1:
         return Wait(f"the members belong to different clusters: {_cells(answers)}")
-    # A member that was removed and added again is known by its latest id to those that are up to date. Under an id of
-    # the founding it is known to all but those who have seen it removed, and one who has not may be far behind them.
+    # If this member was removed and added again, up-to-date responders know its highest raft id. A welcome under an
+    # initial id may come from a responder that is far behind and has missed the removal, so any denial overrides it.
     welcome = max(welcomes, key=lambda welcome: welcome.raft_id, default=None)
     if welcome and welcome.bindings:
-        return Join(welcome)  # the id is bound to this directory; who denies it has not applied that yet
+        return Join(welcome)  # the id is bound to this directory; a member that denies it is only lagging
     for number, answer in sorted(answers.items()):
         if not isinstance(answer, Denied):
             continue
@@ -361,6 +377,7 @@ def decide(own_number: int, table: Table, answers: Mapping[int, Answer], callers
 
 
 def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Decision:
+    """Decide whether this member bootstraps a cluster now, given that no existing cluster has responded."""
     everybody = {**answers, own_number: table.answer}
     if former := [number for number, answer in everybody.items() if answer == _WAS_MEMBER]:
         return Wait(
@@ -370,7 +387,8 @@ def _found(own_number: int, table: Table, answers: Mapping[int, Answer]) -> Deci
             + (_WITH_THE_INSTALLER if table.may_have_lost_data or table.requests_empty else "")
         )
     missing = table.voters - answers.keys() - {own_number}
-    if table.obstacle:  # `Found` makes the start refuse. A learner stays, or the voters would go on without it.
+    # `Bootstrap` makes the startup fail with the obstacle. A learner waits, or the voters would bootstrap without it.
+    if table.obstacle:
         return Wait(table.obstacle) if missing or own_number not in table.voters else Found()
     if others := [number for number, answer in answers.items() if answer == _HAS_NEIGHBOUR]:
         return Wait(f"there is data directly above or below the data directory of {_members(others)}: see its log")
@@ -420,13 +438,16 @@ def _why_objected(own_number: int, table: Table, objectors: Iterable[int]) -> st
 
 
 def _have_diverged(seeds: Collection[Seeded]) -> bool:
-    """A standalone server that ran on a plain copy of a directory has the history of the original, and other writes."""
+    """Return whether the seeds may hold conflicting writes, so that their zxids cannot be compared.
+
+    A standalone server that ran on a plain copy of a directory has the original's history id, but different writes.
+    """
     histories = {seed.history for seed in seeds if seed.history}
     return len(histories) > 1 or len({seed.zxid for seed in seeds if seed.was_standalone}) > 1
 
 
 def _founder(voters: frozenset[int], seeds: Mapping[int, Seeded]) -> int:
-    """The member with the highest seed; of equal ones, and without any, the lowest-numbered voter."""
+    """Return the member that should bootstrap: the one with the newest seed. Ties go to the lowest-numbered voter."""
     return max(seeds, key=lambda number: (seeds[number].zxid, number in voters, -number), default=min(voters))
 
 

@@ -1,6 +1,6 @@
-"""What both ends of a connection between members have in common: payloads in, payloads out, and an end.
+"""The base protocol for both ends of a peer connection: framing, handshake timeouts and closing.
 
-Output goes through a `Sender`, with a bounded queue for the time that it is blocked.
+Output goes through a `Sender`, and waits in a bounded queue while the sender is blocked.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from znoded.net.socket_options import allow_bulk, detect_dead_peer, fit_reads, p
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 from znoded.zab_raft.peers.handshake import HANDSHAKE_BYTES_LIMIT, Mistrusted, Refused, verdict
 
-#: About so much is handed to the transport at once when it has room again.
+#: The approximate size of each write when the queue is flushed to the transport.
 FLUSH_BYTES = 1 << 20
 
 
 class Outlet:
-    """Writes whole frames in order; at most `limit_bytes` wait here, beside about as much in the transport.
+    """A bounded, ordered queue of outgoing frames for one transport. Nothing else may write to that transport.
 
-    Nothing else may write to the transport.
+    At most `limit_bytes` are queued here, and the transport may buffer about as much again.
     """
 
     def __init__(self, transport: Any, limit_bytes: int) -> None:
@@ -46,7 +46,7 @@ class Outlet:
         return self._closed or self._sender.is_broken
 
     def send(self, data: bytes) -> bool:
-        """Write `data`; false, and nothing done, if there is no room for it, or the connection is gone."""
+        """Write or queue `data`. Return False, and drop it, if the queue is full or the connection is closed."""
         sender = self._sender
         if self._closed or sender.is_broken:
             return False
@@ -60,20 +60,20 @@ class Outlet:
         return True
 
     def close(self) -> None:
-        """The connection is gone."""
+        """Discard the queued frames and reject further sends."""
         self._closed = True
         self._waiting.clear()
         self._sender.let_go()
 
     def finish(self) -> None:
-        """Close the connection when all that was sent has left."""
+        """Close the connection after all queued frames have been written."""
         if self._waiting and not self._sender.is_broken:
             self._sender.send(b"".join(self._waiting))
         self.close()
         self._sender.finish()
 
     def _flush(self) -> None:
-        """The transport has room: hand over what waits, until it has none."""
+        """Write queued frames to the transport until it blocks again."""
         sender = self._sender
         while self._waiting and not sender.blocked and not sender.is_broken:
             pieces, size_bytes = [], 0
@@ -84,14 +84,14 @@ class Outlet:
             sender.send(b"".join(pieces))
 
 
-#: For a stranger's first payload.
+#: The timeout for the first payload on an incoming connection.
 HANDSHAKE_TIMEOUT_S = 5.0
-#: For each other step of a handshake, and for any sign of life on a link between members.
+#: The timeout for every other handshake step, and for silence on an established connection between members.
 SILENCE_S = 10.0
-#: A connection whose bytes are not acknowledged for so long is given up: after a cut, TCP itself would try again only
-#: after as long as the cut had lasted.
+#: A connection is dropped if sent bytes stay unacknowledged this long. After a partition, TCP's own backoff would delay
+#: the next retransmission by about as long as the partition lasted.
 UNACKNOWLEDGED_MS = 5_000
-#: The same for bulk data. The kernel also counts the time in which a slow reader, such as a relay, has no room.
+#: The same timeout for bulk data. It is longer, as the kernel also counts time blocked on a slow reader or relay.
 BULK_UNACKNOWLEDGED_MS = 60_000
 
 
@@ -104,16 +104,17 @@ class DelayedCall(Protocol):
 
 
 class PeerConnection(TwistedProtocol):
-    """One end of a connection. `where` is the other end's address for the log; `closing` also once it is closed.
+    """The base class for both ends of a peer connection: a handshake, followed by length-prefixed frames.
 
-    A subclass takes each payload of the handshake in `shake`, and ends it with `open`: from then on payloads go to
-    `on_payload`, and `send` writes. `on_payload` may raise JuteError. Whatever breaks the rules is given to `refuse`.
+    A subclass handles handshake payloads in `handshake_received`. After `open`, payloads go to `on_payload`, which may
+    raise JuteError, and `send` writes frames. Protocol violations end in `refuse`. `where` is the remote address, for
+    the log. `closing` stays true after the connection has closed.
     """
 
     where = "?"
     host = "?"
     first_payload_timeout_s = SILENCE_S
-    #: Whether this end sends much, and has a timeout of its own for a peer that takes nothing.
+    #: Whether this end sends bulk data, and detects a stalled peer by its own timeout. It gets a longer TCP timeout.
     sends_bulk = False
 
     def __init__(self, reactor: Reactor) -> None:
@@ -128,7 +129,7 @@ class PeerConnection(TwistedProtocol):
         self.received_bytes = 0
         self.heard_s = 0.0
         self.on_payload: Callable[[bytes], None] = self._shake
-        #: Told the size of whatever arrives, also of a part of a frame.
+        #: Called with the size of every read, even if the read completes no frame.
         self.on_bytes: Callable[[int], None] | None = None
 
     def connectionMade(self) -> None:
@@ -154,7 +155,7 @@ class PeerConnection(TwistedProtocol):
         start = 0
         try:
             while start < len(data):
-                # Byte by byte in the handshake: what follows it, perhaps in the same read, is for another splitter.
+                # Feed handshake bytes one by one: frames that follow in the same read belong to the next splitter.
                 end = len(data) if self._is_open else start + 1
                 for payload in self._splitter.feed(data[start:end]):
                     self.on_payload(payload)
@@ -171,22 +172,25 @@ class PeerConnection(TwistedProtocol):
         self.has_tls_error = isinstance(reason.value, SSL.Error)
         self.ended(by_other, reason.getErrorMessage())
 
-    # What a subclass does
+    # Hooks for subclasses
 
     def shake(self, payload: bytes) -> None:
-        """A payload of the handshake. Raises JuteError, Mistrusted or Refused."""
+        """Handle one handshake payload. Raises JuteError, Mistrusted or Refused."""
         raise NotImplementedError
 
     def refused(self, reason: str) -> None:
-        """This connection is closed for a reason that is to be logged."""
+        """Called when either end rejects the connection, so that the subclass can log the reason."""
 
     def ended(self, by_other: bool, why: str) -> None:
-        """It is closed, for a reason that the transport gives; by the other end or by the network, or by this end."""
+        """Called when the connection has closed. `by_other` is True if the peer or the network closed it."""
 
-    # What it does for them
+    # Methods for subclasses and owners
 
     def open(self, limit_bytes: int, frame_bytes_limit: int, on_payload: Callable[[bytes], None]) -> None:
-        """The handshake is done: payloads up to that size go to `on_payload`, up to `limit_bytes` wait to be sent."""
+        """End the handshake phase, and pass all further payloads to `on_payload`.
+
+        `limit_bytes` limits the send queue, and `frame_bytes_limit` the size of an incoming frame.
+        """
         self._stop_timeout()
         self._outlet.limit_bytes = limit_bytes
         self._splitter = FrameSplitter(frame_bytes_limit)
@@ -197,38 +201,38 @@ class PeerConnection(TwistedProtocol):
             detect_dead_peer(handle, BULK_UNACKNOWLEDGED_MS // 1000)
 
     def send(self, frame: bytes) -> bool:
-        """Send a whole frame; false if there is no room, or it is closed."""
+        """Send an encoded frame. Return False if the send queue is full or the connection is closed."""
         return not self.closing and self._outlet.send(frame)
 
     @property
     def is_gone(self) -> bool:
-        """It is closed, or a write has failed and `ended` is about to be called."""
+        """Whether the connection is closed, or a write has failed and `ended` is about to be called."""
         return self.closing or self._outlet.is_gone
 
     def push(self) -> None:
-        """Send what is buffered now, without waiting for the reactor."""
+        """Flush buffered output to the socket now, without waiting for the reactor."""
         if not self.closing:
             push(self._transport)
 
     def say(self, payload: bytes) -> None:
-        """Send a payload of the handshake."""
+        """Frame and send a handshake payload."""
         self._outlet.send(frame(payload))
 
     def refuse(self, reason: str) -> None:
-        """Have a reason logged, and close."""
+        """Reject the peer: log `reason` and close the connection."""
         if not self.closing:
             self.refused(reason)
             self.close()
 
     def close(self) -> None:
-        """Close at once; what was not sent is lost."""
+        """Abort the connection, discarding unsent data."""
         if not self.closing:
             self.closing = True
             self._outlet.close()
             self._transport.abortConnection()
 
     def close_when_sent(self) -> None:
-        """Take nothing more, and close when everything has left."""
+        """Reject further sends, and close the connection once the queued data has been written."""
         if not self.closing:
             self.closing = True
             self._outlet.finish()
@@ -256,7 +260,7 @@ class PeerConnection(TwistedProtocol):
 
     def _timed_out(self, timeout_s: float) -> None:
         self.refuse(f"no handshake within {timeout_s:g} s")
-        self._transport.abortConnection()  # also if it was being closed, and the other end does not read
+        self._transport.abortConnection()  # a graceful close may be stuck on a peer that does not read
 
     def _stop_timeout(self) -> None:
         if self._timeout is not None and self._timeout.active():
@@ -264,7 +268,7 @@ class PeerConnection(TwistedProtocol):
 
 
 def _tune(transport: Any) -> None:
-    """Small frames leave at once, lost packets are soon sent again, and a connection that is dead is noticed."""
+    """Set the socket options: TCP_NODELAY, fast retransmission and dead peer detection."""
     if hasattr(transport, "setTcpNoDelay") and not isinstance(transport.getPeer(), UNIXAddress):
         with suppress(OSError):  # macOS refuses options for a connection that was reset
             transport.setTcpNoDelay(True)

@@ -1,4 +1,4 @@
-"""Dialling another member: connect, prove, and hand over a connection that is open."""
+"""Opens outgoing connections to other members, and runs the client side of their handshake."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.refusal_log import RefusalLog
 
-#: A short timeout finds a host soon after it is back. It doubles for an address that needs more.
+#: The initial timeout is short, so that a host is reached soon after it returns. It doubles for slow addresses.
 CONNECT_TIMEOUT_S = 1.0
 MAX_CONNECT_TIMEOUT_S = 4.0
 MAX_ADDRESSES = 256
 
-#: Connects a protocol of the factory to "host:port", and fires with it.
+#: A function that connects to "host:port", and fires with the protocol that the factory built.
 Connect = Callable[[str, Factory], Deferred[Any]]
 
 
 def connector(reactor: Reactor, tls: IOpenSSLClientConnectionCreator | None) -> Connect:
-    """Connects over TCP, or over TLS."""
+    """Return a function that connects to an address over TCP, with TLS if `tls` is given."""
     timeouts = ConnectTimeouts(reactor)
 
     def connect(address: str, factory: Factory) -> Deferred[Any]:
@@ -52,7 +52,7 @@ def connector(reactor: Reactor, tls: IOpenSSLClientConnectionCreator | None) -> 
 
 
 class ConnectTimeouts:
-    """How long a connection to each address may take."""
+    """Adapts the connect timeout of each address to the duration of its last attempt."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
@@ -62,7 +62,10 @@ class ConnectTimeouts:
         return self._timeouts_s.get(address, CONNECT_TIMEOUT_S)
 
     def ended(self, result: Any, address: str, began_s: float) -> Any:
-        """The next attempt gets twice as long as this one took, also after a success: the path is still as long."""
+        """Set the address' next timeout to twice this attempt's duration, within limits, and return `result`.
+
+        A success counts as well as a timeout, because the network path will be just as slow next time.
+        """
         if not isinstance(result, Failure) or result.check(TimeoutError):
             self._timeouts_s.pop(address, None)
             timeout_s = min(2 * (self._reactor.seconds() - began_s), MAX_CONNECT_TIMEOUT_S)
@@ -77,7 +80,7 @@ def _within(connection: Any) -> Any:
 
 
 def endpoint_to(reactor: Reactor, host: str, port: int, timeout_s: float = CONNECT_TIMEOUT_S) -> Any:
-    """An address in numbers needs no resolver, which takes a thread."""
+    """Return a TCP client endpoint for a host and port. An IP address skips the resolver, which needs a thread."""
     if isIPAddress(host):
         return TCP4ClientEndpoint(reactor, host, port, timeout=timeout_s)
     if isIPv6Address(host):
@@ -89,11 +92,10 @@ def endpoint_to(reactor: Reactor, host: str, port: int, timeout_s: float = CONNE
 
 
 class Dialled(PeerConnection):
-    """The dialler's end. `opened` fires with it when both sides are content, or fails; `on_ended` is called later on.
+    """An outgoing peer connection. `opened` fires with the connection once both ends have accepted the handshake.
 
-    It fails with `Refused` if either side refused the other, which is logged then.
-
-    `on_ended(by_other)` says who closed it, and `why_ended` why. `other` is the acceptor, once the connection is open.
+    `opened` fails with `Refused`, already logged, if either end rejects the other. After it has fired, `other` is the
+    peer's identity, and closing calls `on_ended(by_other)` with the reason in `why_ended`.
     """
 
     other: Identity
@@ -118,7 +120,7 @@ class Dialled(PeerConnection):
         return self._handshake.versions
 
     def ask(self, question: bytes, limit_bytes: int) -> Deferred[bytes]:
-        """Send one payload, and close after the answer. That is empty if the other end closes; a timeout fails."""
+        """Send one request, fire with the response and close. Fires with b"" if the peer closes; fails on a timeout."""
         answer: Deferred[bytes] = Deferred(lambda _: self.close())
 
         def end(payload: bytes) -> None:
@@ -147,14 +149,14 @@ class Dialled(PeerConnection):
             self._take_verdict(payload)
             if self._purpose is not Purpose.ENTER:
                 if why := self._why_not_member(self._dialler.gate):
-                    self.refuse(why)  # without a verdict: the acceptor reads frames by now
+                    self.refuse(why)  # send no verdict: the acceptor already expects frames
                     return
                 self._dialler.gate.holders.add(self._raft_id, self.versions.process, self)
             self._dialler.note_handshake(self._number, "")
             self.opened.callback(self)
 
     def _take_verdict(self, payload: bytes) -> None:
-        """The acceptor has proven who it is, so its cause counts."""
+        """Handle the acceptor's verdict. The acceptor is authenticated by now, so act on the cause of a rejection."""
         try:
             self._handshake.judged(payload)
         except Refused as refusal:
@@ -164,7 +166,7 @@ class Dialled(PeerConnection):
 
     def _why_not_member(self, gate: Gate) -> str:
         if self.other.cell != gate.identity.cell:
-            return f"member {self._number} {Cause.NOT_JOINED_YET}"  # it has joined since its reply
+            return f"member {self._number} {Cause.NOT_JOINED_YET}"  # the peer has joined since its reply
         if self.other.raft_id != self._raft_id:
             return why_not_expected(self.other, self._raft_id)
         return gate.why_not_process(self.other, self.versions, self._address)
@@ -187,8 +189,8 @@ class Dialled(PeerConnection):
         identity = self.other = self._handshake.replied(payload)
         why = gate.why_not_number(identity, self._number)
         why = why or gate.why_not_certificate(identity, self._purpose, self.transport, incoming=False)
-        # These get the proof before they refuse, as they may know nobody to dial: a blank member learns that a cluster
-        # counts on it, and one from before a recovery that it was given up.
+        # Two kinds of peer will reject us, but still get our proof, as they may know nobody to dial: an unjoined member
+        # learns that a cluster expects it, and a member from before a recovery that its cluster was replaced.
         refuses = identity.blank or gate.gives_up(identity)
         if self._purpose is not Purpose.ENTER and not refuses:
             why = why or gate.why_not_process(identity, self.versions, self._address)
@@ -209,12 +211,12 @@ class Dialler:
         self.gate = gate
         self.refusals = refusals
         self.random_bytes = random_bytes
-        #: By member number: why the latest handshake failed, if the member answered and one side refused the other.
+        #: Member number -> why the latest handshake failed, if the member responded and one end rejected the other.
         self.failed_handshakes: dict[int, str] = {}
         self._connect = connect
 
     def dial(self, purpose: Purpose, raft_id: int, number: int, address: str) -> Deferred[Dialled]:
-        """A connection to the member at an address, whose handshake is done; its owner has to `open` it at once."""
+        """Connect to a member, and fire with the connection after the handshake. The caller must `open` it at once."""
         try:
             connecting = self._connect(address, _DialledFactory(self, purpose, raft_id, number, address))
         except ValueError as error:  # not "host:port"
@@ -226,7 +228,7 @@ class Dialler:
         return failure
 
     def note_handshake(self, number: int, refusal: str) -> None:
-        """Keep `failed_handshakes` up to date. A member that is still empty refuses everybody, which is no fault."""
+        """Record or clear a member's handshake failure. A rejection because it has not joined yet is not a failure."""
         if refusal and Cause.of(refusal) is not Cause.NOT_JOINED_YET:
             self.failed_handshakes[number] = f"{HANDSHAKE_FAILS}: {' '.join(refusal.split())}"
         else:

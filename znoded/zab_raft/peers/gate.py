@@ -1,4 +1,4 @@
-"""Whom this member accepts: the judgement over an identity that was proven in a handshake."""
+"""Decides whether to accept a peer, once the handshake has authenticated its identity."""
 
 from __future__ import annotations
 
@@ -18,20 +18,22 @@ CALLERS_LIMIT = 256
 
 
 class KnownIncarnations(Protocol):
+    """Records which incarnation (data directory id) owns each raft id."""
+
     def admit(self, raft_id: int, incarnation: bytes) -> bool:
-        """Whether this is the first incarnation of the id that was ever seen; it is remembered, durably, if it is."""
+        """Return whether `incarnation` owns the raft id, durably recording it if the id is new."""
 
     def has(self, raft_id: int, incarnation: bytes) -> bool:
-        """Whether this incarnation of the id was seen before."""
+        """Return whether `incarnation` is the recorded owner of the raft id."""
 
 
 class Gate:
-    """What judgement rests on: who this member is, and who is in the cluster.
+    """Checks peers against this member's identity and the cluster's membership.
 
-    `members` is raft id -> (member number, "host:port"), `highest_id` the greatest raft id there ever was.
-    `on_abandoned(reason)` is called when a member of this cluster turns out to have gone on without it, and
-    `on_refused(cause)` when one refuses this member for a cause that it has to act on. `callers` are the
-    members of a cluster that have dialled this one while it was blank: number -> the address that they announced.
+    `members` maps raft ids to (member number, "host:port"), and `highest_id` is the highest raft id ever assigned.
+    `callers` maps member numbers to announced addresses, for cluster members that dialled this member before it joined.
+    `on_abandoned(reason)` is called when a peer reveals that a recovery has replaced this cluster. `on_refused(cause)`
+    is called when a peer rejects this member for a cause that needs action.
     """
 
     def __init__(
@@ -63,14 +65,14 @@ class Gate:
 
     @property
     def secret(self) -> bytes:
-        """The secret of the cluster as it is now; its file may have been renewed."""
+        """The cluster's current shared secret, which changes if its file is renewed."""
         return bytes(self._secret)
 
     def why_not_certificate(self, other: Identity, purpose: Purpose, transport: Any, *, incoming: bool) -> str:
-        """Why the certificate of a connection does not fit the member; empty if it does.
+        """Return why the peer's TLS certificate does not match the member that it claims to be, or "" if it does.
 
-        Ask this before the checks that record something. A peer that is turned away anyway, because it is not listed or
-        was removed, passes here and gets that reason instead.
+        Call this before any check that records state. An unlisted or removed peer passes here, so that a later check
+        rejects it with that reason instead.
         """
         is_outsider = other.raft_id not in self.members and other.raft_id <= self.highest_id
         if not self.pinning.knows(other.number) and (purpose is Purpose.ENTER or is_outsider):
@@ -81,18 +83,18 @@ class Gate:
         return why
 
     def why_not_proxy(self, transport: Any) -> str:
-        """Why a proxy that has proven its secret is not accepted; empty if it is."""
+        """Return the reason to reject a proxy that has proven its secret, or "" to accept it."""
         if self.proxy_door is None:
             return "this member takes no proxies"
         return self.pinning.why_not_proxy(self.identity, transport, self.proxy_door.hosts)
 
     def why_not_dialler(self, hello: Hello) -> str:
-        """Why a dialler is not accepted; empty if it is."""
+        """Return the reason to reject an incoming connection from a member, or "" to accept it."""
         own, other = self.identity, hello.identity
         if hello.to_number != own.number:
             return f"it expects member {hello.to_number}, but this is member {own.number}: check the peer addresses"
         if hello.purpose is Purpose.ENTER:
-            return self.levels.why_too_old(other.number, hello.versions)  # the rest is in the answer that it gets
+            return self.levels.why_too_old(other.number, hello.versions)  # the join response reports any other problem
         if own.blank and not other.blank and len(self.callers) < CALLERS_LIMIT:
             self.callers[other.number] = hello.address
         if why := self.why_not_process(other, hello.versions, hello.address):
@@ -102,9 +104,10 @@ class Gate:
         return self._why_not_member(other) or self.why_not_versions(other.number, hello.versions)
 
     def why_not_process(self, other: Identity, versions: Versions, address: str) -> str:
-        """Why a process is a second one on a member's directory; empty if it is not. Ask before believing it.
+        """Return the reason to reject a peer that may run on a copy of a live member's data directory, or "".
 
-        `znoded recover` keeps the incarnation, so this also keeps a recovered copy from giving up its original.
+        Call this before acting on the peer's identity. `znoded recover` keeps the directory's id, so this check also
+        stops a recovered copy from making the original cluster shut down.
         """
         own = self.identity
         if not own.blank and other.incarnation == own.incarnation:
@@ -117,12 +120,18 @@ class Gate:
         return f"{_name(other)} {cause}: it has just restarted, or one of the two runs on a copy of the data directory"
 
     def gives_up(self, other: Identity) -> bool:
-        """Whether this cluster has taken the place of the other's. Not if that has the original of a directory here."""
+        """Return whether this cluster has replaced the peer's cluster in a recovery.
+
+        False if the peer runs on the original of a data directory that was copied into this cluster.
+        """
         is_original = self._incarnations.has(other.raft_id, other.incarnation)
         return is_successor(self.identity.cell, of=other.cell) and not is_original
 
     def _was_added_again(self, hello: Hello) -> bool:
-        """Only at the dialler's own address: a replaced machine that comes back must not take its successor's place."""
+        """Return whether the dialler was removed, and then added again under a higher raft id.
+
+        The address must match too, so that a replaced machine that comes back cannot take its successor's place.
+        """
         other = hello.identity
         if other.blank or other.cell != self.identity.cell or other.raft_id in self.members:
             return False
@@ -132,14 +141,14 @@ class Gate:
         )
 
     def why_not_versions(self, number: int, other: Versions) -> str:
-        """Why the feature levels of a member of this cluster do not fit; empty if they do."""
+        """Return why a member's feature levels are incompatible; else adopt its required level and return ""."""
         return self.levels.why_too_old(number, other) or self.levels.adopt(number, other)
 
     def why_not_acceptor(self, other: Identity, raft_id: int, number: int) -> str:
-        """Why the acceptor gets no proof; empty if it does.
+        """Return the reason to reject a dialled member before sending it our proof, or "" to continue.
 
-        One with a raft id that is new here does, although it is not the one that was dialled: it may tell that
-        this member was replaced too. So does its predecessor, which may know nobody to dial until it is called.
+        Two unexpected raft ids pass. A member with an id that is new here may report that this member was replaced too.
+        The dialled id's predecessor may know nobody to dial until it is contacted.
         """
         if why := self.why_not_number(other, number):
             return why
@@ -149,13 +158,13 @@ class Gate:
         return self._why_not_member(other)
 
     def why_not_number(self, other: Identity, number: int) -> str:
-        """Why the acceptor is not the one with this number; empty if it is."""
+        """Return an error text if the dialled peer is not member `number`, or "" if it is."""
         if other.number == number:
             return ""
         return f"it is member {other.number}, not member {number}: check the peer addresses"
 
     def why_not_incarnation(self, other: Identity, raft_id: int) -> str:
-        """Why a member that has, or wants, a raft id is not the one it belongs to; empty if it is."""
+        """Return an error text if another data directory owns `raft_id`; else record the peer's and return ""."""
         try:
             if self._incarnations.admit(raft_id, other.incarnation):
                 return ""
@@ -190,10 +199,10 @@ class Gate:
         return f"{_name(other)} {Cause.REMOVED} with reconfig, `znoded members add` or the configuration files"
 
     def _why_not_of_another_cluster(self, other: Identity) -> str:
-        """Finds out whether this cluster was given up for the other's. Only that side does: the one to end.
+        """Return the reason to reject a peer of another cluster. Call `on_abandoned` if that cluster replaced this one.
 
-        The other's id tells. After a recovery by an older version, or two in a row, the survivor's incarnation does.
-        A removed member cannot give up the cluster that it has left.
+        The peer's cluster id shows a replacement. After a recovery by an older version, or two in a row, the recovered
+        member's known incarnation shows it instead. A removed member cannot make its former cluster shut down.
         """
         cells = (
             f"member {other.number} belongs to cluster {other.cell.hex()}, member {self.identity.number} to cluster "
@@ -202,7 +211,7 @@ class Gate:
         was_removed = other.raft_id not in self.members and other.raft_id <= self.highest_id
         is_survivor = self._incarnations.has(other.raft_id, other.incarnation)
         if is_successor(self.identity.cell, of=other.cell):
-            return cells  # a known incarnation there is the original of a recovered copy, and no survivor
+            return cells  # here a known incarnation is the original of a recovered copy, not a recovered member
         if not was_removed and (is_survivor or is_successor(other.cell, of=self.identity.cell)):
             self.on_abandoned(
                 f"{cells}, {Cause.GIVEN_UP} made member {other.number} a new cluster. Add this member to the new "
@@ -216,12 +225,12 @@ class Gate:
 
 
 def why_not_expected(other: Identity, raft_id: int) -> str:
-    """For an acceptor that has another raft id than the one that was dialled."""
+    """Return the error text for a dialled peer that has an unexpected raft id."""
     return f"{_name(other)} answered, but raft id {raft_id} was expected"
 
 
 def why_replaced(number: int, raft_id: int) -> str:
-    """What a member is told whose raft id belongs to another data directory."""
+    """Return the error text for a member whose raft id belongs to another data directory."""
     return (
         f"the data directory of member {number} (raft id {raft_id}) is not the one that this cluster knows: it was "
         "lost or replaced. The leader replaces the member (without cluster.auto_replace, run `znoded members replace "

@@ -1,15 +1,14 @@
-"""How two members prove to each other who they are, before anything else is said. Pure: payloads in, payloads out.
+"""The handshake by which two peers authenticate each other at the start of a connection. Pure.
 
     dialler                                            acceptor
-      hello: purpose, who I am, whom I want, nonce  ->
-                                                    <-  reply: who I am, nonce, proof
+      hello: purpose, identity, target, nonce       ->
+                                                    <-  reply: identity, nonce, proof
       proof                                         ->
                                                     <-  verdict: accepted, or a reason
 
-A proof is an HMAC-SHA256 over both sides' words, under the secret that all members of a cluster share and with the
-prover's part in it, so that neither a recording nor an echo proves anything. Without a secret a proof is empty. Either
-side may send a verdict with a reason, and close, in the place of what it owes. Each nonce also carries the feature
-levels of its sender (see `levels`).
+A proof is an HMAC-SHA256 of the prover's role, the hello and the reply, keyed with the cluster's shared secret. It can
+therefore be neither replayed nor reflected. Without a secret, the proof is empty. In place of its next message, either
+side may send a verdict with a reason and close. Each nonce also carries its sender's feature levels (see `levels`).
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from znoded.zab_raft.peers.identity import Identity
 from znoded.zab_raft.peers.levels import Versions
 
 FORMAT = 1
-#: No payload of a handshake is longer.
+#: The maximum size of a handshake payload.
 HANDSHAKE_BYTES_LIMIT = 1024
 NONCE_BYTES = 32
 ADDRESS_BYTES_LIMIT = 300
@@ -42,20 +41,20 @@ _HELLO_KIND, _REPLY_KIND, _PROOF_KIND, _VERDICT_KIND = range(1, 5)
 
 
 class Purpose(IntEnum):
-    """What a connection is for."""
+    """The type of a peer connection, which the dialler states in its hello."""
 
     FRAMES = 1
     SNAPSHOT = 2
-    #: A blank member asks for its cluster.
+    #: A join request, or another one-off query or identity probe. The dialler need not be in the cluster.
     ENTER = 3
-    #: A proxy follows the committed commands. It has no identity, and dials whoever is at an address.
+    #: A proxy's stream of committed commands. A proxy has no identity, and expects no particular member.
     PROXY = 4
-    #: The second connection of a link, beside the one for `FRAMES`: see `lanes`.
+    #: Heartbeats, votes and other control frames, on a second connection beside `FRAMES`: see `lanes`.
     CONTROL = 5
 
 
 class Refused(Exception):
-    """The other side does not go on with this one; the text is its reason."""
+    """The peer rejected the handshake. The message is the peer's reason."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -63,15 +62,15 @@ class Refused(Exception):
 
 
 class Mistrusted(Exception):
-    """This side does not go on with the other one; the text is the reason, in words that either side can log."""
+    """This side rejects the peer. The message is the reason, worded so that either side can log it."""
 
 
 class WrongProof(Mistrusted):
-    """The other side has not proven that it has the same secret."""
+    """The peer failed to prove that it has the same secret."""
 
 
 class Hello(NamedTuple):
-    """`to_number` is whom the dialler takes the acceptor for, `address` where the dialler itself is reached."""
+    """The dialler's first message. `to_number` is the member that it expects, `address` its own peer address."""
 
     purpose: Purpose
     identity: Identity
@@ -90,7 +89,7 @@ class Hello(NamedTuple):
 
     @classmethod
     def decode(cls, payload: bytes) -> Hello:
-        """Raises JuteError, or Mistrusted for another format of the protocol."""
+        """Decode a hello. Raises JuteError if it is malformed, or Mistrusted for another protocol version."""
         reader = _body(payload, _HELLO_KIND)
         identity = _decode_identity(reader)
         purpose, to_number = reader.unpack(_HELLO)
@@ -105,7 +104,7 @@ class Hello(NamedTuple):
 
 
 class Dialling:
-    """The dialler's side of one handshake. Its payloads are `hello`, then `proof`."""
+    """The dialler's side of one handshake. The caller sends `hello`, and then `proof` after the reply."""
 
     def __init__(self, hello: Hello, secret: bytes) -> None:
         self.hello = hello.encode()
@@ -113,7 +112,10 @@ class Dialling:
         self._own_versions = hello.versions
 
     def replied(self, payload: bytes) -> Identity:
-        """Who the acceptor is, proven; `proof` and its `versions` are set. Raises JuteError, Mistrusted, or Refused."""
+        """Verify the acceptor's reply, set `proof` and `versions`, and return the acceptor's identity.
+
+        Raises JuteError, Mistrusted or Refused.
+        """
         _raise_refusal(payload)
         reader = _body(payload, _REPLY_KIND)
         identity = _decode_identity(reader)
@@ -125,23 +127,23 @@ class Dialling:
         return identity
 
     def judged(self, payload: bytes) -> None:
-        """The acceptor's verdict. Raises JuteError or Refused."""
+        """Check the acceptor's final message. Raises Refused if it is a rejection, or JuteError if it is malformed."""
         _raise_refusal(payload)
         _body(payload, _VERDICT_KIND)
 
 
 class Accepting:
-    """The acceptor's side of one handshake. Its payloads are `reply`, then a verdict."""
+    """The acceptor's side of one handshake. The caller sends `reply` after the hello, and a verdict after the proof."""
 
     def __init__(self, identity: Identity, secret: bytes, nonce: bytes, proxy_secret: bytes | None = None) -> None:
-        """A proxy has to prove `proxy_secret`, if there is one."""
+        """Prepare the handshake. If `proxy_secret` is given, proxies authenticate with it instead of `secret`."""
         self._said = _head(_REPLY_KIND) + _encode_identity(identity) + nonce
         self._secret = secret
         self._proxy_secret = proxy_secret
         self._own_versions = Versions.of_nonce(nonce)
 
     def greeted(self, payload: bytes) -> Hello:
-        """What the dialler claims; `reply` is set. Raises JuteError, Mistrusted, or Refused."""
+        """Return the decoded, still unverified hello, and set `reply`. Raises JuteError, Mistrusted or Refused."""
         _raise_refusal(payload)
         hello = Hello.decode(payload)
         if hello.purpose is Purpose.PROXY and self._proxy_secret is not None:
@@ -152,14 +154,14 @@ class Accepting:
         return hello
 
     def proven(self, payload: bytes) -> None:
-        """The dialler's proof. Raises JuteError, Mistrusted, or Refused."""
+        """Verify the dialler's proof of the shared secret. Raises JuteError, Mistrusted or Refused."""
         _raise_refusal(payload)
         reader = _body(payload, _PROOF_KIND)
         _check_proof(self._secret, b"dialer", self._transcript, payload[reader.position :])
 
 
 def verdict(reason: str = "") -> bytes:
-    """The payload that accepts the other side, or says why it is not accepted."""
+    """Encode the final handshake message: a rejection for `reason`, or an acceptance if `reason` is empty."""
     return _head(_VERDICT_KIND) + reason.encode()[:REASON_BYTES_LIMIT]
 
 
@@ -168,7 +170,7 @@ def _head(kind: int) -> bytes:
 
 
 def _body(payload: bytes, kind: int) -> Reader:
-    """What follows the head, if that is as it should be."""
+    """Check a handshake payload's magic, format and kind, and return a reader positioned after them."""
     reader = Reader(payload)
     magic, version, found = reader.unpack(_HEAD)
     if magic != _MAGIC:
@@ -198,7 +200,10 @@ def _transcript(hello: bytes, reply: bytes) -> bytes:
 
 
 def _common_form(secret: bytes, own: Versions, other: Versions) -> bytes:
-    """Releases before 0.4 take a byte order mark, UTF-16 and CRLF for part of the secret."""
+    """Return the secret as normalized text if both peers support that, and otherwise as the file's raw bytes.
+
+    Releases before 0.4 treat a byte order mark, UTF-16 encoding and CRLF as part of the secret.
+    """
     return secret_text(secret) if min(own.supported, other.supported) >= Level.SAFETY else secret
 
 

@@ -1,7 +1,7 @@
-"""Tracks which process holds each raft id here. A copy of a data directory has the identity of its original.
+"""Tracks which remote process holds each raft id, to detect a second process on a copy of a data directory.
 
-The process that is connected keeps the id while it answers. One that has fallen silent gives way to the next, so a
-half-open connection does not keep a restarted member out.
+A copy has the same identity as its original. The connected process keeps the id as long as it sends data. Once it falls
+silent, another process may take the id, so a half-open connection does not lock out a restarted member.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-#: A member sends something on each connection at least once a second.
+#: A process counts as silent after this time. A live member sends on each connection at least once a second.
 SILENT_S = 2.5
 
 
@@ -22,24 +22,24 @@ class Connection(Protocol):
 
 
 class Holders:
-    """A process is known by the random id in its handshake, which is empty before feature level 6."""
+    """Maps peer connections to the raft id and random process id in their handshake (empty below feature level 6)."""
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self._seconds = seconds
         self._connections: dict[Connection, tuple[int, bytes]] = {}
 
     def is_rival(self, raft_id: int, process: bytes) -> bool:
-        """Whether another process has this raft id, and still answers."""
+        """Return whether a different process holds this raft id and has sent data recently."""
         return any(self._seconds() - each.heard_s < SILENT_S for each in self._of_others(raft_id, process))
 
     def answers(self, raft_id: int) -> bool:
-        """Return whether any process with this raft id still answers."""
+        """Return whether any process with this raft id has sent data recently on an open connection."""
         since_s = self._seconds() - SILENT_S
         held = self._connections.items()
         return any(its_id == raft_id and not each.closing and each.heard_s > since_s for each, (its_id, _) in held)
 
     def add(self, raft_id: int, process: bytes, connection: Connection) -> None:
-        """Record a connection to or from a member, and close those of its earlier process."""
+        """Register a connection to or from a member, and close the connections of other processes with its raft id."""
         for each in self._of_others(raft_id, process):
             each.close()
         self._connections = {each: holder for each, holder in self._connections.items() if not each.closing}

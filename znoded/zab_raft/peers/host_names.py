@@ -1,4 +1,4 @@
-"""Resolving the host names of other servers, also while the name server fails or hangs."""
+"""Resolves the host names of other servers, falling back on cached addresses when DNS fails or hangs."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from zope.interface import implementer
 
 from znoded.net.reactor.interface import Reactor
 
-#: How long a lookup is waited for if the name has been resolved before, and if it has not.
+#: The lookup timeouts for a name with cached addresses, and for a name without.
 KNOWN_TIMEOUT_S = 0.5
 UNKNOWN_TIMEOUT_S = 10.0
-#: Of one name at a time. A lookup that hangs keeps a thread.
+#: The maximum number of concurrent lookups of one name. Each hanging lookup occupies a thread.
 MAX_LOOKUPS = 2
 MAX_NAMES = 256
 
@@ -29,7 +29,7 @@ class _Addresses:
         self._addresses: list[Any] = []
 
     def resolutionBegan(self, resolutionInProgress: Any) -> None:
-        """Nothing to prepare."""
+        """Do nothing. `IResolutionReceiver` requires this method."""
 
     def addressResolved(self, address: Any) -> None:
         self._addresses.append(address)
@@ -45,22 +45,22 @@ class _Resolution:
     name: str
 
     def cancel(self) -> None:
-        """A thread cannot be stopped, and its answer serves the next dial."""
+        """Do nothing: the lookup's thread cannot be stopped, and its result is cached for the next connection."""
 
 
 @dataclass
 class _Name:
     addresses: list[Any] = field(default_factory=list)
-    #: When each lookup that is under way began.
+    #: The start time of each lookup in progress.
     lookups_s: list[float] = field(default_factory=list)
     waiting: list[Deferred[None]] = field(default_factory=list)
 
 
 @implementer(IHostnameResolver)
 class LastKnownResolver:
-    """Asks `resolver` each time, and answers with the last known addresses if that finds none or takes long.
+    """Wraps a resolver, and returns a name's last known addresses if a lookup fails or is slow.
 
-    An outdated address does no harm: the handshake proves who answers.
+    A stale address is harmless, because the handshake authenticates the peer.
     """
 
     def __init__(self, reactor: Reactor, resolver: IHostnameResolver) -> None:
@@ -106,15 +106,15 @@ def _answer(receiver: IResolutionReceiver, addresses: list[Any]) -> None:
 
 
 def remember_addresses(reactor: Reactor) -> None:
-    """Have this reactor use a `LastKnownResolver` from now on."""
+    """Install a `LastKnownResolver` on the reactor, unless it already has one."""
     if not isinstance(reactor.nameResolver, LastKnownResolver):
         reactor.installNameResolver(LastKnownResolver(reactor, reactor.nameResolver))
 
 
 class ResolvingEndpoint:
-    """For a name with an underscore, which Twisted's `HostnameEndpoint` refuses as invalid IDNA.
+    """A client endpoint for a host name with an underscore, which `HostnameEndpoint` rejects as invalid IDNA.
 
-    It tries the name's addresses in turn. `endpoint_at(ip_address)` makes the endpoint for each.
+    It tries each resolved address in order, through the endpoint that `endpoint_at(ip_address)` returns.
     """
 
     def __init__(self, reactor: Reactor, host: str, endpoint_at: Callable[[str], Any]) -> None:
@@ -123,7 +123,7 @@ class ResolvingEndpoint:
         self._endpoint_at = endpoint_at
 
     def connect(self, factory: Factory) -> Deferred[Any]:
-        """As `IStreamClientEndpoint.connect`."""
+        """Resolve the host, and connect to the first address that accepts. Fires with the protocol."""
         return Deferred.fromCoroutine(self._connect(factory))
 
     async def _connect(self, factory: Factory) -> Any:

@@ -1,4 +1,4 @@
-"""Who a member is towards the others."""
+"""The identity that a member presents to its peers, and the format of cluster ids."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ CLUSTER_ID_BYTES = 16
 INCARNATION_BYTES = 16
 NO_CLUSTER = bytes(CLUSTER_ID_BYTES)
 NO_RAFT_ID = 0
-#: The end of the id of a cluster whose peers are pinned by default; the ids of znoded 0.1 are random throughout. In the
-#: id, the mark reaches every member before it joins, and needs no field that an older version would refuse.
+#: The suffix of a cluster id that turns on certificate host checks by default; ids from znoded 0.1 are fully random. As
+#: part of the id, the flag reaches every member before it joins, and needs no field that older versions would reject.
 PINNED_MARK = b"\xd2\x70\x69\x6e\x01"
 
 _PREDECESSOR_BYTES = 5
 
 
 def new_cluster_id(*, pinned: bool = True) -> bytes:
-    """The id of a new cluster."""
+    """Return a random cluster id. `pinned` marks it so that members check certificate host names by default."""
     mark = PINNED_MARK if pinned else b""
     return os.urandom(CLUSTER_ID_BYTES - len(mark)) + mark
 
 
 def successor_id(cell: bytes) -> bytes:
-    """The id of a new cluster that takes the place of this one. Its start tells so to the old members."""
+    """Return an id for a cluster that replaces `cell`. Its prefix is a hash of `cell`, which old members recognize."""
     return _predecessor_mark(cell) + new_cluster_id(pinned=is_pinned(cell))[_PREDECESSOR_BYTES:]
 
 
 def is_successor(cell: bytes, of: bytes) -> bool:
-    """Whether `cell` has taken the place of the cluster `of`."""
+    """Return whether the cluster id `cell` was generated to replace the cluster `of`."""
     return cell.startswith(_predecessor_mark(of))
 
 
@@ -38,16 +38,17 @@ def _predecessor_mark(cell: bytes) -> bytes:
 
 
 def is_pinned(cell: bytes) -> bool:
-    """Whether the members of this cluster check the hosts in each other's certificates unless told otherwise."""
+    """Return whether the members of this cluster check the host names in each other's certificates by default."""
     return cell.endswith(PINNED_MARK)
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """`cell` and `incarnation` are 16 bytes, `number` is the member number, `raft_id` the id that is used once.
+    """A member's identity: its 16-byte cluster id (`cell`), member number, raft id and incarnation.
 
-    A blank member, which has not heard of its cluster yet, has `NO_CLUSTER` and `NO_RAFT_ID`. The incarnation is drawn
-    with the data directory: another one under the same raft id means that the directory was lost.
+    A raft id is never reused. A member that has not joined a cluster yet has `NO_CLUSTER` and `NO_RAFT_ID`. The
+    incarnation is the random 16-byte id of the data directory, so a new incarnation under the same raft id means that
+    the directory was lost.
     """
 
     cell: bytes
@@ -60,5 +61,5 @@ class Identity:
         return self.cell == NO_CLUSTER
 
 
-#: Who a proxy is, and whoever listens for proxies alone.
+#: The placeholder identity of a proxy, and of a listener that accepts only proxies.
 NOBODY = Identity(NO_CLUSTER, 0, NO_RAFT_ID, bytes(INCARNATION_BYTES))

@@ -1,6 +1,6 @@
-"""`DATA/peers`: the incarnation of each raft id, so that a wiped member is found out.
+"""The file `DATA/peers`, which records each raft id's incarnation (data directory id) to detect wiped members.
 
-It is the one that the cluster has bound the id to. Until this member knows of a binding, it is the first that it saw.
+It holds the incarnation that the cluster has bound to the id or, until a binding is known, the first one seen.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ _HEAD = f"znoded peers\nformat {FORMAT}\n"
 
 
 class Incarnations:
-    """Raft id -> incarnation. An id keeps its own until it is removed from the cluster."""
+    """A durable map of raft id -> incarnation (data directory id). An entry stays until its id leaves the cluster."""
 
     def __init__(self, directory: str, files: Files | None = None, *, is_blank: bool = False) -> None:
-        """Read the file in this data directory, unless the member is blank. Raises DirectoryError if it is damaged."""
+        """Load the map from `directory`, or start empty if not in a cluster. Raises DirectoryError if it is corrupt."""
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files or Files()
         self._known: dict[int, bytes] = {}
@@ -34,7 +34,10 @@ class Incarnations:
         return self._known
 
     def bind(self, bindings: Mapping[int, bytes], has_left: Callable[[int], bool] = lambda raft_id: False) -> None:
-        """Go by the cluster's bindings. They are durable in the log; the file keeps them through a repair."""
+        """Merge the cluster's replicated raft id -> incarnation bindings into the map, dropping removed ids.
+
+        A failed write is ignored: the bindings are durable in the log, and the file only keeps them through a repair.
+        """
         if not bindings.items() <= self._known.items():
             kept = {raft_id: each for raft_id, each in self._known.items() if not has_left(raft_id)}
             self._known = {**kept, **bindings}
@@ -42,7 +45,7 @@ class Incarnations:
                 self._files.replace(self._path, _encode(self._known))
 
     def admit(self, raft_id: int, incarnation: bytes) -> bool:
-        """Whether this is the first incarnation that was seen of the id; if it is, that is durable. Raises OSError."""
+        """Return whether `incarnation` owns the raft id, durably recording it if the id is new. Raises OSError."""
         known = self._known.get(raft_id)
         if known is None:
             grown = {**self._known, raft_id: incarnation}
@@ -52,7 +55,7 @@ class Incarnations:
         return known == incarnation
 
     def has(self, raft_id: int, incarnation: bytes) -> bool:
-        """Whether this incarnation of the id was seen before."""
+        """Return whether `incarnation` is the recorded owner of the raft id."""
         return self._known.get(raft_id) == incarnation
 
 

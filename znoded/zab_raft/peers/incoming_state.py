@@ -1,6 +1,6 @@
-"""A snapshot on its way in: an LMDB environment beside the checkpoint's, which says how far it has come.
+"""Stores an incoming snapshot in a separate LMDB environment, with its progress, so that a transfer can resume.
 
-Everything here blocks, and runs in a thread; it lets the reactor have the interpreter now and then.
+Everything here blocks and runs in a thread, which regularly yields the GIL to the reactor.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ _STAMP_KEY, _TABLE_KEY, _KEY_KEY = b"stamp", b"table", b"key"
 
 
 class IncomingState:
-    """What is here of the snapshot of (`index`, `term`) from the data directory with that incarnation.
+    """A partly received snapshot on disk, identified by `index`, `term` and the sender's data directory id.
 
-    `table` and `key` are the last key that is durable; both are empty at the beginning. Anything of another snapshot is
-    thrown away. All methods raise lmdb.Error or OSError when the disk does not do its part.
+    `table` and `key` are the last durable key at opening; both are empty for a new transfer. Data left from any other
+    snapshot is discarded. All methods raise lmdb.Error or OSError on a disk failure.
 
-    `on_step()` is called whenever `write` or `finish` advances. If it raises, the call ends and can be repeated.
+    `on_step()` is called whenever `write` or `finish` makes progress. If it raises, the call aborts and can be retried.
     """
 
     def __init__(
@@ -63,7 +63,7 @@ class IncomingState:
         self.table, self.key = self._progress(_TABLE_KEY), self._progress(_KEY_KEY)
 
     def write(self, payloads: Sequence[bytes]) -> None:
-        """Make chunks durable. Raises JuteError, and nothing is stored, if one is not whole or not in order."""
+        """Store chunks durably. Raises JuteError, and stores none of them, if one is corrupt or out of order."""
         chunks = []
         for payload in payloads:
             chunks.append(decode_chunk(payload))
@@ -73,7 +73,7 @@ class IncomingState:
             try:
                 filled = []
                 for table, items in chunks:
-                    self._on_step()  # a new table takes two syncs
+                    self._on_step()  # creating a table takes two fsyncs
                     if items:
                         filled.append((self._handle(table), items))
                 progress = self._handle(_PROGRESS)
@@ -88,14 +88,14 @@ class IncomingState:
                 self._environment.set_mapsize(2 * self._environment.info()["map_size"])
 
     def finish(self) -> None:
-        """All is here: turn it into a checkpoint, and close it.
+        """Verify the complete snapshot, turn it into a checkpoint and close it.
 
-        Raises JuteError, and keeps nothing, if it is damaged or not the announced one.
+        Raises JuteError, and discards the snapshot, if it is corrupt or has the wrong index or term.
         """
         if fault := self._fault():
             self._discard()
             raise JuteError(f"the snapshot of index {self._index} {fault}")
-        with self._environment.begin(write=True) as transaction:  # only now: a verification may be cut short
+        with self._environment.begin(write=True) as transaction:  # not earlier: verification may be interrupted
             transaction.drop(self._handle(_PROGRESS))
         self._environment.sync(True)
         self.close()
@@ -106,7 +106,10 @@ class IncomingState:
         self._tables.clear()
 
     def _fault(self) -> str:
-        """The chunks' checksums cover the way here, but not the sender's disk, and older senders verify nothing."""
+        """Verify the snapshot's index, term and table digests. Return an error text, or "" if all are correct.
+
+        Chunk checksums cover only the network, not the sender's disk, and older senders verify nothing.
+        """
         try:
             with closing(CheckpointSource(self._environment, self._on_step)) as source:
                 if (source.index, source.term) != (self._index, self._term):
@@ -123,7 +126,7 @@ class IncomingState:
         self._environment = open_environment(os.path.join(self._path, DATA_FILE), map_size=FIRST_MAP_BYTES)
 
     def _discard(self) -> None:
-        with suppress(AttributeError):  # it may not even have been opened
+        with suppress(AttributeError):  # the environment may never have been opened
             self.close()
         for name in contents_of(self._path):
             self._files.remove(os.path.join(self._path, name))
@@ -142,7 +145,7 @@ class IncomingState:
             return value
 
     def _handle(self, table: bytes) -> Any:
-        """The table's handle. Not for a new table within a transaction: making a table is one of its own."""
+        """Return a table's LMDB handle, creating the table if needed. The first call must not be in a transaction."""
         if table not in self._tables:
             self._tables[table] = self._environment.open_db(table)
         return self._tables[table]

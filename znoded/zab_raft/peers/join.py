@@ -1,4 +1,4 @@
-"""A blank member asks the others, in rounds, until it is clear which cluster it is in."""
+"""Polls the other members in rounds, until a member without a cluster can bootstrap or join one."""
 
 from __future__ import annotations
 
@@ -29,25 +29,25 @@ from znoded.zab_raft.peers.dialler import Dialled, Dialler
 from znoded.zab_raft.peers.handshake import Purpose, Refused
 from znoded.zab_raft.peers.identity import NO_RAFT_ID
 
-#: A round ends when all have answered or cannot be reached, or at the latest after so long. That doubles, up to the
-#: maximum, after a round that it has cut short: the way may be long, or the member busy.
+#: The timeout of a round, which ends earlier if every member has responded or failed. After a timeout it doubles, up to
+#: the maximum, because the network may be slow or a member busy.
 ROUND_S = 2.0
 MAX_ROUND_S = 8.0
-#: Between rounds, and up to as much again.
+#: The pause between rounds. Random jitter adds up to the same again.
 PAUSE_S = 0.2
-#: A sole voter needs no answer to found a cluster, so it waits this long for one that has grown around it to dial.
+#: A sole voter could bootstrap at once. It waits this long, in case a cluster that has since grown dials it.
 LISTEN_S = 2.0
-#: Empty voters wait this long for a learner, which may have the data, before they found an empty cluster without it.
+#: How long voters without data wait for a learner, which may have data, before they bootstrap an empty cluster.
 LEARNERS_S = 30.0
 
 log = Logger()
 
 
 class Entering:
-    """Fires `decided` with `Found` or `Join`, unless that is cancelled.
+    """Polls the other members until this member can bootstrap or join, and fires `decided` with that decision.
 
-    `on_met()` is called once if an empty member meets a cluster that does not welcome it yet. An unused cluster
-    of one does not count: it becomes a seed when its file lists the others.
+    `on_met()` is called once if an empty member finds a cluster that does not admit it yet. A one-member cluster
+    without client writes does not count: it becomes a seed once its configuration lists the other members.
     """
 
     def __init__(self, dialler: Dialler, table: Table, random: Callable[[], float], on_met: Callable[[], None]) -> None:
@@ -64,16 +64,17 @@ class Entering:
         self._asking: dict[int, Deferred[Any]] = {}
         self._connections: list[Dialled] = []
         self._call: DelayedCall | None = None
-        #: What it waits for, as of the last round.
+        #: Why the member is still waiting, as of the last round.
         self.why = ""
-        #: It may replace its member at a new address: it is empty, and in the last round nobody still heard that one.
+        #: Whether this process may take over its member number at a new address: it has no data, and in the last round
+        #: no member reported contact with the old machine.
         self.may_take_over = False
         self._round = Backoff(ROUND_S, MAX_ROUND_S)
         self._learners_due_s: float | None = None
         self._told: set[tuple[int, str]] = set()
 
     def start(self) -> None:
-        """Begin the first round."""
+        """Start polling the other members. A sole voter first waits for `LISTEN_S`."""
         if self.table.voters == {self._number}:
             self._call = self._dialler.reactor.callLater(LISTEN_S, self._begin_round)
         else:
@@ -83,7 +84,7 @@ class Entering:
         self._answers.clear()
         self._incarnations = {self._number: self._dialler.gate.identity.incarnation}
         self._call = self._dialler.reactor.callLater(self._round.delay, self._end_round)
-        self._addresses = {**self._dialler.gate.callers, **self.table.addresses}  # its file may be out of date
+        self._addresses = {**self._dialler.gate.callers, **self.table.addresses}  # the config may omit members
         others = {number: where for number, where in self._addresses.items() if number != self._number}
         for number, address in others.items():
             self._asking[number] = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address)
@@ -93,7 +94,7 @@ class Entering:
             self._end_round()
 
     def stop(self) -> None:
-        """Ask no more."""
+        """Stop polling: cancel the timer and pending dials, and close the connections."""
         if self._call is not None and self._call.active():
             self._call.cancel()
         self._call = None
@@ -129,12 +130,12 @@ class Entering:
         self._over(number)
 
     def _failed(self, number: int, failure: Failure) -> None:
-        if not failure.check(Refused):  # which is logged
+        if not failure.check(Refused):  # a rejection is already logged
             self._tell(number, failure.getErrorMessage())
         self._over(number)
 
     def _tell(self, number: int, why: str) -> None:
-        """Log why a member that is being asked does not answer, each reason once."""
+        """Log why a polled member did not respond, once per member and reason."""
         if number in self._asking and (number, why) not in self._told:
             self._told.add((number, why))
             log.info(

@@ -1,14 +1,14 @@
-"""Two connections from one member to another, so that control frames do not wait behind entries.
+"""Two connections (*lanes*) from one member to another, so that control frames do not queue behind log entries.
 
-Heartbeats, votes, acknowledgements, read confirmations and regular reports use the control connection, and everything
-else the entries connection. Each keeps its frames in order. They are opened together and closed together.
-Sessions rely on that order: a read request never passes a report, and no report is lost without a new link.
+Heartbeats, votes, acknowledgements, read confirmations and periodic reports use the control connection. Everything else
+uses the entries connection. Each keeps its frames in order, and both are opened and closed together. Sessions rely on
+that order: a read request never overtakes a report, and no report is lost without a reconnect.
 
-Control frames must not keep a member in office, or its clients connected, while its entries get nowhere. So the
-acceptor sends receipts for the bytes of the entries connection. While these do not move, a control frame waits for the
-entries that were sent before it, as it would on a single connection. A member below `Level.SAFETY` has only that.
+Control frames must not keep a member leader, or its clients connected, while its entries are stuck. So the acceptor
+sends *receipts*, which count the bytes received on the entries connection. While that count stalls, a control frame
+waits for the entries sent before it, as on a single connection. Members below `Level.SAFETY` use a single connection.
 
-Connections that carry nothing are closed, and dialled again: see `liveness`.
+Connections that deliver no data are closed and redialled: see `liveness`.
 """
 
 from __future__ import annotations
@@ -35,46 +35,46 @@ from znoded.zab_raft.peers.levels import Versions
 from znoded.zab_raft.peers.liveness import Requests, silence_s
 from znoded.zab_raft.peers.wire import FrameKind
 
-#: These can wait for the next frame. A session report does not: it wakes the leader for the read that follows it.
+#: Reports that may be buffered until the next frame. Not session reports, which wake the leader for the next read.
 REPORT_KINDS = frozenset({FrameKind.REPORT, FrameKind.MEMORY, FrameKind.CONFIGURED})
-#: Frames of the control connection, besides the messages of the core that carry no entries.
+#: The frame kinds that use the control connection, besides Raft messages other than appends.
 CONTROL_KINDS = REPORT_KINDS | {FrameKind.TELL}
-#: Of each connection, and of the control frames that are held back.
+#: The size limit of each connection's send queue, and of the queue of held-back control frames.
 QUEUE_BYTES_LIMIT = 32 << 20
 #: Reports are buffered up to this size, so that they still fit into one small packet.
 REPORTS_BYTES = 512
-#: A later version may add to a receipt.
+#: The maximum size of a receipt, which leaves space for later versions to add fields.
 RECEIPT_BYTES_LIMIT = 1024
-#: Between the receipts of a busy connection; half as long with an election timeout below a second.
+#: The interval between receipts on a busy connection; halved if the election timeout is below a second.
 RECEIPT_S = 0.1
-#: Time is counted in checks, so that a member does not blame the network for the time that it was busy itself.
+#: The check interval. Timeouts count checks, not seconds, so that a local stall is not blamed on the network.
 CHECK_S = 0.2
-#: After so many checks both connections get an empty frame, so that a silent one is known to be dead.
+#: The number of checks between keep-alives: empty frames on both connections, so that silence means a dead link.
 CHECKS_PER_FILLER = 5
 
 _FILLER = frame(b"")
 _RECEIPT = Struct(">Q")
 _KIND_AT, _CODE_AT = 4, 5
 _RAFT, _APPEND_CODE = FrameKind.RAFT.value, 1
-#: Nothing may pass these.
+#: Frame kinds that no later frame may overtake, and that are therefore sent on both connections.
 _ON_BOTH_LANES = (FrameKind.LEVEL.value, FrameKind.LINEAGE.value)
-#: Of `Heartbeat`, `VoteRequest` and `ReadRequest`.
+#: The wire codes of `Heartbeat`, `VoteRequest` and `ReadRequest`.
 _REQUEST_CODES = (3, 5, 9)
 
 
 def is_control(encoded: bytes) -> bool:
-    """Whether a frame of `encode_frame` belongs on the control connection."""
+    """Return whether an encoded frame belongs on the control connection."""
     kind = encoded[_KIND_AT]
     return encoded[_CODE_AT] != _APPEND_CODE if kind == _RAFT else kind in CONTROL_KINDS
 
 
 def has_two_lanes(own_level: int, other: Versions) -> bool:
-    """Whether a link between these members has a control connection and receipts."""
+    """Return whether both members support a separate control connection, and acknowledgements of received bytes."""
     return min(own_level, other.supported) >= Level.SAFETY
 
 
 class Receipts:
-    """The acceptor's end of an entries connection: tells the dialler how many bytes have arrived."""
+    """Periodically acknowledges to the sender how many bytes have arrived on an incoming entries connection."""
 
     def __init__(self, reactor: Reactor, connection: PeerConnection, election_s: float) -> None:
         self._connection = connection
@@ -98,10 +98,10 @@ class Receipts:
 
 
 class Overtaking:
-    """Decides when control frames may pass entries. It outlives the connections to one member.
+    """Decides whether control frames to one member may overtake log entries. Its state survives reconnects.
 
-    They may unless no byte has arrived for `patience_s`. A new connection proves nothing, since its small handshake
-    gets through where entries do not: after one that was stuck, they may not for twice as long.
+    Overtaking stops when sent entries go unacknowledged for `timeout_s`. A reconnect proves nothing, since a small
+    handshake may get through where entries do not. So after a stuck connection, overtaking stays off for twice as long.
     """
 
     def __init__(self, patience_s: float) -> None:
@@ -135,7 +135,7 @@ class Overtaking:
 
 
 class Lanes:
-    """The dialler's end of the connections to one member. `on_ended(by_other, why)` is called once."""
+    """The outgoing entries and control connections to one member. Calls `on_ended(by_other, why)` once on close."""
 
     def __init__(
         self,
@@ -145,7 +145,7 @@ class Lanes:
         requests: Requests,
         on_loss: Callable[[int], None],
     ) -> None:
-        """`on_loss(percent)` is called again and again while the connections lose packets."""
+        """Take over the entries connection. `on_loss(percent)` is called at every check that finds packet loss."""
         self.on_ended: Callable[[bool, str], None] = lambda by_other, why: None
         self._call_soon = call_soon_of(reactor)
         self._entries = entries
@@ -157,10 +157,10 @@ class Lanes:
         self._is_unanswered = False
         self._on_loss = on_loss
         self.loss = LossMeter()
-        #: Control frames that wait, each with the number of bytes of entries that were sent before it.
+        #: Held-back control frames, each with the number of bytes sent on the entries connection before it.
         self._held: deque[tuple[int, bytes]] = deque()
         self._held_bytes = 0
-        #: Reports that leave with the next control frame, or in the reactor's next turn.
+        #: Buffered reports, which are sent with the next control frame or in the next reactor iteration.
         self._reports = b""
         self._checks = 0
         self._timer = Periodic(reactor, self._check, rests=True)
@@ -176,7 +176,7 @@ class Lanes:
 
     @property
     def fault(self) -> str:
-        """What is wrong with the way to the member; empty if nothing is known to be."""
+        """A description of the network problem on the path to the member, or "" if none is known."""
         if self._is_unanswered:
             return "it answers nothing that is sent to it"
         if self._control and self._overtaking.is_stuck:
@@ -188,7 +188,7 @@ class Lanes:
         return ""
 
     def start(self, control: Dialled | None) -> Lanes:
-        """Frames can be sent from now on; without a control connection, all on the other one."""
+        """Add the control connection, start the health checks and return self. With None, all frames share one lane."""
         self._timer.start(CHECK_S, now=False)
         self._requests.clear()
         if control:
@@ -198,7 +198,10 @@ class Lanes:
         return self
 
     def send(self, encoded: bytes) -> bool:
-        """False if there is no room. A control frame then closes the connections, so that no later one passes it."""
+        """Send a frame on the connection for its kind. Return False if the queue is full or the connection closed.
+
+        Dropping a control frame closes both connections, so that no later frame overtakes it.
+        """
         if self._counts_requests and encoded[_KIND_AT] == _RAFT and encoded[_CODE_AT] in _REQUEST_CODES:
             self._is_unanswered = self._is_unanswered or self._requests.sent(self._checks * CHECK_S)
         if self._control is None:
@@ -217,11 +220,11 @@ class Lanes:
         return not self.closing
 
     def answered(self) -> None:
-        """One of the `RESPONSES` came from the member."""
+        """Reset the request timeout, because the member responded to a heartbeat, read or vote request."""
         self._requests.clear()
 
     def push(self) -> None:
-        """For a reactor that is too busy to run its timers, and so to send fillers."""
+        """Send keep-alives and flush both connections now, for when the reactor is too busy to run its timers."""
         self._send_reports()
         self._send_fillers()
         for connection in self._connections:
@@ -245,7 +248,10 @@ class Lanes:
         return is_sent
 
     def _send_control(self, control: Dialled, encoded: bytes) -> bool:
-        """Send a frame, or buffer a report. None is buffered under packet loss, which takes many packets to measure."""
+        """Send a control frame, or buffer it if it is a small report. Close both connections if sending fails.
+
+        Reports are not buffered during packet loss, because measuring the loss takes many packets.
+        """
         is_report = encoded and encoded[_KIND_AT] in REPORT_KINDS
         if is_report and not self.loss.packets and len(self._reports) + len(encoded) <= REPORTS_BYTES:
             if not self._reports:
@@ -263,6 +269,7 @@ class Lanes:
             self._send_control(self._control, b"")
 
     def _release(self) -> None:
+        """Send the held-back control frames that no longer have to wait for entries."""
         held, overtaking = self._held, self._overtaking
         while self._control and held and (overtaking.is_allowed or held[0][0] <= overtaking.arrived_bytes):
             _, encoded = held.popleft()
@@ -303,7 +310,7 @@ class Lanes:
 
 
 class LaneDialler:
-    """Dials the connections to one member, again and again. `patience_s` is that of `Overtaking`."""
+    """Opens the entries and control connections to one member on each reconnect. `timeout_s` is for `Overtaking`."""
 
     def __init__(self, dialler: Dialler, raft_id: int, number: int, patience_s: float, log: RateLimitedLog) -> None:
         self.reactor = dialler.reactor
@@ -316,7 +323,7 @@ class LaneDialler:
         self._quiet_until_s = 0.0
 
     def dial(self, address: str) -> Deferred[Lanes]:
-        """Fires when all connections are open. It can be cancelled."""
+        """Connect to `address`, and fire with the `Lanes` once all their connections are open. Can be cancelled."""
         return self._dial(Purpose.FRAMES, address).addCallback(self._dial_control, address)
 
     def _dial(self, purpose: Purpose, address: str) -> Deferred[Dialled]:

@@ -1,10 +1,10 @@
-"""Feature levels between members: what each one supports and allows, and what the cluster requires.
+"""Negotiates feature levels: the level that each member supports and allows, and the level that the cluster requires.
 
 A member stores a required level in its data directory before it can receive anything of that level, so an older version
-never opens a log that it would misread. The requirement travels ahead of everything else on a connection: in the
-handshake, or in a LEVEL frame on a connection that is already open. It never goes down.
+never opens a log that it would misread. The required level is sent ahead of such data: in the handshake, or in a LEVEL
+frame on an open connection. It never decreases.
 
-A member with a hold allows less than it supports. It still uses the newer frames, of which nothing is stored.
+An operator's *hold* makes a member allow a lower level than it supports. Newer frames that store nothing stay in use.
 """
 
 from __future__ import annotations
@@ -19,27 +19,27 @@ from znoded import __version__
 from znoded.common.feature_level import CURRENT, Level, UpgradeNeeded, first_release
 
 PROCESS_BYTES = 6
-#: znoded 0.1 accepts no additional field in a handshake, so the levels take the start of the nonce. The proofs cover
-#: them, and 12 bytes remain random. The allowed level is random too below `Level.HEALING`, and the process id below
-#: `Level.LINEAGE`.
+#: znoded 0.1 accepts no extra handshake field, so the levels occupy the start of the nonce. The proofs cover them, and
+#: 12 bytes remain random. Peers below `Level.HEALING` send random bytes in place of the allowed level, and peers below
+#: `Level.LINEAGE` in place of the process id.
 _IN_NONCE = Struct(f">8sBB3BB{PROCESS_BYTES}s")
 _MARKER = b"\xd2levels\x00"
 _RELEASE = tuple(int(part) for part in re.findall(r"\d+", __version__)[:3])
 
 
 class Versions(NamedTuple):
-    """What one side of a handshake reports: the levels that it supports, requires and allows, and its version."""
+    """The feature levels that a peer supports, requires and allows, and its release, as sent in the handshake."""
 
     supported: int
     required: int
     allowed: int
     release: str
-    #: Drawn at each start; it tells a member from a copy of it.
+    #: A random id, new at each start, that distinguishes a member from a process on a copy of its directory.
     process: bytes = b""
 
     @classmethod
     def of_nonce(cls, nonce: bytes) -> Versions:
-        """A nonce without the marker comes from znoded 0.1."""
+        """Decode the versions embedded in a handshake nonce. A nonce without the marker comes from znoded 0.1."""
         marker, supported, required, *release, allowed, process = _IN_NONCE.unpack_from(nonce)
         if marker != _MARKER:
             return cls(Level.BASE, Level.BASE, Level.BASE, "0.1.0")
@@ -49,9 +49,10 @@ class Versions(NamedTuple):
 
 
 class Levels:
-    """This member's levels. `reported` is what each member, by number, allowed when it was last dialled.
+    """This member's supported, allowed and required feature levels.
 
-    `on_raised()` is called when the required level has risen.
+    `reported` maps member numbers to the level that each allowed when last dialled. `on_raised()` is called when the
+    required level rises.
     """
 
     def __init__(self) -> None:
@@ -67,35 +68,35 @@ class Levels:
 
     @property
     def allowed(self) -> int:
-        """The highest level that this member lets the cluster rise to. It adopts a higher one that is required."""
+        """The highest feature level that this member agrees to raise the cluster to. A required level overrides it."""
         return min(self.supported, self.hold or self.supported)
 
     @property
     def own_process(self) -> bytes:
-        """This process' id, as the other side of a handshake reads it."""
+        """This process' random id, as a peer decodes it from the handshake."""
         return Versions.of_nonce(self.in_nonce(bytes(_IN_NONCE.size))).process
 
     def keep_in(self, stored: int, store: Callable[[int], None], on_outdated: Callable[[UpgradeNeeded], None]) -> None:
-        """Start from the level that the data directory requires. `store(level)` raises it there, or raises OSError.
+        """Initialize the required level from `stored`, and persist later increases through `store(level)`.
 
-        `on_outdated(error)` is called when the cluster requires more than this member supports.
+        `store` may raise OSError. `on_outdated(error)` is called if the cluster requires an unsupported level.
         """
         self.required, self.store, self.on_outdated = stored, store, on_outdated
 
     def in_nonce(self, random: bytes) -> bytes:
-        """A nonce of the same length as `random` that carries the levels."""
+        """Return a handshake nonce: `random`, with its first bytes replaced by this member's levels and version."""
         levels = _IN_NONCE.pack(_MARKER, self.supported, self.required, *_RELEASE, self.allowed, self._process)
         return levels + random[len(levels) :]
 
     def require(self, level: int) -> None:
-        """Refuse peers below `level` from now on, also after a restart. Raises OSError."""
+        """Durably raise the required feature level to `level`, so that older peers are rejected. Raises OSError."""
         if level > self.required:
             self.store(level)
             self.required = level
             self.on_raised()
 
     def why_too_old(self, number: int, other: Versions) -> str:
-        """Why member `number` is refused for its version; empty if it is not."""
+        """Return an error text if member `number` does not support the required feature level, or "" if it does."""
         if other.supported >= self.required:
             return ""
         return (
@@ -105,7 +106,7 @@ class Levels:
         )
 
     def adopt(self, number: int, other: Versions) -> str:
-        """Take over what a member of this cluster requires. Returns why that is impossible, or an empty string."""
+        """Raise the required feature level to that of member `number`. Return an error text, or "" on success."""
         if other.required > self.supported:
             error = UpgradeNeeded.for_level("the cluster", other.required, other.release)
             self.on_outdated(error)

@@ -1,4 +1,4 @@
-"""The connection to one other member: made, and made again when it is lost."""
+"""Maintains the outgoing connection to one member, and reconnects with backoff when it is lost."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ LONGEST_PAUSE_S = 1.0
 
 
 class LinkEvents(Protocol):
-    """What a link tells; never within a call to it."""
+    """Callbacks for a link's state changes. They never run from within a call to the link."""
 
     def link_opened(self, raft_id: int) -> None:
-        """Frames can be sent."""
+        """Called when the link to a member has connected, so that frames can be sent."""
 
     def link_lost(self, raft_id: int, by_other: bool) -> None:
-        """What was sent last may be lost. It is being made again."""
+        """Called when the link has disconnected and begins to reconnect. Recently sent frames may be lost."""
 
 
 class Link:
-    """Frames to one member, in order within each of its `Lanes`. Addresses are "host:port".
+    """A reconnecting channel for frames to one member. Frames stay in order within each connection of its `Lanes`.
 
-    `address` is the one in the membership. A member may have moved before the membership says so; therefore the link
-    tries in turn all that `Placement` allows. The handshake proves who answers. `dialled` was tried last.
+    `address` is the "host:port" in the membership, and `dialled` the address tried last. A member may move before the
+    membership is updated, so the link tries every address that `Placement` allows. The handshake verifies the peer.
     """
 
     def __init__(
@@ -83,7 +83,7 @@ class Link:
 
     @property
     def fault(self) -> str:
-        """What is wrong with the connection, or why there is none; empty if nothing is known to be."""
+        """A description of the connection's problem, or of why there is no connection; "" if none is known."""
         if self._connection is not None:
             return self._connection.fault
         return "it runs without this cluster's data, and waits to join" if self._found_blank else ""
@@ -97,7 +97,7 @@ class Link:
         return self._connection is not None and self._connection.loss.packets > 0
 
     def start(self) -> None:
-        """Dial, and go on until `stop`."""
+        """Connect to the member, and keep reconnecting until `stop` is called."""
         self._pause = None
         if not (known := self._addresses()):
             self._try_again()
@@ -108,7 +108,7 @@ class Link:
         self._dialling.addCallbacks(self._opened, self._failed)
 
     def hurry(self, announced: str = "") -> None:
-        """The member is known to be there, at `announced` if that is given: do not wait for the next try."""
+        """Skip the reconnect backoff, as the member is known to be up. Try its `announced` address first, if any."""
         self._announced = announced
         if not self.connected:
             self._next_address = announced
@@ -118,26 +118,26 @@ class Link:
             self.start()
 
     def send(self, frame: bytes) -> bool:
-        """False if there is no connection, or no room."""
+        """Send an encoded frame. Return False if the link is disconnected or its queue is full."""
         return self._connection is not None and self._connection.send(frame)
 
     def answered(self) -> None:
-        """One of the `RESPONSES` came from the member."""
+        """Reset the request timeout, because the member responded to a heartbeat, read or vote request."""
         if self._connection is not None:
             self._connection.answered()
 
     def push(self) -> None:
-        """Send what is buffered now, without waiting for the reactor."""
+        """Flush buffered frames to the socket now, without waiting for the reactor."""
         if self._connection is not None:
             self._connection.push()
 
     def break_off(self) -> None:
-        """Close the connection, and make it anew."""
+        """Close the current connection, which makes the link reconnect."""
         if self._connection is not None:
             self._connection.close()
 
     def stop(self) -> None:
-        """Close for good; nothing is told from here on."""
+        """Close the link permanently. No callbacks follow."""
         self._stopped = True
         if self._pause is not None:
             self._pause.cancel()

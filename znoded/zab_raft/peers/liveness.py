@@ -1,7 +1,8 @@
-"""Finds the connections between members that carry nothing, although TCP keeps them open.
+"""Detects peer connections that deliver no data although TCP keeps them open.
 
-A relay or a service mesh acknowledges bytes itself, so only the other member's own bytes prove a connection. Both ends
-look for them: the dialler for receipts, the acceptor for fillers. Any byte counts, so a slow link is not cut.
+A relay or service mesh acknowledges TCP segments itself, so only bytes from the peer prove that a connection works. The
+dialler watches for receipts (acknowledged byte counts), and the acceptor for keep-alives. Any byte counts, so a slow
+link is not closed.
 """
 
 from __future__ import annotations
@@ -15,25 +16,25 @@ from znoded.net.reactor.periodic import Periodic
 from znoded.zab_raft.core.messages import HeartbeatResponse, ReadResponse, VoteResponse
 from znoded.zab_raft.peers.connection import SILENCE_S, PeerConnection
 
-#: With a long election timeout, a connection may be silent for so many of them.
+#: A connection may be silent for this many election timeouts, if that is longer than `SILENCE_S`.
 SILENCE_ELECTIONS = 5
-#: The acceptor counts time in checks, so that it does not blame the network for the time that it was busy itself.
+#: The check interval. The timeout counts checks, not seconds, so that a local stall is not blamed on the network.
 CHECK_S = 1.0
-#: The timeout of `Requests` grows to at most so many times its least value.
+#: The largest factor by which a `RequestTimeout` grows.
 MAX_BACKOFF = 16
-#: It is back at that value after a connection that has lasted for so many timeouts.
+#: A `RequestTimeout` returns to its initial value once a connection has lasted for this many timeouts.
 GOOD_TIMEOUTS = 4
-#: The responses to what is sent as a control frame.
+#: The Raft responses that prove that control frames reach a member.
 RESPONSES = (HeartbeatResponse, ReadResponse, VoteResponse)
 
 
 def silence_s(election_s: float) -> float:
-    """After so long, a connection that carries nothing is closed."""
+    """Return how long a connection may deliver no data before it is closed."""
     return max(SILENCE_S, SILENCE_ELECTIONS * election_s)
 
 
 class SilenceWatch:
-    """The acceptor's end of a lane: calls `on_silent(why)` if nothing arrives, not even a filler."""
+    """Watches an incoming connection, and calls `on_silent(why)` if no data arrives within the timeout."""
 
     def __init__(
         self, reactor: Reactor, connection: PeerConnection, election_s: float, on_silent: Callable[[str], None]
@@ -58,10 +59,10 @@ class SilenceWatch:
 
 
 class Requests:
-    """Heartbeats, votes and reads that a member does not answer. It outlives the connections to that member.
+    """Detects that a member has stopped responding to heartbeats, votes and reads. Its state survives reconnects.
 
-    Below `Level.HEALING` there is no other proof that control frames arrive. A response may also be waiting behind a
-    large frame on a slow link, so the timeout doubles each time that it has ended a connection.
+    Below `Level.HEALING`, responses are the only proof that control frames arrive. A response may just be queued behind
+    a large frame on a slow link, so the timeout doubles each time that it closes a connection.
     """
 
     def __init__(self, election_s: float) -> None:
@@ -70,9 +71,9 @@ class Requests:
         self._last_s = 0.0
 
     def sent(self, age_s: float) -> bool:
-        """A request is sent on a connection of this age. True if that connection is to be given up.
+        """Record a request sent `age_s` after connecting. Return True if the connection has timed out and must close.
 
-        A single request may rightly be ignored, so only repeated ones count.
+        A peer may legitimately ignore a single request, so only repeated unanswered requests count.
         """
         if self._first_s is None or age_s - self._last_s > self._timeout.delay:
             self._first_s = age_s
@@ -85,5 +86,5 @@ class Requests:
         return True
 
     def clear(self) -> None:
-        """A response came, or the connection is new."""
+        """Forget the unanswered requests, after a response or a reconnect."""
         self._first_s = None

@@ -1,7 +1,7 @@
-"""An empty member whose own line has the host 0.0.0.0 or localhost asks the others what their files call it.
+"""Looks up this member's `server.N` line in its peers' configurations, if its own has the host 0.0.0.0 or localhost.
 
-The list that founds a cluster needs addresses that others can dial. The question goes over an ENTER
-connection, in place of the digest. The answer is the server line, or empty if the file has none.
+A new cluster's membership needs addresses that other members can dial. The request goes over an ENTER connection, in
+place of a join request. The response is the server line, or empty if the peer's configuration has none.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ log = Logger()
 
 
 class Listing(NamedTuple):
-    """A member in this member's configuration: its peer address, and its whole server line."""
+    """One entry of the configured member list: the member's peer address and its full `server.N` line."""
 
     address: str
     line: str
 
 
 class OwnLineQuery:
-    """Asks the others in turn. `answered` fires with a line, or with "" if the cluster exists already."""
+    """Polls peers for this member's `server.N` line. `result` fires with it, or with "" if a cluster already exists."""
 
     def __init__(self, dialler: Dialler, configured: Mapping[int, Listing]) -> None:
         self._step: Deferred[Any] = Deferred()
@@ -44,7 +44,7 @@ class OwnLineQuery:
         self._asked = 0
 
     def start(self) -> None:
-        """Ask the next member."""
+        """Request this member's server line from the next peer, round-robin."""
         if not self._others:
             self.answered.callback("")
             return
@@ -57,7 +57,7 @@ class OwnLineQuery:
         self._step.addBoth(self._ended)
 
     def _ended(self, result: object) -> None:
-        """A failure is no answer."""
+        """Handle the end of one attempt: schedule delivery of a string result, or else a retry with the next peer."""
         self._step = deferLater(self._dialler.reactor, 0 if isinstance(result, str) else PAUSE_S, self._go_on, result)
         self._step.addErrback(lambda failure: failure.trap(CancelledError))
 

@@ -1,4 +1,4 @@
-"""The other members, as the replica sees them."""
+"""The replica's interface to the network: manages all connections to and from the other members."""
 
 from __future__ import annotations
 
@@ -74,9 +74,9 @@ from znoded.zab_raft.peers.wire import (
 log = Logger()
 
 ANSWERS_BYTES_LIMIT = 1024
-#: About the link to one member.
+#: The rate limit for log lines about the link to one member.
 LOG_LINES_PER_MINUTE = 10
-#: Members that dialled here and are not known yet, to which there is a link.
+#: The maximum number of links to members that have dialled this one, but are not in its membership yet.
 NEWCOMERS_LIMIT = 16
 SENDING_THREADS = 2
 INSTEAD_OF_DEAD = (
@@ -87,57 +87,57 @@ HOW_TO_ADD = (
     "add it with reconfig or `znoded members add`, or list it in the other members' files and restart them. "
     + INSTEAD_OF_DEAD
 )
-#: Sent to a blank member in place of the digest. The answer repeats it, unlike that of a version before 0.8.
+#: Requests an unjoined member's server lines. The response starts with these bytes, except from versions before 0.8.
 FILE_QUESTION = b"server lines?"
 
 
 class Tls(NamedTuple):
-    """What makes the TLS side of each connection. Without a `client` this member dials without TLS."""
+    """The TLS settings for peer connections. If `client` is None, outgoing connections do not use TLS."""
 
     server: IOpenSSLServerConnectionCreator
     client: IOpenSSLClientConnectionCreator | None
-    #: Whether others may dial without TLS.
+    #: Whether incoming connections without TLS are accepted.
     accepts_plain: bool = False
-    #: Whether certificates must name the members' hosts, and also those of members that dial here: see `Pinning`.
+    #: Whether a peer's certificate must name its host, and whether that applies to incoming peers too: see `Pinning`.
     verify_hosts: bool | None = False
     verify_incoming_hosts: bool = True
 
 
 class PeerHandler(SnapshotTaker, StreamEvents, Protocol):
-    """What the connections tell the replica, always from the reactor, and never within a call to `Peers`."""
+    """The replica's callbacks for network events. They run on the reactor, never from within a call to `Peers`."""
 
     def received(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> None:
-        """A frame came from a member: a `Message` (its sender and receiver are right), `Forward`, `Change` or bytes.
+        """Handle a decoded frame from a member. A Raft message's sender and receiver are already verified.
 
-        An `InstallSnapshot` comes as `snapshot_arrived` only.
+        An `InstallSnapshot` is delivered only through `snapshot_arrived`.
         """
 
     def opened(self, raft_id: int) -> None:
-        """From now on frames can be sent to the member. What was sent before may be lost: forward it again."""
+        """Called when the link to a member has connected. Earlier frames may be lost, so forward proposals again."""
 
     def closed(self, raft_id: int) -> None:
-        """The member closed its connection, most often because its process has ended. Told once for each time."""
+        """Called once each time that a member closes its connection, usually because its process has exited."""
 
     def unreachable(self, raft_id: int) -> None:
-        """The connection to the member is lost, and what was sent last may be."""
+        """Called when the link to a member is lost. Recently sent frames may not have arrived."""
 
     def welcome(self, other: Identity, seed: SeedMark | None, address: str) -> Welcome | Denied | None:
-        """What a blank member with this seed and peer address is told; None if the membership lacks its number.
+        """Return the response to a join request from `other`, or None if its number is not in the membership.
 
-        Only asked of a member that is in a cluster.
+        `seed` and `address` are the requester's. Called only once this member is in a cluster.
         """
 
     def abandoned(self, reason: str) -> None:
-        """The cluster was given up, and goes on as another one: this member must not go on."""
+        """Called when a recovery has replaced this member's cluster with a new one. This member must stop."""
 
     def refused(self, cause: Cause | None) -> None:
-        """A member does not accept this one. Told at each attempt to connect.
+        """Called for every connection attempt in which a peer rejects this member.
 
-        None if a caller takes this process for a second one: it says so before it has proven who it is.
+        `cause` is None if a dialler, still unauthenticated, claims that another process holds this member's raft id.
         """
 
     def original_answers(self, address: str) -> None:
-        """Another process answers for this member, at its address in the membership."""
+        """Called when another process with this member's identity is found at its address in the membership."""
 
 
 class Peers:
@@ -162,14 +162,13 @@ class Peers:
         configured: Mapping[int, Listing] | None = None,
         proxy_door: ProxyDoor | None = None,
     ) -> None:
-        """`listen` is the Twisted endpoint of the peer port, `address` ("host:port") where the others reach it.
+        """Set up the peer network without listening yet. Raises DirectoryError if the file `peers` is corrupt.
 
-        `directory` is the data directory, for the file `peers` and the directory `incoming`. `secret`, if not empty, is
-        what all members prove to know. `random` gives numbers from 0 to 1, `random_bytes(n)` bytes that nobody can
-        guess. `connect` makes the connections, by default over TCP, with TLS if that is given. `configured` are
-        the members in this member's file, by number.
-
-        Raises DirectoryError if the file `peers` is damaged.
+        `listen` is the Twisted endpoint of the peer port, and `address` the "host:port" that other members dial.
+        `directory` is the data directory, which holds `peers` and `incoming`. `secret`, unless empty, authenticates the
+        members. `random` returns numbers from 0 to 1, and `random_bytes(n)` cryptographically secure bytes. `connect`
+        opens connections; the default uses TCP, with TLS if `tls` is given. `configured` is the member list in this
+        member's configuration, by number.
         """
         self._reactor = reactor
         self._listen = listen
@@ -222,18 +221,17 @@ class Peers:
 
     @property
     def identity(self) -> Identity:
-        """Who this member is."""
         return self._gate.identity
 
     @property
     def why_waiting(self) -> str:
-        """For a blank member: what keeps it from bootstrapping or joining a cluster; empty before the first answers."""
+        """The reason that this member cannot bootstrap or join a cluster yet; empty until peers have been polled."""
         if self._own_line is not None and not self._own_line.called:
             return WAITS_FOR_LINE
         return self._entering.why if self._entering else ""
 
     def start(self) -> Deferred[None]:
-        """Listen. Fails with CannotListenError."""
+        """Start the snapshot threads and listen on the peer port. Fails with CannotListenError."""
         self._sending_pool.start()
         self._receiving_pool.start()
         factory: Any = self.acceptor
@@ -245,7 +243,7 @@ class Peers:
         return listening.addCallback(self._listening)
 
     def stop(self) -> Deferred[None]:
-        """Close everything; nothing is told to the handler from here on."""
+        """Close the peer port and all connections, and stop the threads. The handler gets no further callbacks."""
         self._stopped = True
         if self._own_line is not None:
             self._own_line.cancel()
@@ -266,31 +264,31 @@ class Peers:
         return closed.addCallback(self._stop_pools)
 
     def ask_own_line(self) -> Deferred[str]:
-        """For a blank member: its server line in another member's file; empty if the cluster exists already."""
+        """Fetch this member's `server.N` line from a peer's configuration; "" if a cluster already exists."""
         query = OwnLineQuery(self._dialler, self._configured)
         self._own_line = query.answered
         query.start()
         return query.answered
 
     def enter_cluster(self, table: Table, on_met: Callable[[], None] = lambda: None) -> Deferred[Decision]:
-        """For a blank member: ask the others until it is clear that it is to `Found` a cluster or to `Join` one.
+        """Poll the other members until this member can bootstrap or join a cluster. Fires with `Bootstrap` or `Join`.
 
-        It can be cancelled, and is by `stop`. For `on_met` see `Entering`.
+        The Deferred can be cancelled, and `stop` cancels it. For `on_met`, see `Joiner`.
         """
         self._entering = Entering(self._dialler, table, self._random, on_met)
         self._entering.start()
         return self._entering.decided.addCallback(self._entered)
 
     def adopt(self, identity: Identity) -> None:
-        """The blank member is in a cluster now, and has this identity durably."""
+        """Switch to the identity that this member has durably stored after bootstrapping or joining a cluster."""
         self._gate.identity = identity
         self._gate.pinning.warn_if_off(identity)
 
     def set_members(self, members: Mapping[int, tuple[int, str]], highest_id: int) -> None:
-        """Who is in the cluster now: raft id -> (member number, "host:port"). Its own entry may be among them.
+        """Update the links to match a new membership: raft id -> (member number, "host:port").
 
-        Connections from and to members that were removed are closed. A raft id above `highest_id` is not refused: this
-        member may not have heard of its joining yet.
+        `members` may include this member. Connections to and from removed members are closed. A raft id above
+        `highest_id` is still accepted, because this member may not have applied its addition yet.
         """
         self._gate.members = dict(members)
         self._gate.highest_id = highest_id
@@ -298,13 +296,13 @@ class Peers:
         self.placement.set_members(self.identity.raft_id, members)
         if self.placement.awaits_probe:
             self.probe_own_address()
-        for connection in list(self._connections):  # a member may have got another host
+        for connection in list(self._connections):  # recheck certificates, as a member's host may have changed
             if self._gate.pinning.knows(connection.hello.identity.number) and (why := self._why_not_pinned(connection)):
                 connection.refuse(why)
         for raft_id, link in list(self._links.items()):
             newcomer = raft_id not in members and raft_id > highest_id
             if link.connected and members.get(raft_id) == (link.number, link.dialled):
-                link.address = link.dialled  # the membership follows a move
+                link.address = link.dialled  # the membership now has the address that the link already uses
             elif not newcomer and members.get(raft_id) != (link.number, link.address):
                 self._drop_link(raft_id)
         for raft_id, (number, address) in members.items():
@@ -314,11 +312,11 @@ class Peers:
                 connection.refuse(f"raft id {raft_id} was removed from the cluster")
 
     def send(self, raft_id: int, kind: FrameKind, record: FrameRecord) -> bool:
-        """Send a frame; false if it was not: there is no connection or no room, or the peer is too old for it.
+        """Send a frame to a member. Return False if it is disconnected or too old for `kind`, or the queue is full.
 
-        Control frames keep their order, and so do the others (see `lanes`). A FORWARD or CHANGE that finds no room
-        closes the connection, so that none can overtake it: `opened` comes again. Raises ValueError if the frame
-        would be too long.
+        Frames stay in order within each of the two connections (see `lanes`). Dropping a FORWARD or CHANGE forces a
+        reconnect, so that no later one overtakes it; the handler then gets `opened` again. Raises ValueError if the
+        frame is too long.
         """
         link = self._links.get(raft_id)
         if link is None or not link.connected:
@@ -336,38 +334,41 @@ class Peers:
             link.push()
 
     def connected(self, raft_id: int) -> bool:
-        """Whether frames can be sent to the member now."""
+        """Return whether the outgoing link to the member is connected."""
         link = self._links.get(raft_id)
         return link is not None and link.connected
 
     def is_in_contact(self, raft_id: int) -> bool:
-        """Whether there is a connection to or from the member."""
+        """Return whether there is a connection to or from the member."""
         return self.connected(raft_id) or raft_id in self._incoming
 
     def hears(self, raft_id: int) -> bool:
-        """Return whether bytes have come from the member lately. A dead machine's connections stay open for longer."""
+        """Return whether the member has sent data recently. An open connection alone may be to a dead machine."""
         return self._gate.holders.answers(raft_id)
 
     def identify(self, raft_id: int) -> Deferred[Identity]:
-        """Who answers, and proves it, at the address that the membership has for this member. Fails if nobody does."""
+        """Dial a member's address, and fire with the verified identity of the process there. Fails if unreachable."""
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, *self._gate.members[raft_id]).addCallback(_identity_at)
 
     def ask_file(self, number: int, address: str) -> Deferred[tuple[Identity, str]]:
-        """Return who answers at an address, and the server lines in its file if it may take over a member's number."""
+        """Fetch the identity and the configured `server.N` lines of the process at `address`.
+
+        The lines are empty unless that process has no data and may replace member `number`.
+        """
         return self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, number, address).addCallback(_file_at)
 
     def probe_own_address(self) -> None:
-        """Find out who answers at this member's address in the membership, unless that is under way."""
+        """Dial this member's own address in the membership to see which process is there, unless already probing."""
         if self._probe is None and (address := self.placement.recorded):
             self._probe = self._dialler.dial(Purpose.ENTER, NO_RAFT_ID, self.identity.number, address)
             self._probe.addBoth(self._probed, address)
 
     def number_of(self, raft_id: int) -> int:
-        """The number of another member, also of one that is not in the membership here; 0 if it is unknown."""
+        """Return the member number of a linked peer, even one that is not in the membership yet; 0 if it is unknown."""
         return self._links[raft_id].number if raft_id in self._links else 0
 
     def fault(self, raft_id: int) -> str:
-        """What is wrong with the network to a member; empty if nothing is known to be."""
+        """Return a description of the network problem with a member, or "" if none is known."""
         if raft_id not in self._links:
             return ""
         if self.connected(raft_id) and raft_id not in self._incoming:
@@ -375,28 +376,28 @@ class Peers:
         return self._links[raft_id].fault
 
     def lossy(self) -> set[int]:
-        """The members to which so many packets are lost that TCP cannot keep up."""
+        """Return the raft ids of the members whose links lose so many packets that TCP cannot keep up."""
         return {raft_id for raft_id, link in self._links.items() if link.has_severe_loss}
 
     def has_any_loss(self) -> bool:
-        """Whether even one packet to a member was lost lately."""
+        """Return whether any packet to any member was lost recently."""
         return any(link.has_any_loss for link in self._links.values())
 
     def level_of(self, raft_id: int) -> int:
-        """The feature level that the member supports; 0 while there is no connection to it."""
+        """Return the feature level that the member supports; 0 while it is disconnected."""
         link = self._links.get(raft_id)
         return link.level if link else 0
 
     def allowed_level_of(self, raft_id: int) -> int:
-        """As `level_of`, but no more than the member's hold."""
+        """Return the member's supported feature level, capped by its operator's limit; 0 while it is disconnected."""
         link = self._links.get(raft_id)
         return link.allowed_level if link else 0
 
     def send_snapshot(self, message: InstallSnapshot, source: SnapshotSource) -> None:
-        """Stream a checkpoint to the receiver of `message`, in place of any stream to it that is under way.
+        """Stream a checkpoint to the recipient of `message`, replacing any transfer to it that is in progress.
 
-        `source` must be at the snapshot's index and term; it is closed here. It ends in `snapshot_finished`, unless the
-        member is removed, or another stream takes its place.
+        Takes ownership of `source`, which must be at the snapshot's index and term. The handler gets
+        `snapshot_finished` at the end, unless the member is removed or another transfer replaces this one.
         """
         if (source.index, source.term) != (message.snapshot.index, message.snapshot.term):
             source.close()
@@ -423,15 +424,15 @@ class Peers:
         stream.start()
 
     def end_snapshots(self) -> None:
-        """This member leads no longer: end all streams, and tell nothing of them."""
+        """Abort all outgoing snapshot transfers without notifying the handler, as when this member stops leading."""
         for stream in self._streams.values():
             stream.stop()
         self._streams.clear()
 
-    # What the connections tell
+    # Callbacks of AcceptHandler, LinkEvents and StreamEvents
 
     def accepted(self, connection: Incoming, hello: Hello) -> None:
-        """Guests: a connection whose handshake is done."""
+        """Take over an incoming connection after its handshake, and dispatch it by its purpose."""
         if hello.purpose is Purpose.PROXY and self._gate.proxy_door:
             self._gate.proxy_door.proxies.accepted(connection)
             return
@@ -448,7 +449,7 @@ class Peers:
             connection.open(ANSWER_BYTES_LIMIT, DIGEST_BYTES_LIMIT, partial(self._answer, connection, hello.identity))
 
     def gone(self, connection: Incoming, by_other: bool) -> None:
-        """Guests: a connection that was accepted is closed."""
+        """Clean up after an accepted incoming connection has closed."""
         if connection.hello.purpose is Purpose.PROXY and self._gate.proxy_door:
             self._gate.proxy_door.proxies.gone(connection)
             return
@@ -460,32 +461,30 @@ class Peers:
             return
         del self._incoming[raft_id]
         self._close_control(raft_id)
-        # A member without a configuration keeps dialling its callers: only they can tell that it was replaced.
+        # A member without a membership keeps dialling its callers: only they can report that it was replaced.
         if self._gate.members and raft_id not in self._gate.members:
             self._drop_link(raft_id)
         if by_other:
             self._report_closed(raft_id)
 
     def link_opened(self, raft_id: int) -> None:
-        """LinkEvents: frames can be sent."""
+        """Send the required feature level on a newly connected link, and notify the handler."""
         self._absent.discard(raft_id)
         if not self._stopped:
-            self._announce_level(raft_id)  # it may have risen during the handshake
+            self._announce_level(raft_id)  # the level may have risen during the handshake
             self._handler.opened(raft_id)
 
     def link_lost(self, raft_id: int, by_other: bool) -> None:
-        """LinkEvents: what was sent last may be lost."""
+        """Report a member as unreachable, and also as closed if it hung up and has no incoming connection."""
         if not self._stopped:
             self._handler.unreachable(raft_id)
         if by_other and raft_id not in self._incoming:
             self._report_closed(raft_id)
 
     def snapshot_progressed(self, raft_id: int) -> None:
-        """StreamEvents."""
         self._handler.snapshot_progressed(raft_id)
 
     def snapshot_finished(self, raft_id: int, delivered: bool) -> None:
-        """StreamEvents."""
         self._streams.pop(raft_id, None)
         if not self._stopped:
             self._handler.snapshot_finished(raft_id, delivered)
@@ -495,7 +494,10 @@ class Peers:
             event(argument)
 
     def _probed(self, answer: Dialled | Failure, address: str) -> None:
-        """A later raft id there is the original too: it was replaced since the copy was made."""
+        """Handle the result of dialling this member's own address, and notify the handler if another process is there.
+
+        A higher raft id there also means that this process is a copy: the original has been replaced since.
+        """
         self._probe = None
         if isinstance(answer, Failure):
             self.placement.probed(found_itself=False)
@@ -508,7 +510,10 @@ class Peers:
             self.placement.probed(found_itself)
 
     def _entered(self, decision: Decision) -> Decision:
-        """A new cluster starts at the highest level that all of its founders allow."""
+        """Set the required feature level after a bootstrap or join decision, and return the decision.
+
+        A new cluster starts at the highest level that all its initial members allow.
+        """
         if isinstance(decision, Found):
             self.levels.require(min([self.levels.allowed, *self.levels.reported.values()]))
         elif isinstance(decision, Join) and decision.welcome.bindings:
@@ -523,7 +528,10 @@ class Peers:
             self._announce_level(raft_id)
 
     def _announce_level(self, raft_id: int) -> None:
-        """Nothing of the required level may overtake the announcement, or reach a peer that is too old for it."""
+        """Send the required feature level to a member, or drop the connection if that fails or the member is too old.
+
+        No frame of that level may overtake the announcement, or reach a peer that does not support it.
+        """
         link, required = self._links[raft_id], self.levels.required
         if required == Level.BASE:
             return
@@ -558,7 +566,7 @@ class Peers:
             connection.close()
 
     def _close_control(self, raft_id: int) -> None:
-        """It ends with the entries connection: a late heartbeat must not bring back a leader that is known dead."""
+        """Close a member's incoming control connection, so that a late heartbeat cannot revive a dead leader."""
         if connection := self._incoming_control.pop(raft_id, None):
             connection.close()
 
@@ -575,7 +583,7 @@ class Peers:
         )
 
     def _received(self, raft_id: int, payload: bytes) -> None:
-        if not payload:  # a filler on an idle connection
+        if not payload:  # a keep-alive
             return
         kind, record = decode_frame(payload)
         if kind is RAFT:
@@ -596,6 +604,7 @@ class Peers:
         self._handler.received(raft_id, kind, record)
 
     def _answer(self, connection: Incoming, other: Identity, question: bytes) -> None:
+        """Respond to a join request, or to a request for configured server lines."""
         if question == QUESTION:
             listing = self._configured.get(other.number)
             connection.send(frame(listing.line.encode() if listing else b""))
@@ -608,7 +617,8 @@ class Peers:
         if self._entering:
             self._entering.table = self._entering.table.after_question(other.number, question)
         answer = self._answer_to(connection, other, seed_in(question))
-        needed = Level.SAFETY if isinstance(answer, Seeded) and answer.zxid < 0 else self.levels.supported  # if unused
+        # A negative zxid marks an unused seed.
+        needed = Level.SAFETY if isinstance(answer, Seeded) and answer.zxid < 0 else self.levels.supported
         if isinstance(answer, Seeded) and connection.hello.versions.supported < needed:
             answer = Denied(NO_RAFT_ID, f"member {other.number} is too old to start from a seed: upgrade it")
         if isinstance(answer, Blank | Seeded) and connection.hello.versions.supported < Level.HEALING:
@@ -625,7 +635,7 @@ class Peers:
         if self._gate.identity.blank:
             return self._entering.table.answer if self._entering else Blank(b"")
         is_listed = any(number == other.number for number, _ in self._gate.members.values())
-        if is_listed and (why := self._why_not_pinned(connection)):  # it may have been added since its handshake
+        if is_listed and (why := self._why_not_pinned(connection)):  # the peer may have been added since its handshake
             return Denied(NO_RAFT_ID, why)
         welcome = self._handler.welcome(other, seed, _announced(connection))
         if not isinstance(welcome, Welcome):
@@ -634,7 +644,7 @@ class Peers:
         return Denied(welcome.raft_id, why) if why else welcome
 
     def _add_newcomer(self, raft_id: int, number: int, address: str) -> None:
-        """A member that this one has not heard of yet gets answers where it says it can be reached."""
+        """Open a link to a peer that is not in the membership yet, so that this member can respond to it."""
         newcomers = len(self._links.keys() - self._gate.members.keys())
         if newcomers < NEWCOMERS_LIMIT and address:
             self._add_link(raft_id, number, address)
@@ -689,7 +699,7 @@ def _file_at(connection: Dialled) -> Deferred[tuple[Identity, str]]:
 
 
 def _announced(connection: Incoming) -> str:
-    """Where the dialler says that it listens. For a wildcard, that is the host that its connection comes from."""
+    """Return the peer address in a dialler's hello, with a wildcard host replaced by the connection's source IP."""
     address, host = connection.hello.address, connection.host
     if not is_wildcard(address):
         return address

@@ -1,7 +1,7 @@
-"""Pins peers to the membership: the certificate of a peer must name the host of the member that it claims to be.
+"""Checks that a peer's TLS certificate names the host of the member that it claims to be (*pinning*).
 
-Only hosts that an operator has given count: that in the membership, and that in this member's file, which is ahead of
-the membership while a member moves. The address that a peer announces, or connects from, proves nothing.
+Only hosts set by an operator count: the host in the membership, and the host in this member's configuration, which is
+newer while a member moves. The address that a peer announces or connects from proves nothing.
 """
 
 from __future__ import annotations
@@ -25,10 +25,13 @@ log = Logger()
 
 
 class Pinning:
-    """`verify` is the setting; None leaves it to the cluster's id. `configured` are peer addresses by member number."""
+    """Checks the host names in the TLS certificates of members, proxies and a proxy's upstream.
+
+    `configured` maps member numbers to peer addresses. `verify` is `cluster.tls.verify_hosts`; with None, a flag in the
+    cluster id decides. If `incoming` is false, only outgoing connections are checked.
+    """
 
     def __init__(self, configured: Mapping[int, str], verify: bool | None = False, incoming: bool = True) -> None:
-        """Without `incoming`, only the members that this one dials are checked."""
         self._configured = configured
         self._verify = verify
         self._incoming = incoming
@@ -36,15 +39,15 @@ class Pinning:
         self._warned: set[str] = set()
 
     def set_members(self, members: Mapping[int, tuple[int, str]]) -> None:
-        """Raft id -> (member number, "host:port")."""
+        """Update the expected hosts from the membership: raft id -> (member number, "host:port")."""
         self._membership = dict(members[raft_id] for raft_id in sorted(members))
 
     def knows(self, number: int) -> bool:
-        """Whether there is a host for this member."""
+        """Return whether the membership or the configuration has a host for member `number`."""
         return bool(self._hosts(number))
 
     def warn_if_off(self, own: Identity) -> None:
-        """For a start, and for a member that has just joined."""
+        """Log a warning if host checks are off by default because znoded 0.1 created the cluster."""
         if self._verify is None and not own.blank and not is_pinned(own.cell):
             log.warn(
                 "this cluster was created by znoded 0.1, so any certificate of the CA can act as any member; give each "
@@ -53,9 +56,9 @@ class Pinning:
             )
 
     def why_not(self, own: Identity, other: Identity, transport: Any, *, incoming: bool) -> str:
-        """Why the other end of a connection is not taken for `other`; empty if it is.
+        """Return the reason to reject the peer's certificate as that of member `other`, or "" to accept it.
 
-        Whether a peer may come without a certificate is for the TLS settings to decide.
+        A peer without a certificate passes: the TLS settings decide whether one is required.
         """
         if self._verify is False or (incoming and not self._incoming):
             return ""
@@ -66,7 +69,7 @@ class Pinning:
         if why and self._verify is None and self._is_shared(shown, transport.getHandle().get_certificate(), own.number):
             self._warn("the members share a certificate that names no peer host, so each can act as any other")
             return ""
-        # A member that is in no cluster yet goes by the one that it is about to join.
+        # An unjoined member uses the default of the cluster that it is about to join.
         cell = other if own.blank else own
         if not why or self._verify or cell.blank or is_pinned(cell.cell):
             return why
@@ -74,9 +77,10 @@ class Pinning:
         return ""
 
     def why_not_proxy(self, own: Identity, transport: Any, hosts: Collection[str]) -> str:
-        """Why a connection is not taken for a proxy: it sees all data, so not every certificate of the CA will do.
+        """Return the reason to reject a proxy's certificate, or "" to accept it.
 
-        `hosts` that the operator has listed count whether or not members are pinned.
+        A proxy sees all data, so its certificate must name one of `hosts` or a member's host. If the operator has
+        listed `hosts`, the check applies even when host checks of members are off.
         """
         shown = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
         if shown is None:
@@ -91,7 +95,7 @@ class Pinning:
         return f"the certificate of the proxy is for {names}; list one of its names in proxy.hosts"
 
     def why_not_upstream(self, host: str, transport: Any) -> str:
-        """At a proxy: why whoever answered at `host` is not taken for its upstream."""
+        """Return the reason for a proxy to reject the certificate of its upstream at `host`, or "" to accept it."""
         shown = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
         names = "" if shown is None or self._verify is False else _names_if_not_for(shown, [host])
         if not names or (self._verify is None and self._is_shared(shown, transport.getHandle().get_certificate(), 0)):
@@ -104,7 +108,7 @@ class Pinning:
             log.warn("accepted, but refused once {setting} = true: {why}", setting=SETTING, why=why)
 
     def _is_shared(self, shown: Any, own: Any, own_number: int) -> bool:
-        """Whether the CA gave the peer this member's own identity, and that is the cluster's and not a host's."""
+        """Return whether the peer and this member use one cluster-wide certificate, not tied to this member's host."""
         try:
             theirs, ours = shown.to_cryptography(), own.to_cryptography()
             is_same = (theirs.issuer, theirs.subject, host_names(theirs)) == (
@@ -113,7 +117,7 @@ class Pinning:
                 host_names(ours),
             )
             return is_same and not any(names_host(ours, host) for host in self._hosts(own_number))
-        except Exception:  # malformed, as in `_mismatch`
+        except Exception:  # a malformed certificate: see `_names_if_not_for`
             return False
 
     def _hosts(self, number: int) -> list[str]:
@@ -134,7 +138,7 @@ class Pinning:
 
 
 def _names_if_not_for(shown: Any, hosts: Collection[str]) -> str:
-    """What a certificate is for, in words; empty if that is one of `hosts`."""
+    """Return "" if the certificate matches one of `hosts`, and otherwise its host names for an error message."""
     try:
         certificate = shown.to_cryptography()
         if any(names_host(certificate, host) for host in hosts):

@@ -1,11 +1,12 @@
-"""Decides which addresses a member may dial, so that a copy of a cluster never reaches its original. Pure.
+"""Decides which addresses a member may dial, so that a copy of a cluster never contacts the original. Pure.
 
-A member that starts at another address than the membership's has moved or is a copy. It first probes that address.
-Silence there proves little: the original may be down, or the network may open later. So if the file puts most other
-members elsewhere too, it names another cluster than the membership does, and the addresses that it lacks are *left
-behind*. The membership may keep some of them for long, so they are stored in the checkpoint, and go with snapshots.
+A member that starts at a different address than the membership records has either moved or been copied. It first probes
+the recorded address. No response proves little: the original may be down, or become reachable later. So if the
+configuration file also gives at least half of the other members new addresses, it is taken to describe a different
+cluster, and the membership's addresses that it lacks are *left behind*. The membership may keep those for a long time,
+so they are stored in the checkpoint and sent with snapshots.
 
-An address that was left behind is dialled only once a file lists it, or a member calls from there.
+A left-behind address is dialled again only if the file lists it, or a member connects and announces it.
 """
 
 from __future__ import annotations
@@ -16,17 +17,20 @@ from znoded.common.addresses import listens_at
 
 
 class Placement:
-    """`own` and `listed`, which is by member number, are the peer addresses in this member's file."""
+    """Tracks which peer addresses are safe to dial after this member's data directory was moved or copied.
+
+    `own` is this member's configured peer address, and `listed` has all configured addresses by member number.
+    """
 
     def __init__(self, own: str, listed: Mapping[int, str]) -> None:
         #: This member's address in the membership; empty until that is known.
         self.recorded = ""
-        #: This process has answered there.
+        #: Whether a probe of the recorded address has reached this very process.
         self.is_confirmed = False
         self.awaits_probe = False
         self._own = own
         self._listed = listed
-        #: While the file names another cluster: this member's address in the old one.
+        #: This member's address in the old cluster, while the file describes a different cluster; otherwise empty.
         self._moved_from = ""
         self._unlisted: set[str] = set()
         self._stored: set[str] = set()
@@ -34,22 +38,25 @@ class Placement:
 
     @property
     def left_behind(self) -> frozenset[str]:
-        """The addresses in the membership that may belong to the original of this cluster."""
+        """The addresses in the membership that may belong to the cluster that this one was copied from."""
         own = ({self.recorded} & {self._moved_from, *self._stored}) - {"", self._own}
         return self.avoided | own
 
     @property
     def avoided(self) -> frozenset[str]:
-        """Those of them that other members have."""
+        """The other members' addresses that must not be dialled: the original of a copied cluster may run there."""
         addresses = self._unlisted if self._moved_from else self._unlisted & self._stored
         return frozenset(addresses).difference(self._callers.values())
 
     def load(self, left_behind: Iterable[str]) -> None:
-        """A checkpoint or a snapshot has these."""
+        """Add the addresses that a checkpoint or snapshot records as possibly belonging to the original cluster."""
         self._stored.update(left_behind)
 
     def set_members(self, own_id: int, members: Mapping[int, tuple[int, str]]) -> None:
-        """The first membership decides whether this member has moved. The log may bring more of the old cluster."""
+        """Recompute the addresses to avoid from a new membership. The first call detects whether this member has moved.
+
+        Replaying the log may add more addresses of the old cluster.
+        """
         others = [member for raft_id, member in members.items() if raft_id != own_id and member[1]]
         kept = {address for number, address in others if self._listed.get(number, "").lower() == address.lower()}
         self._unlisted = {address for _, address in others} - kept
@@ -60,20 +67,23 @@ class Placement:
             if 2 * len(kept) <= sum(number in self._listed for number, _ in others):
                 self._moved_from = self.recorded
         elif self.recorded != self._moved_from and listens_at(self._own, self.recorded):
-            self.load(self.avoided)  # members that are added from here on are of the new cluster
+            self.load(self.avoided)  # members added from now on belong to the new cluster
             self._moved_from = ""
 
     def probed(self, found_itself: bool) -> None:
-        """No original has answered at the recorded address. That may be another name for the file's."""
+        """Record that the probe of this member's recorded address found no other process with its identity.
+
+        `found_itself` means that the probe reached this process, so that address is an alias of the configured one.
+        """
         self.awaits_probe = False
         if found_itself:
             self.is_confirmed, self._moved_from = True, ""
 
     def called(self, number: int, announced: str) -> None:
-        """A member has connected, and says that it listens there. So an operator has given it this one's address."""
+        """Record the address announced by a member that connected. It is safe to dial: an operator pointed it here."""
         self._callers[number] = announced
 
     def addresses(self, number: int, recorded: str, announced: str) -> list[str]:
-        """Where to look for a member now, given its address in the membership and the one that it has called from."""
+        """Return the addresses to try for a member, in order: from the membership, the configuration, and its hello."""
         known = ["" if recorded in self.avoided else recorded, self._listed.get(number, "")]
         return [address for address in dict.fromkeys([*([] if self.awaits_probe else known), announced]) if address]

@@ -1,4 +1,4 @@
-"""Proxies at the peer port. They pass the same handshake as members, but no frame of theirs reaches Raft."""
+"""Interfaces for accepting proxies on the peer port. They use the members' handshake, but never reach Raft."""
 
 from __future__ import annotations
 
@@ -12,17 +12,20 @@ if TYPE_CHECKING:
 
 
 class Proxies(Protocol):
-    """Who takes over the connections of proxies."""
+    """Takes over the incoming connections of proxies once their handshake has succeeded."""
 
     def accepted(self, connection: Incoming) -> None:
-        """The handshake is done; the connection has to be opened at once."""
+        """Take over a proxy's connection after the handshake. Must call its `open` before returning."""
 
     def gone(self, connection: PeerConnection) -> None:
-        """The connection is closed."""
+        """Called when a proxy's connection has closed."""
 
 
 class ProxyDoor(NamedTuple):
-    """A proxy proves `secret`. Where peers are pinned, its certificate names one of `hosts`, or a member's host."""
+    """The settings for accepting proxies: their connection handler, shared secret and allowed certificate hosts.
+
+    Where host names are checked, a proxy's certificate must name one of `hosts` or a member's host.
+    """
 
     proxies: Proxies
     secret: SupportsBytes

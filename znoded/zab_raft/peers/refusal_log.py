@@ -1,4 +1,4 @@
-"""What is logged about connections that were refused: each reason once in a while, and never a flood."""
+"""Rate-limited logging of rejected peer connections."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from twisted.logger import Logger, LogLevel
 from znoded.net.rate_limited_log import RateLimitedLog, printable
 from znoded.zab_raft.causes import Cause
 
-#: Of a period.
+#: The maximum number of lines per minute.
 LINES_LIMIT = 50
 
 log = Logger()
 
 
 class RefusalLog:
-    """Logs each (address, reason) once in a period, and so many in all; what is left out is counted."""
+    """Logs rejected connections, once a minute per host and reason and up to a total limit. Counts the rest."""
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self._limit = RateLimitedLog(log, seconds, _summarize, LINES_LIMIT, max_per_key=1)
 
     def add(self, host: str, where: str, reason: str) -> None:
-        """A connection with `where`, an address on `host`, was refused by either side."""
-        # Steps of every bootstrap and join.
+        """Log, subject to the rate limit for `host`, that either end rejected the connection with the peer `where`."""
+        # These rejections are a normal part of every bootstrap and join.
         is_expected = Cause.of(reason) in (Cause.NOT_JOINED_YET, Cause.NOT_RECORDED_YET)
         if self._limit.admit((host, reason), is_counted=not is_expected):
             level, outcome = (LogLevel.info, "postponed") if is_expected else (LogLevel.warn, "refused")

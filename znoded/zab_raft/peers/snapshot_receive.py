@@ -1,4 +1,4 @@
-"""Taking a snapshot from the leader: chunks in, from the reactor; into the incoming state, in a thread."""
+"""Receives a snapshot from the leader. Chunks arrive on the reactor, and a thread writes them to disk."""
 
 from __future__ import annotations
 
@@ -27,30 +27,33 @@ from znoded.zab_raft.peers.snapshot_wire import (
 )
 
 ANSWERS_BYTES_LIMIT = 1 << 20
-#: Has to hold the sender's `WINDOW_BYTES` and one more chunk of `CHUNK_BYTES_LIMIT`.
+#: The limit for unwritten chunks. It must hold the sender's `WINDOW_BYTES` plus one chunk of `CHUNK_BYTES_LIMIT`.
 WAITING_BYTES_LIMIT = 64 << 20
-#: How often the sender is told that the work advances, if it does. Far below its `GIVE_UP_S`.
+#: The interval between progress reports to the sender, while there is progress. Far below the sender's `GIVE_UP_S`.
 REPORT_S = 2.0
 
 log = Logger()
 
 
 class _Stopped(Exception):
-    """Ends the thread's work for a connection that is gone: the next one waits for the thread."""
+    """Raised in the writer thread to abort work for a closed connection, which frees the thread for the next one."""
 
 
 class SnapshotTaker(Protocol):
-    """The part of a `PeerHandler` that is about snapshots from the leader."""
+    """The callbacks of a `PeerHandler` for incoming snapshots."""
 
     def wants_snapshot(self, message: InstallSnapshot) -> bool:
-        """Whether a leader may stream this snapshot to here. Not while one that arrived is being installed."""
+        """Return whether to accept this snapshot from a leader. False while an earlier snapshot is being installed."""
 
     def snapshot_arrived(self, message: InstallSnapshot, path: str) -> None:
-        """All of a snapshot is durable in the directory `path`, for `Checkpoint.install`; step the message."""
+        """Called when a complete snapshot is durable in `path`, ready to install. Must pass `message` to Raft."""
 
 
 class SnapshotReceiver:
-    """One connection with a snapshot. The pool has one thread, which a receiver leaves before the next one enters."""
+    """Receives a snapshot over one connection, and stores it in the directory `path`.
+
+    `raft_id` is this member's id. `pool` must have a single thread, so that successive receivers never overlap.
+    """
 
     def __init__(
         self,
@@ -61,7 +64,6 @@ class SnapshotReceiver:
         path: str,
         handler: SnapshotTaker,
     ) -> None:
-        """`raft_id` is this member's, `path` the directory for what comes in."""
         self._reactor = reactor
         self._pool = pool
         self._connection = connection
@@ -82,7 +84,7 @@ class SnapshotReceiver:
         self._timer = reactor.callLater(REPORT_S, self._report)
 
     def stop(self) -> None:
-        """Take no more; what is durable is kept for the next try."""
+        """Abort the transfer and close the connection. Stored chunks are kept, so that the next attempt can resume."""
         if self._timer.active():
             self._timer.cancel()
         if not self._over:
@@ -95,7 +97,7 @@ class SnapshotReceiver:
         self._advanced = True
 
     def _stepped(self) -> None:
-        """In the thread."""
+        """Record progress in the writer thread. Raises `_Stopped` if the transfer was aborted."""
         if self._over:
             raise _Stopped
         self._advanced = True
@@ -145,7 +147,7 @@ class SnapshotReceiver:
         self._connection.send(encode_position(self._state.table, self._state.key))
 
     def _write(self) -> None:
-        """Write all that waits, in one transaction, and then what came meanwhile."""
+        """Write all queued chunks in one transaction, unless a write is running. At the end, finish the snapshot."""
         if self._working or self._over:
             return
         if self._waiting:

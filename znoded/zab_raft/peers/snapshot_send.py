@@ -1,4 +1,4 @@
-"""Streaming a checkpoint to a member that lags: read in a thread, in small slices, and sent as the member takes it."""
+"""Streams a checkpoint to a lagging member, with flow control. A thread reads the checkpoint in small slices."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ from znoded.zab_raft.peers.snapshot_wire import (
 )
 from znoded.zab_raft.storage.increment import give_way
 
-#: About so much is in a chunk.
+#: The approximate size of a chunk.
 CHUNK_BYTES = 256 << 10
-#: So many chunks may be on their way and not stored yet.
+#: The maximum number of chunks in flight: sent, but not yet stored by the receiver.
 WINDOW_CHUNKS = 16
-#: None follows once they have so many bytes. With the largest chunk on top, that has to fit the queues of both ends.
+#: Sending pauses at this many bytes in flight. This plus the largest chunk must fit into the queues of both ends.
 WINDOW_BYTES = 16 << 20
 SLICE_ITEMS = 128
 ANSWER_BYTES_LIMIT = 4096
 QUEUE_BYTES_LIMIT = 64 << 20
-#: Without a sign of progress.
+#: A transfer is aborted after this long without progress.
 GIVE_UP_S = 20.0
-#: After so many connections in a row on which nothing was stored, only a stored chunk is a sign of progress.
+#: After this many consecutive connections that stored nothing, only a stored chunk counts as progress.
 FRUITLESS_CONNECTIONS = 5
-#: A member of 0.4 is silent while a chunk arrives and while it verifies. It gets the time that these rates need.
+#: znoded 0.4 reports no progress while it receives a chunk or verifies. Its timeout is extended using these rates.
 SLOWEST_LINK_BYTES_PER_S = 2 << 10
 SLOWEST_VERIFICATION_BYTES_PER_S = 128 << 10
 
@@ -53,18 +53,18 @@ log = Logger()
 
 
 class SnapshotSource(Protocol):
-    """A read transaction of a checkpoint. Used by one thread at a time, and closed by whom it was given to."""
+    """A read transaction on a checkpoint. Only one thread may use it at a time, and its recipient must close it."""
 
     index: int
     term: int
 
     def tables(self) -> list[bytes]:
-        """The names of all stored tables."""
+        """Return the names of all stored tables."""
 
     def items(self, table: bytes, after: bytes, count: int, bytes_most: int) -> list[tuple[bytes, bytes]]:
-        """The next items of a table, at most `count`, in the order of their keys, behind the key `after`.
+        """Return up to `count` (key, value) pairs of a table in key order, starting after the key `after`.
 
-        No more follows once they have `bytes_most` bytes.
+        Stops early once the pairs total `max_bytes`.
         """
 
     def close(self) -> None:
@@ -72,17 +72,17 @@ class SnapshotSource(Protocol):
 
 
 class StreamEvents(Protocol):
-    """What a stream tells."""
+    """Callbacks for the progress of an outgoing snapshot transfer."""
 
     def snapshot_progressed(self, raft_id: int) -> None:
-        """The member took a part of the snapshot that is streamed to it."""
+        """Called when the snapshot transfer to a member has made progress."""
 
     def snapshot_finished(self, raft_id: int, delivered: bool) -> None:
-        """The stream to the member ended; its source is closed."""
+        """Called when the snapshot transfer to a member has succeeded or failed. The stream closes its source."""
 
 
 class ChunkReader:
-    """Reads a source from behind a key of a table on, table by table. Blocks, and runs in a thread."""
+    """Reads a checkpoint as a sequence of encoded chunks, table by table. Blocks, so it runs in a thread."""
 
     def __init__(self, source: SnapshotSource) -> None:
         self._source = source
@@ -90,17 +90,17 @@ class ChunkReader:
         self.seek(b"", b"")
 
     def seek(self, table: bytes, key: bytes) -> None:
-        """Go on behind this key; the beginning is two empty ones."""
+        """Continue reading after `key` in `table`. An empty table and key mean the beginning."""
         self._left = [each for each in self._tables if each >= table]
         self._key = key
 
     @property
     def position(self) -> tuple[bytes, bytes]:
-        """The table and the last key of the chunk that `next` has returned."""
+        """The table and the last key of the most recently read chunk."""
         return self._left[0], self._key
 
     def next(self) -> bytes | None:
-        """The next chunk as a frame; None behind the last one."""
+        """Return the next chunk as an encoded frame, or None at the end."""
         while self._left:
             items = self._items()
             if items:
@@ -111,7 +111,7 @@ class ChunkReader:
         return None
 
     def _items(self) -> list[tuple[bytes, bytes]]:
-        """About a chunk's worth, of which the last item may be larger than all others."""
+        """Read about `CHUNK_BYTES` of items from the current table. A large last item may far exceed that size."""
         items: list[tuple[bytes, bytes]] = []
         size_bytes, key = 0, self._key
         while size_bytes < CHUNK_BYTES:
@@ -126,9 +126,9 @@ class ChunkReader:
 
 
 class SnapshotStream:
-    """One checkpoint on its way to one member. A lost connection is made again, and the stream goes on.
+    """Sends one checkpoint to one member. If the connection is lost, it reconnects and resumes.
 
-    `dial` makes a connection for it. `source` is closed here. `bytes_per_second` 0 is as fast as it goes.
+    `dial` opens a connection. The stream closes `source` when it ends. A `bytes_per_second` of 0 means no rate limit.
     """
 
     def __init__(
@@ -155,7 +155,7 @@ class SnapshotStream:
         self._connection: Dialled | None = None
         self._dialling: Deferred[Any] | None = None
         self._pause: DelayedCall | None = None
-        self._position = (b"", b"")  # where the member had come to when it was connected last
+        self._position = (b"", b"")  # the resume position that the receiver reported last
         self._seek: tuple[bytes, bytes] | None = None
         self._reading = False
         self._read_all = False
@@ -169,13 +169,13 @@ class SnapshotStream:
         self._deadline = reactor.callLater(GIVE_UP_S, self._check_progress)
 
     def start(self) -> None:
-        """Dial, and stream until it is there."""
+        """Connect to the member, and start or resume the transfer."""
         self._pause = None
         self._dialling = self._dial()
         self._dialling.addCallbacks(self._opened, self._try_again)
 
     def stop(self) -> None:
-        """Give it up; nothing is told."""
+        """Abort the transfer without calling `snapshot_finished`."""
         if self._over:
             return
         self._over = True
@@ -192,7 +192,7 @@ class SnapshotStream:
     def _opened(self, connection: Dialled) -> None:
         self._dialling = None
         self._connection = connection
-        self._seek, self._read_all = None, True  # nothing is read before the member has said from where on
+        self._seek, self._read_all = None, True  # read nothing until the receiver reports its position
         connection.open(QUEUE_BYTES_LIMIT, ANSWER_BYTES_LIMIT, self._answered)
         connection.on_ended = lambda by_other: self._lost()
         connection.send(encode_header(self._message))
@@ -200,12 +200,12 @@ class SnapshotStream:
     def _answered(self, payload: bytes) -> None:
         part = part_of(payload)
         if part is Part.POSITION and self._stored_bytes and decode_position(payload) == (b"", b""):
-            self._finish(False)  # it has discarded all, perhaps as damaged: a newer checkpoint is of more use
+            self._finish(False)  # the receiver discarded everything, perhaps as corrupt: retry with a newer checkpoint
         elif part is Part.POSITION:
             self._seek, self._read_all = decode_position(payload), False
             self._sent_chunks = 0
             self._unstored_sizes_bytes.clear()
-            if self._seek != self._position:  # a member that can store nothing gives the same one each time
+            if self._seek != self._position:  # a receiver that cannot store anything keeps reporting the same position
                 self._position = self._seek
                 self._progressed()
             else:
@@ -217,7 +217,7 @@ class SnapshotStream:
                 while len(self._unstored_sizes_bytes) > unstored_chunks:
                     self._stored_bytes += self._unstored_sizes_bytes.popleft()
                 self._progressed()
-            elif self._fruitless_connections < FRUITLESS_CONNECTIONS:  # a chunk arrives, or all is being verified
+            elif self._fruitless_connections < FRUITLESS_CONNECTIONS:  # still receiving a chunk, or verifying
                 self._progressed_s = self._reactor.seconds()
                 self._events.snapshot_progressed(self._message.to)
         elif part is Part.DONE:
@@ -235,7 +235,7 @@ class SnapshotStream:
         self._pump()
 
     def _pump(self) -> None:
-        """Read the next chunk, if the member takes it already and the rate allows it."""
+        """Start reading the next chunk to send, if the flow control window and the rate limit allow it."""
         if self._connection is None or self._over or self._reading or self._read_all:
             return
         if len(self._unstored_sizes_bytes) >= WINDOW_CHUNKS or sum(self._unstored_sizes_bytes) >= WINDOW_BYTES:
@@ -264,7 +264,7 @@ class SnapshotStream:
             self._source.close()
             return
         if self._connection is None or self._read_all or self._seek is not None:
-            self._pump()  # it was for a connection that is lost
+            self._pump()  # discard the chunk: it was read for a connection that is now lost
         elif chunk is None:
             self._read_all = True
             self._connection.send(encode_part(Part.END))
@@ -311,7 +311,7 @@ class SnapshotStream:
             self._give_up()
 
     def _silent_until_s(self) -> float:
-        """Until when no sign of progress is to be expected: the rate limit holds a chunk back, or the member is old."""
+        """Return when the no-progress timeout starts to run, allowing for the rate limit and for old receivers."""
         if self._fruitless_connections >= FRUITLESS_CONNECTIONS:
             return self._progressed_s
         until_s = max(self._progressed_s, self._next_send_s)

@@ -1,18 +1,18 @@
-"""What is said on a connection that streams a snapshot. Pure.
+"""The wire format of a snapshot transfer. Pure.
 
-    leader                                        member that lags
-      header: the message of the core            ->
-                                                 <-  position: the last key that is durable there, or a refusal
+    leader                                        lagging member
+      header: the InstallSnapshot message        ->
+                                                 <-  position: the last durable key, or a refusal
       chunk: items of one table, checksummed     ->  .. and so on
                                                  <-  stored: how many chunks of this connection are durable
       end                                        ->
                                                  <-  done
 
-While a chunk arrives, and while the member writes or verifies, it repeats its last `stored` as a sign of progress.
-Every release takes that for one; members of 0.4 and older do not send it.
+While the member receives, writes or verifies, it repeats its last `stored` to show progress. Senders of every release
+understand the repetition, but receivers of 0.4 and older do not send it.
 
-All are frames of a kind byte and what belongs to it. A chunk is its table and the lengths of its keys and values, then
-the bytes of all keys, then those of all values; its checksum covers all of it.
+Each frame is a kind byte and a body. A chunk holds the lengths of its keys and values, the table name, all keys and
+then all values. Its checksum covers all of these.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from znoded.zab_raft.peers.wire import FrameKind, decode_frame, encode_frame
 
 Items = Sequence[tuple[bytes, bytes]]
 
-#: An item is not cut, and may be larger than any command: a segment of the history has 1 MiB and one more block, with
-#: a znode before and behind a change (28 MiB) or with the ACLs of 511 changes (32 MiB).
+#: The maximum size of a chunk. An item is never split, and may be larger than any command: a history segment is 1 MiB
+#: plus one block, which may hold a znode before and after a change (28 MiB) or the ACLs of 511 changes (32 MiB).
 CHUNK_BYTES_LIMIT = 40 << 20
 FRAME_LENGTH_BYTES = 4
 _FRAME = Struct(">IB")
@@ -41,7 +41,7 @@ _STORED = Struct(">I")
 
 
 class Part(IntEnum):
-    """What a frame is."""
+    """The kind of a frame in a snapshot transfer."""
 
     HEADER = 1
     POSITION = 2
@@ -53,7 +53,7 @@ class Part(IntEnum):
 
 
 def part_of(payload: bytes) -> Part:
-    """The kind of a frame's payload. Raises JuteError."""
+    """Return the kind of a snapshot frame from its payload. Raises JuteError for an unknown kind."""
     if payload and payload[0] in Part._value2member_map_:
         return Part(payload[0])
     raise JuteError(f"no part of a snapshot begins with {payload[:1].hex() or 'nothing'}")
@@ -64,7 +64,7 @@ def encode_header(message: InstallSnapshot) -> bytes:
 
 
 def decode_header(payload: bytes) -> InstallSnapshot:
-    """Raises JuteError."""
+    """Decode the `InstallSnapshot` message in a HEADER frame. Raises JuteError if it is malformed."""
     _, message = decode_frame(payload[1:])
     if not isinstance(message, InstallSnapshot):
         raise JuteError("the header of a snapshot is another message")
@@ -72,12 +72,12 @@ def decode_header(payload: bytes) -> InstallSnapshot:
 
 
 def encode_position(table: bytes, key: bytes) -> bytes:
-    """Go on behind this key of this table; both are empty for the beginning."""
+    """Encode a frame that asks the sender to resume after `key` in `table`. Both are empty for a new transfer."""
     return encode_part(Part.POSITION, encode_buffer(table) + encode_buffer(key))
 
 
 def decode_position(payload: bytes) -> tuple[bytes, bytes]:
-    """Raises JuteError."""
+    """Decode a POSITION frame into the (table, key) to resume after. Raises JuteError if it is malformed."""
     reader = Reader(payload, 1)
     table, key = reader.buffer(), reader.buffer()
     if table is None or key is None or reader.remaining:
@@ -90,7 +90,7 @@ def encode_stored(count: int) -> bytes:
 
 
 def decode_stored(payload: bytes) -> int:
-    """Raises JuteError."""
+    """Decode a STORED frame into the number of durable chunks. Raises JuteError if it is malformed."""
     reader = Reader(payload, 1)
     count: int = reader.unpack(_STORED)[0]
     if reader.remaining:
@@ -99,12 +99,12 @@ def decode_stored(payload: bytes) -> int:
 
 
 def encode_part(part: Part, body: bytes = b"") -> bytes:
-    """A whole frame."""
+    """Encode a snapshot frame: its length, its kind and `body`."""
     return _FRAME.pack(1 + len(body), part) + body
 
 
 def encode_chunk(table: bytes, items: Items) -> bytes:
-    """A whole frame. Raises ValueError if it would be too long."""
+    """Encode (key, value) items of one table as a checksummed CHUNK frame. Raises ValueError if it is too long."""
     keys, values = zip(*items, strict=True)
     lengths = Struct(f">{2 * len(items)}I").pack(*map(len, keys), *map(len, values))
     body = b"".join((_CHUNK.pack(len(items), len(table)), lengths, table, *keys, *values))
@@ -115,7 +115,7 @@ def encode_chunk(table: bytes, items: Items) -> bytes:
 
 
 def decode_chunk(payload: bytes) -> tuple[bytes, list[tuple[bytes, bytes]]]:
-    """Table and items. Raises JuteError, also for a checksum that does not match."""
+    """Decode a CHUNK frame into its table name and items. Raises JuteError if it is malformed or fails its checksum."""
     reader = Reader(payload, 1)
     (checksum,) = reader.unpack(_CHECKSUM)
     with memoryview(payload) as view:

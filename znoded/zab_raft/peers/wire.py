@@ -1,7 +1,7 @@
-"""The frames that members exchange, as bytes: a kind, and a record of jute's big-endian numbers without tags.
+"""Encodes and decodes the frames between members: a length, a kind byte, and untagged big-endian fields as in jute.
 
-An append is the hot one. Its entries follow each other without a gap, so their indexes are not sent; their terms, kinds
-and lengths are columns, each packed and unpacked as a whole, and their bytes come last.
+Appends are the hot path. Their entries are consecutive, so indexes are not sent. Terms, kinds and lengths are sent as
+columns, which are packed and unpacked in bulk, followed by the entries' data.
 """
 
 from __future__ import annotations
@@ -35,21 +35,21 @@ from znoded.zab_raft.core.messages import (
 )
 from znoded.zab_raft.storage.entry_columns import columns_and_data, columns_layout, lengths_layout
 
-#: No frame, without its length, is longer.
+#: The maximum size of a frame, excluding its length prefix.
 FRAME_BYTES_LIMIT = 16 << 20
 
 
 @unique
 class FrameKind(IntEnum):
-    """What a frame carries, and so the type of its record."""
+    """The kind of a frame between members, which determines the type of its record."""
 
-    #: A message of the core.
+    #: A message of the Raft core.
     RAFT = 1
     #: A `Forward`: commands for the leader to propose.
     FORWARD = 2
     #: A `Change`: one change of the membership for the leader to propose.
     CHANGE = 3
-    #: Bytes, for the leader: the sessions that the sender heard.
+    #: Bytes, for the leader: the sessions whose clients were recently active at the sender.
     TELL = 4
     #: A `Required`: the feature level of everything that follows. The handler never sees it.
     LEVEL = 5
@@ -59,11 +59,11 @@ class FrameKind(IntEnum):
     DIGEST = 7
     #: Bytes, for the leader: the members in the sender's configuration file.
     CONFIGURED = 10
-    #: Bytes, for every member: what tenants used at the sender.
+    #: Bytes, for every member: the tenants' resource usage at the sender.
     USAGE = 15
     #: Bytes, for every member: the proxies that follow the sender.
     PROXIES = 16
-    #: Bytes, for the leader: a blank member asks for a raft id that is not bound to it.
+    #: Bytes, for the leader: a joining member requests a raft id that is not bound to its data directory.
     APPLICANT = 24
     #: A `Verdict` of the leader.
     DIGEST_VERDICT = 25
@@ -71,9 +71,9 @@ class FrameKind(IntEnum):
     MEMORY = 30
     #: Bytes, for every member: the sender's fitness `Report`.
     REPORT = 31
-    #: Bytes, for one member: a question of a `ClusterSurvey`, or the answers to one.
+    #: Bytes, for one member: a `ClusterSurvey` query, or the responses to one.
     SURVEY = 32
-    #: Bytes, for every member: the sender's `Lineage`, before any message of the core on a link.
+    #: Bytes, for every member: the sender's `Lineage`, sent on each link before any Raft message.
     LINEAGE = 33
 
 
@@ -92,32 +92,32 @@ FRAME_LEVELS: dict[FrameKind, Level] = {
     FrameKind.SURVEY: Level.HEALING,
     FrameKind.LINEAGE: Level.LINEAGE,
 }
-#: Frames of bytes that the `PeerBus` sends to the leader. It sends the others to all members.
+#: The frame kinds that `PeerBus` sends only to the leader. It broadcasts all other kinds.
 TO_LEADER = frozenset({FrameKind.TELL, FrameKind.CONFIGURED, FrameKind.MEMORY})
 
 
 class Forward(NamedTuple):
-    """Commands that a member wants proposed, in order, by the leader of `term`."""
+    """Commands forwarded to the leader of `term`, which proposes them in order."""
 
     term: int
     commands: Sequence[bytes]
 
 
 class Change(NamedTuple):
-    """A change of the membership that a member wants proposed by the leader of `term`."""
+    """A membership change forwarded to the leader of `term`, which proposes it."""
 
     term: int
     command: bytes
 
 
 class Required(NamedTuple):
-    """The sender requires this feature level of all members from now on."""
+    """An announcement that all members must support this feature level from now on."""
 
     level: int
 
 
 class DigestRequest(NamedTuple):
-    """Every member is to compute the digest of its state as of log index `at`."""
+    """The leader's request that each member compute the digest of its state at log index `at`."""
 
     at: int
 
@@ -130,7 +130,7 @@ class Digest(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """The leader of `term` has decided that `value` is the right digest as of log index `at`."""
+    """The decision of the leader of `term` that `value` is the correct state digest at log index `at`."""
 
     term: int
     at: int
@@ -145,21 +145,18 @@ _ID = Struct(">Q")
 _APPEND = Struct(">6QI")
 _SNAPSHOT = Struct(">5Q")
 _CONFIGURATION = Struct(">?Q")
-#: Of the frame's kind and the message's code.
+#: The size of a Raft frame's prefix: the frame kind and the message code.
 _CODE_BYTES = 2
 _APPEND_END = _CODE_BYTES + _APPEND.size
 _ENTRY_LEAST_BYTES = 13
-#: For code that every message passes: to look up the member of an enum takes several calls' time.
+#: An alias for the hot path: looking up an enum member costs as much as several calls.
 RAFT = FrameKind.RAFT
 _KINDS = list(EntryKind)
-_kind_of = _KINDS.__getitem__  # that of a list takes half as long as that of a tuple
+_kind_of = _KINDS.__getitem__  # twice as fast on a list as on a tuple
 
 
 def encode_frame(kind: FrameKind, record: Any) -> bytes:
-    """The whole frame, its length in front; the record's type is the one that belongs to the kind.
-
-    Raises ValueError if it would be too long.
-    """
+    """Encode `record`, whose type must match `kind`, as a length-prefixed frame. Raises ValueError if too long."""
     encode = _MESSAGE_ENCODERS[type(record)] if kind is RAFT else _ENCODERS[kind]
     body = b"".join(encode(record))
     size_bytes = 1 + len(body)
@@ -169,7 +166,7 @@ def encode_frame(kind: FrameKind, record: Any) -> bytes:
 
 
 def decode_frame(payload: bytes) -> tuple[FrameKind, FrameRecord]:
-    """Kind and record of a frame without its length. Raises JuteError unless the bytes are exactly that."""
+    """Decode a frame, without its length prefix, into its kind and record. Raises JuteError if it is malformed."""
     decode = _MESSAGE_DECODERS.get(payload[:_CODE_BYTES])
     if decode is not None:
         return RAFT, decode(payload)
@@ -190,9 +187,9 @@ def _decode_append(payload: bytes) -> AppendRequest:
     if rest_bytes < 0:
         raise JuteError(f"an append of {len(payload)} bytes")
     sender, to, term, previous_index, previous_term, commit, count = _APPEND.unpack_from(payload, _CODE_BYTES)
-    if not count and not rest_bytes:  # the notice of a commit
+    if not count and not rest_bytes:  # only announces the commit index
         return AppendRequest(sender, to, term, previous_index, previous_term, (), commit)
-    if count * _ENTRY_LEAST_BYTES > rest_bytes:  # before anything is allocated for them
+    if count * _ENTRY_LEAST_BYTES > rest_bytes:  # check the count before allocating
         raise JuteError(f"{count} entries need at least {count * _ENTRY_LEAST_BYTES} bytes, {rest_bytes} are left")
     columns = columns_layout(count)
     heads = columns.unpack_from(payload, _APPEND_END)
@@ -279,17 +276,17 @@ def _decode_bytes(payload: bytes) -> bytes:
 
 
 def _slices(payload: bytes, start: int, lengths: Sequence[int]) -> list[bytes]:
-    """The byte strings of these lengths, one behind the other, that the payload ends with."""
+    """Split `payload[start:]` into byte strings of the given lengths. Raises JuteError unless they fill it exactly."""
     end = start + sum(lengths)
     if end != len(payload):
         raise JuteError(f"{len(lengths)} items end at byte {end}, their frame at byte {len(payload)}")
-    stream = BytesIO(payload)  # which copies nothing, and cuts three times as fast as a loop of slices
+    stream = BytesIO(payload)  # makes no copy, and splits three times as fast as slicing in a loop
     stream.seek(start)
     return list(map(stream.read, lengths))
 
 
 def _check_count(reader: Reader, count: int, least_item_bytes: int) -> None:
-    """Before anything is allocated for them."""
+    """Raise JuteError if `count` items cannot fit into the remaining bytes. Call this before allocating them."""
     if count * least_item_bytes > reader.remaining:
         raise JuteError(f"{count} items need at least {count * least_item_bytes} bytes, {reader.remaining} are left")
 
@@ -316,7 +313,7 @@ def _decode_numbers(layout: Struct, make: Callable[..., Any], payload: bytes) ->
 
 
 def _code(message: type[Any]) -> bytes:
-    """What the frame of such a message begins with, its kind aside."""
+    """Return the byte that identifies this Raft message type on the wire."""
     return bytes([_MESSAGES[message][0]])
 
 
