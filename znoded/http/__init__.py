@@ -1,1 +1,6 @@
-"""One router for the HTTP listeners of operators: routes, access rules, errors, limits, downloads, and reads."""
+"""Routing, access control and limits for the admin and metrics listeners.
+
+`limits.py` admits a connection. `router.py`, the place to start, finds the request's `Route` (`route.py`), checks
+access with `gate.py` and calls the handler. A handler returns JSON, a `Reply` or a `Download`, or raises an error from
+`errors.py`. Handlers read the tree through `reads.py`, which the HTTP API uses too.
+"""

@@ -1,4 +1,4 @@
-"""A large answer, made piece by piece as its reader takes it. The listener cuts off a reader that stalls."""
+"""Streams a large response in chunks, at the pace of the client. The listener disconnects a client that stalls."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from znoded.net.http.channel import LimitedRequest
 
 @implementer(IPushProducer)
 class Download:
-    """`next_piece()` is empty at the end. `close()` is called once, however the download ends."""
+    """A response streamed from `next_piece()` until that is empty. `close()` is called once, on success or failure."""
 
     def __init__(
         self,
@@ -27,7 +27,7 @@ class Download:
         self._resumed: Deferred[None] | None = None
 
     async def send(self, request: LimitedRequest) -> None:
-        """Raises what `next_piece` raises, and leaves the request unfinished then."""
+        """Stream the response. An error from `next_piece` propagates, and leaves the request unfinished."""
         try:
             if request.is_gone:
                 return
@@ -58,4 +58,4 @@ class Download:
             resumed.callback(None)
 
     def stopProducing(self) -> None:
-        """The request says that it is gone."""
+        """Do nothing: `send` detects a disconnect through `request.is_gone`."""

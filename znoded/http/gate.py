@@ -20,7 +20,7 @@ from znoded.net.http.channel import LimitedRequest
 from znoded.net.http.hosts import is_known, is_own_page, is_private, name_of
 from znoded.tree.acl import SUPER, digest_id
 
-#: What each scheme of `admin.require` is called in a refusal, with the option of the `znoded` command.
+#: How error messages describe each scheme of `admin.require`, with the matching option of the `znoded` command.
 HOW = {
     "digest": "a digest user (--auth digest:USER:PASSWORD)",
     "sasl": "a SASL user (--auth sasl:USER:PASSWORD)",
@@ -33,20 +33,20 @@ EDIT_PATH = "/ui/api/txn"
 
 
 class Access(Enum):
-    """Who may call a route. Each rule but the first includes the login of `admin.require`."""
+    """The access rule of a route. All rules except PROBE also need the login that `admin.require` demands."""
 
-    #: Whoever reaches the listener.
+    #: Anyone who can reach the listener.
     PROBE = auto()
-    #: Whoever may use the listener. The route names no znode.
+    #: Anyone who passes `admin.require`. The route must not reveal znode names.
     STATUS = auto()
-    #: Whoever the client ports would serve, and operators. The handler applies ACLs through `Call.viewer`.
+    #: Operators, and callers that the client ports would accept. The handler applies ACLs through `Call.viewer`.
     CLIENT = auto()
-    #: A superuser, or whoever has the operator token.
+    #: A superuser, or a caller with the operator token.
     OPERATOR = auto()
 
 
 class Gate:
-    """Decides who may call what. `config()` is the configuration in force: a proxy inherits some of it late."""
+    """Enforces the routes' access rules. `config` is a callable because a proxy inherits some settings late."""
 
     def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
         self._config = config
@@ -73,19 +73,19 @@ class Gate:
             raise self._no_operator(request)
 
     def viewer(self, request: LimitedRequest) -> Viewer:
-        """The identities of a caller whom the client ports would serve. Raises RouteError."""
+        """Return the caller's identities. Raises RouteError if the client ports would reject the caller."""
         try:
             return self.viewers.of(request)
         except AuthFailed as error:
             raise RouteError(HTTPStatus.FORBIDDEN, "auth_failed", str(error)) from None
 
     def takes_edit(self, target: bytes, size_bytes: int) -> bool:
-        """Whether a request is a write of the page, of a size that a value in base64 can explain."""
+        """Return whether a request is a permitted edit from the web UI, with a plausible size for a base64 value."""
         config = self._config()
         return config.admin.edit and target.endswith(EDIT_PATH.encode()) and size_bytes <= 2 * config.limits.frame_bytes
 
     def name_of(self, request: LimitedRequest) -> str:
-        """The caller and its address, for the log. It has no secret and no control character."""
+        """Describe the caller and its address for the log, without secrets or control characters."""
         authorization, operators = request.getHeader(b"authorization") or b"", self._operators
         user_password = password_credentials(authorization)
         identities = operators.certificate_identities(request) + sasl_identities(user_password, operators.auth)
@@ -99,9 +99,10 @@ class Gate:
         return f"{name} at {request.peer[0]}"
 
     def _is_own_host(self, request: LimitedRequest, access: Access) -> bool:
-        """Off loopback nobody knows all names of a listener, so names are checked only where a page would gain data.
+        """Return whether the request's Host header passes the DNS rebinding check.
 
-        A page that is rebound to this listener has no login, and fails the browser's check of a TLS certificate.
+        Off loopback, not all of a listener's names are known, so they are checked only where a web page could gain
+        data. A rebound page has no login, and fails the browser's check of a TLS certificate.
         """
         config = self._config()
         if request.isSecure() and not config.admin.hosts:
@@ -158,7 +159,10 @@ class Gate:
         return any(hmac.compare_digest(digest_id(user_password), each.encode()) for each in known)
 
     def _no_login(self, request: LimitedRequest, why: str) -> RouteError:
-        """The Basic challenge makes a browser ask for a password, which the page's own dialog must not cause."""
+        """Set the WWW-Authenticate challenges, and return a 401 error.
+
+        A failed login from the web UI's own dialog gets no Basic challenge, which would open the browser's prompt.
+        """
         schemes = [each for each in self._config().admin.require if each != "token" or self._operators.has_token]
         challenges = [b"Negotiate"] if "kerberos" in schemes else []
         is_page_dialog = b"/ui/api/" in request.path and request.getHeader(b"authorization") is not None

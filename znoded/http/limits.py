@@ -1,7 +1,7 @@
-"""The limits of the admin listener and the metrics port.
+"""The connection and size limits of the admin listener and the metrics port.
 
-They get few connections, because their descriptors come out of the reserve that the log needs too. So that a probe gets
-through when a monitor leaks connections, a new connection takes the place of one that only waits.
+They allow few connections, because their descriptors come from the reserve that the log needs too. At the limit, a new
+connection evicts an idle one, so that probes get through even if a monitor leaks connections.
 """
 
 from __future__ import annotations
@@ -27,29 +27,29 @@ from znoded.net.reactor.interface import Reactor
 ADMIN_CONNECTIONS = 48
 METRICS_CONNECTIONS = 16
 BODY_BYTES = 64 * 1024
-#: Room for the largest znode that a move takes, in base64.
+#: The body limit for operators: enough for the largest znode of a tenant move, in base64.
 OPERATOR_BODY_BYTES = 12 * 1024 * 1024
-#: The unread answers of all connections, with full buffers.
+#: The limit on unread response bytes, over all connections whose write buffer is full.
 UNREAD_BYTES = 64 * 1024 * 1024
-#: Accepted in one turn of the reactor. Twisted takes 100 and more: in one turn they would use up the descriptors, and
-#: displace a probe before its request is read.
+#: Connections accepted per reactor iteration. Twisted's 100 or more would use up the descriptors in one iteration, and
+#: evict a probe before its request is read.
 ACCEPTS_PER_TURN = 4
-#: In a crowd, a client that has not read its answer for so long counts as one that only waits.
+#: At the connection limit, a client that has not read its response for this long may be evicted.
 STALLED_S = 2.0
 CLOSE_REASONS = ("displaced", "busy", "body_too_large", "bad_target", "slow_reader")
 
 
 class OperatorChannel(LimitedChannel):
-    """One connection. It is closed if the client stops reading an answer."""
+    """A connection to the admin or metrics listener. It is closed if the client stops reading a response."""
 
     site: OperatorSite
-    #: When it connected, had its last answer, or stopped reading.
+    #: When the client connected, got its last response, or stopped reading.
     waits_since_s = 0.0
     _unread: Any = None
 
     @property
     def only_waits(self) -> bool:
-        """Whether it is idle, is still sending its request, or does not read."""
+        """Whether the client is idle, is still sending its request, or has stopped reading."""
         if self.is_blocked:
             return bool(self.site.reactor.seconds() - self.waits_since_s >= STALLED_S)
         return not self.is_answering
@@ -81,7 +81,7 @@ class OperatorChannel(LimitedChannel):
         super().connectionLost(reason)
 
     def written(self, size_bytes: int) -> None:
-        """Count it as at most half of the limit, so that a list of watches of any size can be read."""
+        """Count a write as unread, capped at half of the limit, so that a watch list of any size can be downloaded."""
         super().written(min(size_bytes, self.site.unread_limit_bytes // 2))
 
     def cut(self) -> int:
@@ -100,7 +100,7 @@ class OperatorChannel(LimitedChannel):
 
 
 class OperatorSite(LimitedSite):
-    """A site for operators and their monitors. `name` says in the log and the metrics which listener it is."""
+    """The HTTP site of the admin or metrics listener. `name` identifies the listener in logs and metrics."""
 
     protocol = OperatorChannel  # type: ignore[assignment]
 
@@ -130,19 +130,22 @@ class OperatorSite(LimitedSite):
         return self._listener
 
     def _pace_accepts(self) -> None:
-        """Twisted changes this number after each turn in which it accepted."""
+        """Reset each port's accept limit, which Twisted changes after every iteration in which it accepts."""
         for port in self._listener.ports:
             port.numberAccepts = ACCEPTS_PER_TURN  # type: ignore[attr-defined]
 
     def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
-        """An operator's request may carry a piece of a tenant, and one of the web page a value."""
+        """Return whether to accept a body of this size. Large ones are for operators' tenant moves and UI edits."""
         if size_bytes <= BODY_BYTES or self._gate is None:
             return size_bytes <= BODY_BYTES
         is_edit = self._gate.takes_edit(request.channel.raw_target, size_bytes)
         return is_edit or (size_bytes <= OPERATOR_BODY_BYTES and self._gate.is_operator(request))
 
     def enter(self, channel: OperatorChannel) -> bool:
-        """Count a connection in. If there is no room, the address with the most loses its longest waiting one."""
+        """Register a new connection. Return False if the listener is full and no connection can be evicted.
+
+        The evicted connection is the longest-idle one of the address that has the most evictable connections.
+        """
         self.reactor.callLater(0, self._pace_accepts)
         if len(self._channels) >= self._max_connections:
             waiting = [each for each in self._channels if each.only_waits]
@@ -170,12 +173,12 @@ class OperatorSite(LimitedSite):
         return status, status.phrase, json.dumps({"error": why, "code": refusal.name.lower()}).encode() + b"\n"
 
     def closed(self, channel: OperatorChannel, reason: str, why: str) -> None:
-        """Count and log a connection that met a limit."""
+        """Count and log a connection that is closed because it hit a limit."""
         self._closed[reason] += 1
         channel.complain(why)
 
     def metrics(self) -> Iterator[Metric]:
-        """Its connections, and those that met a limit."""
+        """Yield the number of open connections, and the number closed at each limit."""
         name, text = self.name, "Closed at a limit"
         yield gauge("admin_connections", len(self._channels), "connections", "Open connections", PARENT, listener=name)
         for reason, count in self._closed.items():

@@ -1,4 +1,4 @@
-"""Reading the tree for HTTP: the read barrier, a znode now or in the past, and children in slices."""
+"""Reads the tree for HTTP handlers: the read barrier, current and past znodes, and child lists in batches."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ from znoded.tree.znode import STAT_BYTES
 
 T = TypeVar("T", bound=Any)
 
-#: How long an admin route waits for the leader, and how soon a read asks again for one that was not there.
+#: How long an admin route waits for the leader, and the delay between a read's retries while there is none.
 LEADER_TIMEOUT_S = 5.0
 RETRY_S = 0.05
-#: So many paths are sorted, merged or searched in one turn of the reactor; so many znodes are listed.
+#: Work per slice, between two yields to the reactor: paths sorted, merged or searched, and znodes listed.
 SLICE = 2_000
 SLICE_ZNODES = 100
-#: So many levels of paths have their ACLs checked in one turn.
+#: The number of path components whose ACLs are checked per slice.
 SLICE_LEVELS = 5_000
-#: A list of paths ends when they are this long together.
+#: A list of paths is truncated once their total size reaches this limit.
 PATHS_BYTES = 4 * 1024 * 1024
-#: So many large pages are made at a time.
+#: The maximum number of large result pages built concurrently.
 LARGE_PAGES = 4
-#: Of so many znodes the sorted children are kept for the next page.
+#: The number of znodes whose sorted children are cached for the next page.
 PARENTS = 4
-#: The scheduler's lanes. A read that has only begun does not wait behind the slices of long ones.
+#: Separate scheduler queues, so that a new read does not wait for the slices of long reads.
 READ_LANE, SLICE_LANE = "HTTP reads", "HTTP slices"
 #: Sorts after every name: no UTF-8 text has this byte.
 _LAST_NAME = b"/\xff"
@@ -53,11 +53,11 @@ class ReadIndex(Protocol):
     """Asks the leader whether this process is up to date."""
 
     def confirm(self, done: Callable[[bool], None], /) -> None:
-        """`done(True)` comes when all that was committed before the call is applied here."""
+        """Call `done(True)` once everything committed before this call has been applied locally."""
 
 
 class Reads:
-    """The reads of one listener. They raise RouteError, and none holds the reactor for long."""
+    """Reads the tree for one HTTP listener, without blocking the reactor for long. Its methods raise RouteError."""
 
     def __init__(self, tree: Tree, availability: AvailabilityView, gate: ReadIndex | None, clock: Reactor) -> None:
         self.tree = tree
@@ -65,7 +65,7 @@ class Reads:
         self._availability = availability
         self._gate = gate
         self.turns = Turns(clock)
-        #: Sorted children, with the revision since which they may have changed.
+        #: An LRU cache that maps a parent to (revision at which it was listed, sorted children).
         self._sorted: OrderedDict[bytes, tuple[int, Sequence[bytes]]] = OrderedDict()
 
     # ---- waiting
@@ -73,7 +73,7 @@ class Reads:
     async def barrier(
         self, timeout_s: float = LEADER_TIMEOUT_S, is_serializable: bool = False, lane: str = READ_LANE
     ) -> None:
-        """Return when all that was committed before is applied here. A serializable read only needs a tree."""
+        """Wait until all earlier commits are applied locally. A serializable read only needs a running server."""
         deadline_s = self.clock.seconds() + timeout_s
         if not self._availability.serving:
             raise unavailable("the member is starting or stopping")
@@ -96,41 +96,41 @@ class Reads:
             return False
 
     async def until(self, holds: Callable[[], bool]) -> bool:
-        """Whether a condition comes to hold within `LEADER_TIMEOUT_S`."""
+        """Poll `holds()` for up to `LEADER_TIMEOUT_S`, and return whether it became true."""
         deadline_s = self.clock.seconds() + LEADER_TIMEOUT_S
         while not holds() and self.clock.seconds() < deadline_s:
             await self.pause(RETRY_S)
         return holds()
 
     async def pause(self, time_s: float = 0) -> None:
-        """Let everybody else have their turn."""
+        """Yield to other work on the reactor, for at least `time_s`."""
         await scheduled(self.clock, deferLater(self.clock, time_s), SLICE_LANE)
 
     @asynccontextmanager
     async def large_page(self) -> AsyncIterator[None]:
-        """Take a turn for a page that holds megabytes between its slices. Pass the barrier first: that may be slow."""
+        """Hold one of the few slots for building a multi-megabyte page. Call `barrier` first, as it may be slow."""
         async with self.turns.of("pages", LARGE_PAGES):
             await self.pause()
             yield
 
     async def past_revision(self, revision: int, timeout_s: float = LEADER_TIMEOUT_S) -> None:
-        """Return when a revision that the caller named can be read here."""
+        """Wait until `revision` is applied locally. Raise RouteError if it is in the future or a restore skipped it."""
         await self.barrier(timeout_s, is_serializable=revision <= self.tree.zxid)
         with history_errors():
             if revision > self.tree.zxid:
                 raise FutureRevision(self.tree.zxid)
             if (first_new := self.tree.jumps.skipped_to(revision)) is not None:
-                raise Compacted(first_new)  # what was read at it before a restore is lost
+                raise Compacted(first_new)  # the state at that revision was lost in a restore
 
     # ---- one znode
 
     def require_role(self, path: bytes, identities: Identities) -> None:
-        """Raise no_auth unless the roles allow reading at `path`. This comes before any look at what is there."""
+        """Raise no_auth unless the tenant roles allow reading `path`. Call this before any existence check."""
         if not self.tree.roles_let_read(path, identities):
             raise _no_auth("this identity has no role in the tenant for this path", path)
 
     def znode(self, path: bytes, identities: Identities) -> PastNode:
-        """A present znode that these identities may read."""
+        """Return the current znode at `path`. Raises no_node, or no_auth if the identities may not read it."""
         tree = self.tree
         self.require_role(path, identities)
         if path not in tree.nodes:
@@ -141,7 +141,7 @@ class Reads:
         return found
 
     async def znode_at(self, path: bytes, identities: Identities, revision: int) -> PastNode:
-        """A znode at a revision that these identities may read."""
+        """Return the znode as of `revision`. Raises no_node, or no_auth if the identities may not read it."""
         if revision == self.tree.zxid:
             return self.znode(path, identities)
         self.require_role(path, identities)
@@ -153,24 +153,24 @@ class Reads:
             raise _no_auth("the znode's ACL does not let this identity read it, then or since", path)
         return found
 
-    # ---- rights
+    # ---- permissions
 
     async def readable(self, nodes: Sequence[PastNode], identities: Identities, revision: int) -> set[bytes]:
-        """The paths of those znodes of a revision that these identities may read."""
+        """Return the paths of the `nodes`, taken at `revision`, that the identities may read."""
         with history_errors():
             rights = await self.past_rights(identities, [(each.path, revision) for each in nodes])
             self.tree.history.check(revision)
         return {each.path for each in nodes if rights.allow(each.path, revision, each.acl)}
 
     async def past_rights(self, identities: Identities, versions: Iterable[Version]) -> PastRights:
-        """What these identities may read of these versions. Raises as `PastRights.look_up`."""
+        """Look up the identities' read permissions for past znode versions. Raises like `PastRights.look_up`."""
         rights = PastRights(self.tree, identities)
         for _ in rights.look_up(versions):
             await self.pause()
         return rights
 
     async def findable(self, viewer: Viewer, paths: Iterable[bytes]) -> list[bytes]:
-        """The paths that a viewer could find by listing from the root."""
+        """Return the `paths` that the viewer could discover by listing children from the root down."""
         found, levels = [], 0
         for path in paths:
             if viewer.may_find(self.tree, path):
@@ -185,9 +185,10 @@ class Reads:
     async def children(
         self, parent: bytes, revision: int, after: bytes, take: Callable[[list[PastNode]], Awaitable[bool]]
     ) -> bool:
-        """Give `take` slices of the children at a revision behind the path `after`. Returns whether it refused any.
+        """Pass the children of `parent` at `revision` to `consume` in batches, starting after the path `after`.
 
-        It is a range read that skips the descendants of each child. The caller has checked READ on the parent.
+        Return True if `consume` stopped the listing by returning False. This is a range read that skips each child's
+        descendants. The caller must have checked READ on the parent.
         """
         start = len(parent.rstrip(b"/")) + 1
         wide: dict[bytes, Sequence[bytes]] = {}
@@ -206,7 +207,7 @@ class Reads:
         return False
 
     async def sorted_children(self, parent: bytes, revision: int) -> Sequence[bytes]:
-        """The paths of a wide znode's children, as they were at this revision or at any time since."""
+        """Return the sorted, cached child paths of a znode with many children, as of `revision` or later."""
 
         def is_known() -> bool:
             return parent in self._sorted and self._sorted[parent][0] >= revision
@@ -222,12 +223,12 @@ class Reads:
         return self._sorted[parent][1]
 
     async def sorted_in_slices(self, paths: Sequence[bytes], entries: Callable[[Sequence[bytes]], list[T]]) -> list[T]:
-        """What `entries` makes of the paths, a slice at a time, all of it sorted."""
+        """Apply `entries` to the paths and return the sorted results, yielding to the reactor between slices."""
         runs: list[list[T]] = []
         for start in range(0, len(paths), SLICE):
             run = sorted(entries(paths[start : start + SLICE]))
             if runs and run and runs[-1][-1] <= run[0]:
-                runs[-1] += run  # as children come, mostly: in the order of their numbers, or of their creation
+                runs[-1] += run  # common, since children are mostly in sequence or creation order
             elif run:
                 runs.append(run)
             await self.pause()
@@ -242,7 +243,7 @@ class Reads:
 
 
 def first_paths(paths: Iterable[bytes], limit: int) -> list[bytes]:
-    """At most `limit` paths, and none after they have reached `PATHS_BYTES`."""
+    """Return the first `limit` paths, stopping early once their total size reaches `PATHS_BYTES`."""
     first = list(islice(paths, limit))
     return first[: bisect_left(list(accumulate(map(len, first))), PATHS_BYTES) + 1]
 
@@ -254,7 +255,7 @@ def has_same_value(node: bytes, other: bytes) -> bool:
 
 @contextmanager
 def history_errors() -> Iterator[None]:
-    """What the history cannot answer, as a RouteError whose `__cause__` is the history's error."""
+    """Convert errors from reading the history into a RouteError, with the original error as its `__cause__`."""
     try:
         yield
     except Compacted as error:

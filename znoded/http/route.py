@@ -1,4 +1,4 @@
-"""A row of a route table, what its handler is called with, and what it may return."""
+"""Defines a `Route`, the `Call` that its handler receives, and the `Reply` that the handler may return."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class RunsOn(Flag):
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """An answer that is not compact JSON with the status 200. `headers` replace the router's."""
+    """An HTTP response other than the default of compact JSON with status 200. `headers` override the router's."""
 
     body: bytes
     content_type: str = "text/plain; charset=utf-8"
@@ -42,17 +42,17 @@ class Reply:
 
 
 def json_reply(answer: object, status: int = HTTPStatus.OK, indent: int | None = None) -> Reply:
-    """With `indent` the encoder runs in Python, which is too slow for long lists."""
+    """Return a JSON response. Avoid `indent` for long lists: it selects the slow, pure-Python encoder."""
     return Reply(json.dumps(answer, indent=indent).encode() + b"\n", "application/json", status)
 
 
 def redirect(location: str) -> Reply:
-    """A relative `location` holds behind a reverse proxy too."""
+    """Return a 302 redirect. A relative `location` also works behind a reverse proxy."""
     return Reply(b"", status=HTTPStatus.FOUND, headers={"location": location})
 
 
 class Call:
-    """A request that has passed the access rule of its route. The parameter readers raise bad_request."""
+    """An authorized request, as passed to a route's handler. Reading an invalid parameter raises bad_request."""
 
     def __init__(self, request: LimitedRequest, name: str, gate: Gate) -> None:
         #: The last part of the route's path, or what its `*` matched.
@@ -82,11 +82,11 @@ class Call:
         return self.request.query.get(name.encode(), [])
 
     def text(self, name: str) -> bytes:
-        """A query parameter; empty if it is absent."""
+        """Return the first value of a query parameter, or empty bytes if it is absent."""
         return next(iter(self.texts(name)), b"")
 
     def number(self, name: str, least: int = 0, most: int = MAX_LONG) -> int | None:
-        """A query parameter, decimal or hexadecimal with `0x`; None if it is absent."""
+        """Return an integer query parameter, in decimal or `0x` hexadecimal, or None if it is absent."""
         if not self.texts(name):
             return None
         text = self.text(name)
@@ -99,7 +99,7 @@ class Call:
         return number
 
     def znode_path(self) -> bytes:
-        """The query parameter `path`."""
+        """Return the query parameter `path`. Raises bad_request unless it is a valid znode path."""
         path = self.text("path")
         if not check_path(path):
             raise bad_request("path must be the absolute path of a znode, without a trailing slash", field="path")
@@ -113,19 +113,19 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """A `path` that ends with `/*` matches everything below it. `handler` is a method, as its class has it."""
+    """Maps an HTTP method and path to a handler, which is an unbound method. A trailing `/*` matches all subpaths."""
 
     method: str
     path: str
     handler: Callable[[Any, Call], Awaitable[Answer | Reply | Download]]
     access: Access
     runs_on: RunsOn
-    #: For a POST that neither changes nor exports anything, and is polled.
+    #: Disables request logging, for a polled POST that neither changes nor exports anything.
     is_quiet: bool = False
-    #: For routes whose errors were released in a shape of their own.
+    #: Converts errors, for routes that must keep their own error format for compatibility.
     reword: Callable[[RouteError], RouteError] | None = None
 
     @property
     def is_logged(self) -> bool:
-        """Whether the log says who called it: each change, and each download of data."""
+        """Whether requests are logged with their caller. That applies to all changes and data downloads."""
         return (self.method != "GET" or self.access is Access.OPERATOR) and not self.is_quiet

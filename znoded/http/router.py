@@ -22,10 +22,10 @@ MAX_LOGGED_CHARACTERS = 200
 
 
 class Router(Resource):
-    """Serves the `routes` that run on this kind of `process`. Of two with one method and path, the later counts.
+    """Dispatches requests to the `routes` that run on this kind of `process`. A later duplicate route wins.
 
-    `handlers` are the objects whose methods the routes name; LookupError is raised if one is missing. `mounts` are
-    further routers, each for everything below a path.
+    `handlers` are the objects whose methods the routes name; LookupError is raised if one is missing. `mounts` maps
+    path prefixes to nested routers.
     """
 
     isLeaf = True
@@ -41,7 +41,7 @@ class Router(Resource):
         super().__init__()  # type: ignore[no-untyped-call]
         self.gate = gate
         self._mounts = mounts or {}
-        # A proxy answers a member's route with 421, because by the 404 of `/members` tools know a standalone server.
+        # A proxy answers member-only routes with 421, because tools take a 404 on `/members` for a standalone server.
         known = [route for route in routes if process in route.runs_on or process is RunsOn.PROXY]
         self._routes: dict[str, dict[str, Route]] = {}
         for route in known:
@@ -51,12 +51,12 @@ class Router(Resource):
         self._members_tops = {_top(path) for path in self._routes}.difference(self._tops)
 
     def render(self, request: LimitedRequest) -> int:
-        """Begin to answer."""
+        """Start serving a request. The response is written asynchronously."""
         self.serve(request, request.path.decode())
         return NOT_DONE_YET
 
     def serve(self, request: LimitedRequest, path: str) -> None:
-        """`path` is the part below this router."""
+        """Dispatch a request to a mounted router or to its route. `path` is relative to this router."""
         for prefix, router in self._mounts.items():
             if path.startswith(prefix + "/"):
                 return router.serve(request, path.removeprefix(prefix))
@@ -67,11 +67,11 @@ class Router(Resource):
             route = methods["GET"]
         answering = Deferred.fromCoroutine(self._answer(request, path, route, Call(request, name, self.gate)))
         if route and route.access is Access.CLIENT and not route.is_logged and not answering.called:
-            request.on_gone(answering.cancel)  # a read of the tree may be long; a change goes on without its caller
+            request.on_gone(answering.cancel)  # cancel a long read on disconnect; changes always continue
         return None
 
     def _match(self, path: str) -> tuple[Mapping[str, Route], str]:
-        """The routes of a path by their methods, and `Call.name`. Trailing slashes count only where a route has one."""
+        """Return (routes by HTTP method, `Call.name`) for a path. Trailing slashes matter only if a route has one."""
         trimmed = path.rstrip("/")
         for exact in path, trimmed:
             if exact in self._routes:
@@ -98,7 +98,7 @@ class Router(Resource):
         if not request.startedWriting:
             _send(request, json_reply(error.body, error.status))
         elif not request.is_gone:
-            request.channel.abort()  # so that the reader sees that its download is cut short
+            request.channel.abort()  # so that the client sees that its download is truncated
         return None
 
     async def _run(self, request: LimitedRequest, path: str, route: Route | None, call: Call) -> None:

@@ -1,4 +1,4 @@
-"""The queue in which the work of HTTP calls waits when only so much of its kind may run at a time."""
+"""Semaphores that limit how much of each kind of HTTP work runs concurrently."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from twisted.internet.task import deferLater
 from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduled
 
-#: The scheduler's lane for calls that go on after a wait.
+#: The scheduler queue for calls that resume after a wait.
 WAKE_LANE = "HTTP waits"
 
 
 class _Semaphore:
-    """Admits callers in the order of their arrival, while their costs together are within a limit."""
+    """A weighted FIFO semaphore: it admits callers while their total cost is within the limit."""
 
     def __init__(self, limit: int) -> None:
         self.used = 0
@@ -40,7 +40,7 @@ class Turns:
 
     @asynccontextmanager
     async def of(self, kind: Hashable, limit: int = 1, cost: int = 1) -> AsyncIterator[None]:
-        """Wait for a turn, which lasts until the end of the block. What costs more than the limit runs alone."""
+        """Hold `cost` units of the semaphore for `kind` during the block. Work that exceeds the limit runs alone."""
         semaphore = self._by_kind.setdefault(kind, _Semaphore(limit))
         turn: Deferred[None] = Deferred()
         semaphore.waiting[turn] = cost
@@ -48,7 +48,8 @@ class Turns:
         try:
             if not turn.called:
                 await turn
-                # Thousands that are done at once would otherwise each run inside the release of the one before.
+                # Resume from the reactor. Otherwise thousands of quick waiters would recurse, each in the last's
+                # release.
                 await scheduled(self._reactor, deferLater(self._reactor, 0), WAKE_LANE)
             yield
         finally:

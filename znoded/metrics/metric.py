@@ -1,4 +1,4 @@
-"""The one type of all metrics, and the functions that declare one.
+"""The `Metric` type, and a constructor for each kind of metric.
 
 A metric called `x` is `znoded_x` in Prometheus (`znoded_x_total` if it is a counter). A server's metrics without labels
 are also `zk_x` in `mntr` and `x` in `/commands/monitor`. Each has a row in docs/reference/metrics.md.
@@ -16,7 +16,7 @@ from znoded.metrics.histogram import Histogram
 
 @dataclass(slots=True)
 class Summary:
-    """The count, the sum and the extremes of some values. All are 0 without a value."""
+    """The count, sum, minimum and maximum of the observed values. All are 0 before the first observation."""
 
     count: int = 0
     sum: int = 0
@@ -24,7 +24,7 @@ class Summary:
     max: int = 0
 
     def observe(self, value: int, count: int) -> None:
-        """A value was seen so many times."""
+        """Record `count` observations of `value`."""
         if value < self.min or not self.count:
             self.min = value
         if value > self.max:
@@ -44,7 +44,7 @@ Labels = Mapping[str, str]
 
 
 class Kind(Enum):
-    """The values are Prometheus' names of the types."""
+    """The type of a metric. The values are Prometheus' type names."""
 
     GAUGE = "gauge"
     COUNTER = "counter"
@@ -54,11 +54,11 @@ class Kind(Enum):
 
 
 class Workers(Enum):
-    """How a server with workers gets the value."""
+    """How a metric is aggregated over a server's parent and worker processes."""
 
-    #: The parent's own: it is about the replicated state, the back end or the parent's process.
+    #: The parent's value only, for metrics about the replicated state, the back end or the parent process.
     PARENT = auto()
-    #: The sum over the parent and its workers. A worker that ended stays in counters and histograms.
+    #: The sum over the parent and its workers. Counters and histograms include workers that have exited.
     SUM = auto()
     #: Computed from the request statistics of all the processes together, which `srst` resets.
     POOLED = auto()
@@ -78,19 +78,19 @@ class Metric:
     help: str
     workers: Workers
     labels: Labels
-    #: Of a histogram that ZooKeeper has too. It is also reported under this name, in ms.
+    #: ZooKeeper's name for this histogram, if any. It is also reported under that name, in ms.
     zookeeper_name: str = ""
     #: False if it is reported under ZooKeeper's name only.
     has_znoded_name: bool = True
 
     @property
     def series(self) -> tuple[str, frozenset[tuple[str, str]]]:
-        """The same in every process that reports this series."""
+        """The name and labels, which identify this series across processes."""
         return self.name, frozenset(self.labels.items())
 
     @property
     def has_zookeeper_form(self) -> bool:
-        """ZooKeeper's metrics have no label but `key`, whose value `mntr` puts in front of the name."""
+        """Whether the labels fit ZooKeeper's format: none but `key`, whose value `mntr` prefixes to the name."""
         return self.labels.keys() <= {"key"}
 
     def __add__(self, other: Metric) -> Metric:
@@ -102,39 +102,42 @@ class Metric:
         raise TypeError(f"{self.name} cannot be summed")
 
 
-#: Called for each scrape; nothing is kept in between.
+#: A function that returns current metrics. It is called on each scrape; nothing is cached.
 MetricSource = Callable[[], Iterable[Metric]]
 
 
 def gauge(name: str, value: float, unit: str, help: str, workers: Workers, **labels: str) -> Metric:
-    """A number that goes up and down."""
+    """Create a gauge: a number that goes up and down."""
     return Metric(Kind.GAUGE, name, value, unit, help, workers, labels)
 
 
 def counter(name: str, value: float, unit: str, help: str, workers: Workers, **labels: str) -> Metric:
-    """A number that only grows while the process lives. The name has no `_total`."""
+    """Create a counter, which only grows during the process's lifetime. Pass `name` without `_total`."""
     return Metric(Kind.COUNTER, name, value, unit, help, workers, labels)
 
 
 def durations(
     name: str, value: Histogram, help: str, workers: Workers, zookeeper_name: str = "", **labels: str
 ) -> Metric:
-    """A histogram. The name ends in `_seconds`."""
+    """Create a histogram metric of durations. `name` must end in `_seconds`."""
     return Metric(Kind.HISTOGRAM, name, value, "seconds", help, workers, labels, zookeeper_name)
 
 
 def sizes(name: str, value: Summary, unit: str, help: str, workers: Workers, **labels: str) -> Metric:
-    """A summary without quantiles. `mntr` also has its mean and its extremes."""
+    """Create a summary metric without quantiles. `mntr` also reports its mean, minimum and maximum."""
     return Metric(Kind.SUMMARY, name, value, unit, help, workers, labels)
 
 
 def info(name: str, value: str) -> Metric:
-    """A string. In Prometheus it is a label of `znoded_member_info`."""
+    """Create a string metric. In Prometheus it is a label of `znoded_member_info`."""
     return Metric(Kind.INFO, name, value, "", "", PARENT, {})
 
 
 def zookeeper_only(metric: Metric) -> Metric:
-    """A member's metric at a proxy: sums and alerts over znoded's names stay about members."""
+    """Return a copy that is reported only under its ZooKeeper name.
+
+    Proxies use this for member metrics, so that sums and alerts over znoded's names cover only members.
+    """
     return replace(metric, has_znoded_name=False)
 
 
@@ -155,7 +158,7 @@ def monitor_values(metrics: Iterable[Metric]) -> dict[str, int | float | str]:
 
 
 def _as_one_word(text: str) -> str:
-    """Readers of `mntr` split its lines at white space, and a znode's name may have some."""
+    """Percent-encode whitespace, unprintable characters and "%" in a label. `mntr` parsers split at whitespace."""
     return "".join(each if each.isprintable() and each not in " %" else quote(each) for each in text)
 
 
@@ -170,7 +173,7 @@ def _summary(name: str, summary: Summary) -> dict[str, int | float]:
 
 
 def _summary_ms(name: str, histogram: Histogram) -> dict[str, int | float]:
-    """As in ZooKeeper, the mean is a float, everything else is whole, and all are 0 before the first observation."""
+    """Return a histogram's `mntr` values in ms, all 0 if it is empty. As in ZooKeeper, only the mean is a float."""
     count = histogram.count
     return {
         f"avg_{name}": round(histogram.sum_s * 1000 / count, 4) if count else 0.0,

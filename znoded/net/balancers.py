@@ -1,6 +1,6 @@
-"""Connections from listed load balancers: their PROXY header is read first, and gives the transport its peer address.
+"""Reads the PROXY header on connections from configured load balancers, to learn the client's real address.
 
-After the header the real protocol takes the transport over, so nothing stays between the two.
+After the header, the real protocol takes over the transport, so no wrapper remains between the two.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from znoded.net.rate_limited_log import ClientLog
 from znoded.net.reactor.interface import Reactor
 from znoded.net.wrong_protocol import Spoken, wrong_protocol
 
-#: So many connections may wait for their header even when the listener is full.
+#: The number of connections that may wait for their header even when the listener is full.
 WAITING_LEAST = 32
 WORD_BYTES = 4
 
 
 class Balancers:
-    """The balancers of one kind of listener, and their connections that have not sent a whole header yet."""
+    """The trusted load balancers of one kind of listener, and their connections whose PROXY header is pending."""
 
     def __init__(
         self,
@@ -40,9 +40,10 @@ class Balancers:
         room: Callable[[], int],
         is_health_check: Callable[[bytes], bool] = lambda _word: False,
     ) -> None:
-        """`key` lists `networks` in the configuration. `room()` is how many more connections may be opened.
+        """Trust the balancers in `networks`, which come from the configuration setting named `key`.
 
-        A connection whose first four bytes satisfy `is_health_check` needs no header.
+        `free_slots()` returns how many more connections may be opened. A connection whose first four bytes satisfy
+        `is_health_check` needs no header.
         """
         self.key = key
         self.is_health_check = is_health_check
@@ -55,7 +56,7 @@ class Balancers:
         self._waiting: OrderedDict[HeaderReader, Any] = OrderedDict()  # with their timers, oldest first
 
     def in_front_of(self, factory: Any) -> Any:
-        """The factory for a listener whose protocols `factory` makes."""
+        """Wrap `factory` so that the PROXY header is read first. Without balancers, return `factory` itself."""
         return HeaderFactory(self, factory) if self._networks else factory
 
     def _is_listed(self, host: str) -> bool:
@@ -64,14 +65,14 @@ class Balancers:
         return any((mapped or address) in network for network in self._networks)
 
     def wait_for(self, reader: HeaderReader) -> None:
-        """Limit the wait for a header, in time and in the number of connections."""
+        """Start a connection's header timeout. If too many connections are waiting, close the oldest."""
         if len(self._waiting) >= max(self._room(), WAITING_LEAST):
             next(iter(self._waiting)).refuse("sent no PROXY header yet, and the connection limit is reached")
         why = f"sent no complete PROXY header within {self._timeout_ms} ms (limits.handshake_timeout_ms)"
         self._waiting[reader] = self._reactor.callLater(self._timeout_ms / 1000, reader.refuse, why)
 
     def forget(self, reader: HeaderReader) -> None:
-        """Its wait is over."""
+        """Remove a connection from the waiting list, and cancel its header timeout."""
         timer = self._waiting.pop(reader, None)
         if timer is not None and timer.active():
             timer.cancel()
@@ -91,7 +92,7 @@ class HeaderFactory(WrappingFactory):
 
 
 class HeaderReader(Protocol):
-    """The protocol of a connection until its client's address is known."""
+    """A temporary protocol that reads the PROXY header, then passes the connection to the real protocol."""
 
     transport: Any
 
@@ -114,7 +115,7 @@ class HeaderReader(Protocol):
             self.transport.protocol.dataReceived(rest)
 
     def _consume(self, data: bytes) -> bytes:
-        """Take the header's bytes, and return those for the real protocol."""
+        """Parse the header from the received data. Return the remaining bytes, which belong to the real protocol."""
         if self._is_refused:
             return b""
         self._received = data = self._received + data
@@ -145,7 +146,7 @@ class HeaderReader(Protocol):
         hand_over(transport, self._factory.buildProtocol(transport.getPeer()))
 
     def refuse(self, why: str) -> None:
-        """Log why, and close."""
+        """Abort the connection and log the reason."""
         self._is_refused = True
         self._balancers.forget(self)
         self._balancers.complaints.add(self._peer.host, self._peer.port, why)
@@ -153,5 +154,5 @@ class HeaderReader(Protocol):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._balancers.forget(self)
-        if self._received and not self._is_refused:  # one that sent nothing is a TCP health check
+        if self._received and not self._is_refused:  # a connection that sent nothing is a TCP health check
             self._balancers.complaints.add(self._peer.host, self._peer.port, "it ended within its PROXY header")

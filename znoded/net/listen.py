@@ -1,8 +1,8 @@
 """Opens a listener from an endpoint string. Every port of znoded is opened here.
 
-Beyond what Twisted makes of the string: without an interface both IPv4 and IPv6 are served, IPv4 clients of such a
-listener keep their IPv4 address, an interface may be a host name that DNS does not know yet, and the files of an
-`ssl:` endpoint are reloaded when they change.
+This extends Twisted's endpoints. Without an interface, both IPv4 and IPv6 are served, and IPv4 clients keep their IPv4
+address. An interface may be a host name that does not resolve yet. The files of an `ssl:` endpoint are reloaded when
+they change.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.tls.contexts import CIPHERS, ReloadingContext, TlsSettings
 from znoded.net.tls.transport import TlsFactory
 
-#: Connections that may wait to be accepted; the kernel lowers it to `net.core.somaxconn`. Those that find no room wait
+#: The length of the accept queue, which the kernel caps at `net.core.somaxconn`. When the queue is full, a client waits
 #: a second or more for a retransmission.
 BACKLOG = 65_535
-#: Connections that Twisted accepts in one iteration. Its own number grows without limit while clients wait.
+#: The maximum number of connections accepted per iteration. Twisted's own limit keeps growing while clients wait.
 ACCEPTS_MOST = 100
-#: Twice the time for which Kubernetes' DNS remembers that a name is unknown.
+#: How long to retry an interface's host name: twice the negative caching time of Kubernetes' DNS.
 NAME_TIMEOUT_S = 60
 NAME_RETRY_S = 1
 NOT_OF_THIS_MACHINE = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
@@ -49,29 +49,29 @@ log = Logger()
 
 
 class Listener:
-    """The ports of one endpoint: several for a name with several addresses, or where IPv6 sockets serve no IPv4."""
+    """The listening ports of one endpoint. Several addresses, or an IPv6-only socket, need more than one port."""
 
     def __init__(self, ports: Sequence[IListeningPort], endpoint: str = "") -> None:
         self.ports = ports
         self.endpoint = endpoint
 
     def getHost(self) -> IAddress:
-        """Where it listens."""
+        """Return the address of the first port."""
         return self.ports[0].getHost()
 
     def url(self, *, has_tls: bool) -> str:
-        """For a browser on this machine, if it serves HTTP. `has_tls` is whether TLS was added to its endpoint."""
+        """Return the listener's URL for a local browser. `has_tls` means that TLS is layered on the endpoint."""
         scheme = "https" if has_tls or self.endpoint.startswith("ssl:") else "http"
         address = self.getHost()
         return f"{scheme}://{reached_at(address)}/" if hasattr(address, "port") else reached_at(address)
 
     def stopListening(self) -> Deferred[Any]:
-        """Accept nothing more; open connections stay."""
+        """Stop accepting connections. Open connections are not closed."""
         return gatherResults([maybeDeferred(port.stopListening) for port in self.ports])
 
 
 def reached_at(address: Any) -> str:
-    """How a program on this machine reaches a listener's address: HOST:PORT, or the path of a UNIX socket."""
+    """Return the address at which a local program can reach a listener: HOST:PORT, or a UNIX socket's path."""
     if not hasattr(address, "port"):
         return os.fsdecode(address.name or "")
     host = "localhost" if address.host in ("0.0.0.0", "::") else address.host
@@ -88,7 +88,7 @@ class _Tcp(NamedTuple):
 
 
 class _DualStackServer(Server):
-    """Shows an IPv4 client of an IPv6 socket with its IPv4 address, by which ACLs, limits and logs know it."""
+    """A transport that reports IPv4-mapped peers by their plain IPv4 address, as ACLs, limits and logs expect."""
 
     def getPeer(self) -> Any:
         peer = super().getPeer()  # type: ignore[no-untyped-call]
@@ -116,17 +116,17 @@ async def listen(
 
 
 def wrapped_factory(reactor: Reactor, endpoint: str, factory: Any, *, framed: bool, balancers: Balancers | None) -> Any:
-    """What `listen` puts around `factory`: the TLS of an `ssl:` endpoint, and the reader of PROXY headers."""
+    """Wrap `factory` in TLS for an `ssl:` endpoint, and in a PROXY header reader if there are balancers."""
     tcp = _parse(endpoint)
     if tcp and tcp.tls:
         if isinstance(factory, TlsFactory) and factory.accepts_plain:
-            factory = factory.wrappedFactory  # inside of the endpoint's TLS, a connection is plain
+            factory = factory.wrappedFactory  # no second TLS layer inside the endpoint's TLS
         factory = TlsFactory(ReloadingContext(tcp.tls), factory, reactor, framed=framed)
     return balancers.in_front_of(factory) if balancers else factory
 
 
 def is_plain_socket(endpoint: str) -> bool:
-    """Whether Twisted adds no protocol of its own to `wrapped_factory` at this endpoint."""
+    """Return whether Twisted serves this endpoint on a bare socket, without a wrapping protocol of its own."""
     return _parse(endpoint) is not None or endpoint.lower().startswith(("unix:", "systemd:"))
 
 
@@ -142,7 +142,7 @@ async def listen_all(
     places = {endpoint: _parse(endpoint) for endpoint in described}
     opened: dict[str, Listener] = {}
     everywhere: list[_Tcp] = []
-    # Those with an interface come first: one without takes the families that are left.
+    # Open endpoints with an interface first. An endpoint without one then gets the remaining IP families.
     for endpoint, tcp in sorted(places.items(), key=lambda item: not (item[1] and item[1].interface)):
         if tcp is None or tcp not in everywhere:
             opened[endpoint] = await listen(reactor, endpoint, factory, framed=framed, balancers=balancers)
@@ -165,7 +165,7 @@ def _listen_everywhere(reactor: Reactor, tcp: _Tcp, factory: Any) -> list[IListe
 
 
 async def _listen_at_name(reactor: Reactor, tcp: _Tcp, factory: Any) -> list[IListeningPort]:
-    """On each address of the name that this machine has. A new pod's name may be unknown, or lead to the old pod."""
+    """Listen on each local address of a host name, with retries: a new pod's DNS record may be missing or stale."""
     began_s = reactor.seconds()
     is_first = True
     while True:
@@ -208,7 +208,7 @@ def _listen_at_addresses(reactor: Reactor, tcp: _Tcp, factory: Any, addresses: l
 def _listen_tcp(reactor: Reactor, tcp: _Tcp, factory: Any) -> IListeningPort:
     port: IListeningPort = reactor.listenTCP(tcp.port, factory, tcp.backlog, tcp.interface)
     if isinstance(port, Port):
-        # Small answers leave at once. Connections inherit the option, so it is not set for each.
+        # Send small responses without delay. Accepted connections inherit the option.
         port.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if ":" in tcp.interface:
             port.transport = _DualStackServer
@@ -222,19 +222,19 @@ def _accept_some(port: Port, accept: Callable[[], None]) -> None:
 
 
 def endpoint_tls(endpoint: str) -> TlsSettings | None:
-    """The settings of an `ssl:` endpoint; None for any other."""
+    """Return the TLS settings of an `ssl:` endpoint, or None for other endpoints."""
     tcp = _parse(endpoint)
     return tcp.tls if tcp else None
 
 
 def _parse(endpoint: str) -> _Tcp | None:
-    """None for the kinds of endpoints that are left to Twisted, such as `unix:` and `systemd:`."""
+    """Parse a TCP or SSL endpoint string. Return None for kinds left to Twisted, such as `unix:` and `systemd:`."""
     (kind, *arguments), keywords = endpoints._parse(endpoint)
     parser: Any = {"tcp": _tcp, "tcp6": _tcp6, "ssl": _ssl}.get(kind)
     return parser(*arguments, **keywords) if parser else None
 
 
-# The parameters of these three have the names and the order that Twisted documents for the endpoint strings.
+# The next three functions take their parameters with the names and order of Twisted's endpoint strings.
 
 
 def _tcp(port: str, interface: str = "", backlog: str | int = BACKLOG) -> _Tcp:

@@ -6,7 +6,7 @@ from twisted.logger import LogEvent, LogLevel
 
 
 class Threshold:
-    """Callers test `is_debug` before they make a debug line, because Twisted builds an event before any filter."""
+    """The current log level. Check `is_debug` before a debug call: Twisted builds each event before filtering it."""
 
     def __init__(self) -> None:
         self.set("info")
@@ -18,7 +18,7 @@ class Threshold:
         self._level = LogLevel.levelWithName(name)
 
     def allows(self, event: LogEvent) -> bool:
-        """Whether to write an event. No level hides the audit log, or that the level has changed."""
+        """Return whether to log an event. Audit events and log level changes are always logged."""
         is_exempt = event.get("log_namespace") == "audit" or event.get("event") == "log_level_changed"
         return is_exempt or bool(event.get("log_level", LogLevel.info) >= self._level)
 

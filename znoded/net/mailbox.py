@@ -13,10 +13,10 @@ from zope.interface import implementer
 
 from znoded.net.reactor.interface import Reactor
 
-#: Sockets in one datagram, and the size of its text.
+#: The limits for one datagram.
 SOCKETS_MOST = 32
 TEXT_BYTES_MOST = 2048
-#: Datagrams taken before the reactor has its turn again.
+#: The maximum number of datagrams read per reactor iteration.
 READS_MOST = 16
 
 Take = Callable[[str, list[socket.socket]], None]
@@ -24,10 +24,10 @@ Take = Callable[[str, list[socket.socket]], None]
 
 @implementer(IReadDescriptor)
 class Mailbox:
-    """One end of a pair of datagram sockets. A datagram has a label and some sockets.
+    """One end of a socket pair that passes open sockets between processes, in labelled datagrams.
 
-    Each datagram is received exactly once, even if two processes have the receiving end. So a sender who keeps both
-    ends can take back what the receiver has not taken.
+    Each datagram is received exactly once, even if two processes hold the receiving end. A sender that keeps both ends
+    can therefore reclaim the sockets that the receiver has not read.
     """
 
     def __init__(self, end: socket.socket) -> None:
@@ -38,12 +38,12 @@ class Mailbox:
 
     @classmethod
     def pair(cls) -> tuple[Mailbox, Mailbox]:
-        """Raises OSError."""
+        """Create two connected mailboxes. Raises OSError."""
         one, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
         return cls(one), cls(other)
 
     def send(self, label: str, sockets: Sequence[socket.socket]) -> bool:
-        """Send the sockets and close them here. False, and nothing done, if there is no room."""
+        """Send the sockets and close the local copies. On failure, such as a full queue, keep them and return False."""
         text = json.dumps([time.monotonic(), label]).encode()
         try:
             socket.send_fds(self._end, [text], [each.fileno() for each in sockets])
@@ -54,7 +54,7 @@ class Mailbox:
         return True
 
     def receive(self) -> tuple[str, list[socket.socket]] | None:
-        """The oldest datagram, if there is one. The kernel closes sockets for which no descriptor is free."""
+        """Return the next (label, sockets), or None. The kernel closes sockets for which no descriptor is free."""
         try:
             text, descriptors, _flags, _address = socket.recv_fds(self._end, TEXT_BYTES_MOST, SOCKETS_MOST)
         except OSError:
@@ -70,7 +70,7 @@ class Mailbox:
         return float(time.monotonic() - json.loads(text)[0])
 
     def start_reading(self, reactor: Reactor, take: Take) -> None:
-        """Call `take(label, sockets)` for each datagram."""
+        """Register with the reactor, and call `on_receive(label, sockets)` for each datagram."""
         self._reactor, self._take = reactor, take
         reactor.addReader(self)
 
@@ -93,7 +93,7 @@ class Mailbox:
             self._take(*datagram)
 
     def connectionLost(self, reason: Failure) -> None:
-        """The reactor stops."""
+        """Do nothing. The reactor calls this when it shuts down."""
 
     def logPrefix(self) -> str:
         return "mailbox"

@@ -1,4 +1,4 @@
-"""How many packets some TCP connections have lost lately, as Linux counts them. Other systems report none."""
+"""Measures recent packet loss on TCP connections from Linux's counters. On other systems the loss is always 0."""
 
 from __future__ import annotations
 
@@ -13,27 +13,27 @@ from typing import Any
 
 from znoded.net.socket_options import tcp_socket_of
 
-#: The loss is measured over so many samples.
+#: The number of samples over which the loss is measured.
 WINDOW_SAMPLES = 25
-#: Fewer retransmissions, or a smaller share, are normal on a busy link.
+#: Loss below either threshold is normal on a busy link, and is reported as 0 %.
 LEAST_PACKETS = 4
 LEAST_PERCENT = 5
-#: From this loss on, connections keep only one small packet in flight.
+#: At this loss or more, Nagle's algorithm keeps only one small packet in flight.
 HEAVY_PERCENT = 15
-#: A loss that is surely above this share is severe: TCP falls seconds behind. It is looked for in so many samples too.
+#: Loss clearly above this fraction, in the window or its last `RECENT_SAMPLES`, is severe: TCP lags by seconds.
 SEVERE_SHARE = 0.25
 RECENT_SAMPLES = 8
 
-#: Of `struct tcp_info`: total_retrans, data_segs_out and dsack_dups.
+#: The fields total_retrans, data_segs_out and dsack_dups of `struct tcp_info`.
 _COUNTERS = Struct("=100xI52xI56xI")
 _WRAP = 1 << 32
 
 
 class LossMeter:
-    """`percent` is the share of packets that had to be sent again; 0 while that is normal. `packets` counts them.
+    """Measures the recent packet loss of some connections, as a count (`packets`) and a `percent` (0 if normal).
 
-    Under heavy loss it turns Nagle's algorithm on. With several small packets in flight, TCP counts the time of its
-    retransmissions as round trip, waits longer for each one, and falls behind for good.
+    Under heavy loss it turns Nagle's algorithm on. With several small packets in flight, TCP counts retransmission time
+    as round-trip time, waits longer for each retransmission, and never catches up.
     """
 
     def __init__(self) -> None:
@@ -42,7 +42,7 @@ class LossMeter:
         self._samples: deque[tuple[int, int]] = deque(maxlen=WINDOW_SAMPLES)
 
     def sample(self, transports: Sequence[Any]) -> None:
-        """Read the counters, each time of the same transports."""
+        """Read the kernel's counters and update the loss estimate. Pass the same transports on every call."""
         counts = [_counts(transport) for transport in transports]
         self._samples.append((sum(lost for lost, _ in counts), sum(sent for _, sent in counts)))
         lost, sent = self._in_last(WINDOW_SAMPLES)
@@ -61,12 +61,12 @@ class LossMeter:
 
 
 def _is_severe(lost: int, sent: int) -> bool:
-    """Two standard deviations are taken off, so that a few unlucky packets are not enough."""
+    """Return whether the loss exceeds `SEVERE_SHARE` by two standard deviations, which rules out mere bad luck."""
     return lost - 2 * sqrt(lost) > SEVERE_SHARE * sent
 
 
 def _counts(transport: Any) -> tuple[int, int]:
-    """Packets lost and sent. A retransmission that the other end reports as a duplicate was no loss."""
+    """Return a connection's (lost, sent) packets. A retransmission that the peer reports as a duplicate is no loss."""
     connection = tcp_socket_of(transport)
     if connection is not None and sys.platform == "linux":
         with suppress(AttributeError, OSError, error):

@@ -1,4 +1,4 @@
-"""Asks the kernel when a TCP peer last showed life, for a connection whose input waits unread in the socket."""
+"""Queries the kernel for a TCP peer's last activity, for connections whose input is waiting unread in the socket."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from typing import Any
 
 from znoded.net.socket_options import tcp_socket_of
 
-#: Of Linux's `tcp_info`: the ms since data was sent, data was received and an acknowledgement was received; and the
-#: receive window, which older kernels leave out.
+#: Fields of Linux's `tcp_info`: the ms since the last data sent, data received and ACK received; then the receive
+#: window, which older kernels omit.
 _INFO = struct.Struct("=44xI4xII172xI")
-#: A peer cannot send if the window is less than a packet; on those kernels, if this share of the buffer is unread.
+#: The peer cannot send if the window is below one packet or, on older kernels, if this share of the buffer is unread.
 PACKET_BYTES = 1500
 FULL_SHARE = 1 / 8
 
 
 def silent_ms(transport: Any) -> int | None:
-    """The time since the peer's last bytes arrived; None if the system does not tell.
+    """Return the time since data last arrived from the peer, or None if the system does not report it.
 
-    A peer that has no room to send shows life by taking what is sent to it.
+    If the receive window is full, the peer cannot send. Acknowledging sent data then counts as activity.
     """
     if sys.platform == "linux" and (tcp := tcp_socket_of(transport)) is not None:
         import fcntl

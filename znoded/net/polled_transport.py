@@ -1,4 +1,4 @@
-"""The transport of a connection that a `SocketPoller` reads, and how a protocol in front of it filters its input."""
+"""The transport for connections read by a `SocketPoller`, with input filters for TLS and the PROXY header."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ DONE = Failure(ConnectionDone())
 
 
 def filter_input(transport: Any, consume: Callable[[bytes], bytes], served: Any = None) -> None:
-    """If a poller reads `transport`: give what arrives to `consume`, and serve what that returns as for `served`.
+    """Install `consume` as the input filter of a polled transport. Its output is delivered to the protocol `served`.
 
-    Any other transport calls `dataReceived`.
+    Other transports are left unchanged: they call `dataReceived`.
     """
     if isinstance(transport, PolledServer) and transport.connected:
         transport.consume, transport.receive, transport.served = consume, transport.receive_filtered, served
 
 
 def hand_over(transport: Any, protocol: Any) -> None:
-    """Let `protocol` take the place of the transport's present one, and end that one's filter."""
+    """Replace the transport's protocol with `protocol`, and remove the old protocol's input filter."""
     transport.protocol = protocol
     if isinstance(transport, PolledServer):
         transport.consume, transport.receive, transport.served = None, transport.socket.recv, protocol
@@ -49,15 +49,15 @@ class PolledServer(Server):
     logstr = repstr = "a client"
 
     def __init__(self, poller: SocketPoller, client: socket.SocketType, address: tuple[Any, ...], port: Port) -> None:
-        """`client` is the socket that `port` accepted, and `address` its peer's."""
+        """Wrap the socket `client`, which `port` accepted from `address`, and start reading it."""
         self._poller = poller
         protocol = cast(Any, port.factory).buildProtocol(None)
-        # Twisted's own initialisation of a Server makes texts for logs as well, for longer than all the rest takes.
+        # Skip `Server.__init__`: formatting its log strings takes longer than all the rest.
         Connection.__init__(self, cast(socket.socket, client), protocol, port.reactor)
         self.server = port
         self.client = address
         self.hostname = address[0]
-        if ":" in address[0]:  # an IPv6 host; to ask the socket for its family takes longer
+        if ":" in address[0]:  # IPv6; this is faster than querying the socket's family
             self._addressType = IPv6Address
         self.receive: Callable[[int], bytes] = client.recv
         #: The protocol that `receive` returns bytes for.
@@ -67,7 +67,7 @@ class PolledServer(Server):
         protocol.makeConnection(self)
 
     def receive_filtered(self, size_bytes: int) -> bytes:
-        """As `socket.recv`, behind `consume`."""
+        """Read like `socket.recv`, and pass the data through the input filter `consume`."""
         data: bytes = self.socket.recv(size_bytes)
         if not data:
             return data
@@ -94,26 +94,26 @@ class PolledServer(Server):
             return True
 
     def startReading(self) -> None:
-        """Have the poller read it."""
-        self._descriptor = self.fileno()  # which is -1 once it is closed
+        """Register this connection with the poller."""
+        self._descriptor = self.fileno()  # saved because fileno() is -1 after the close
         self._poller.add(self._descriptor, self)
 
     def loseConnection(self) -> None:
-        """Close it once everything is sent. Where that is so already, Twisted would have the reactor write first."""
+        """Close the connection once all output is sent. If none is buffered, skip Twisted's wait for a write event."""
         if self.dataBuffer or self._tempDataBuffer or self.disconnecting or not self.connected:
             super().loseConnection()  # type: ignore[no-untyped-call]
         else:
             self.disconnecting = True
             self.stopReading()
-            cast(Any, self.reactor).callLater(0, self.connectionLost, DONE)  # which does nothing the second time
+            cast(Any, self.reactor).callLater(0, self.connectionLost, DONE)  # a repeated call is harmless
 
     def connectionLost(self, reason: Failure) -> None:
-        """Keep no reference cycle: the garbage collector runs seldom."""
+        """Break reference cycles when the connection ends, because the garbage collector runs rarely."""
         self.served = self.consume = None
         self.receive = _nothing
         super().connectionLost(reason)
 
     def stopReading(self) -> None:
-        """Leave what the client sends in the network."""
+        """Unregister this connection from the poller. Further input stays in the socket."""
         self._poller.remove(self._descriptor, self)
         super().stopReading()  # type: ignore[no-untyped-call]

@@ -1,7 +1,7 @@
-"""How clients are accepted and read: by a poller of our own, which is one readable descriptor to the reactor.
+"""Accepts and reads client connections with a separate epoll, which the reactor sees as one readable descriptor.
 
-The reactor looks up methods for each readable socket and serves each by itself, which costs as much as a read does.
-Here all sockets that are ready are read in one go. What is written, and how a connection is closed, stays with Twisted.
+The reactor dispatches each readable socket separately, which costs as much as the read itself. This poller reads all
+ready sockets in one batch. Writing and closing are left to Twisted.
 Without epoll the poller takes over no port, and the reactor reads each connection.
 """
 
@@ -28,9 +28,9 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.scheduler import scheduler_of
 
 RECEIVE_BYTES = 64 * 1024
-#: Sockets read before the reactor has its turn again.
+#: The maximum number of sockets read in one batch.
 READY_LIMIT = 512
-#: Connections accepted in one batch. Of a crowd of new clients, the first are let in while the last still connect.
+#: Connections accepted in one batch. In a burst, the first clients are served while the last are still connecting.
 ACCEPT_LIMIT = 16
 _EPOLLIN: int = getattr(select, "EPOLLIN", 0)
 
@@ -44,7 +44,7 @@ class SocketPoller:
     """Accepts and reads many connections for a reactor."""
 
     def __init__(self, reactor: Reactor, serve: Callable[[Sequence[tuple[Any, bytes]]], None]) -> None:
-        """`serve` gets all that was received at one time: a protocol and its bytes for each connection."""
+        """Create a poller that calls `serve` with each batch of input, as one (protocol, data) pair per connection."""
         self._reactor = reactor
         self._serve = serve
         self._epoll: Any = None
@@ -55,41 +55,41 @@ class SocketPoller:
         self._descriptors_most = room_for_connections()
 
     def start(self) -> None:
-        """Be polled by the reactor."""
+        """Register the poller with the reactor."""
         if self._epoll is not None:
             self._reactor.addReader(self)
 
     def stop(self) -> None:
-        """Read nothing any more."""
+        """Unregister from the reactor, and stop reading all connections."""
         if self._epoll is not None and not self._epoll.closed:
             self._reactor.removeReader(self)
             self._epoll.close()
         self._transports.clear()
 
     def take_over(self, port: IListeningPort) -> None:
-        """Accept and read what comes to this port, if that is TCP. What arrives goes to `serve`.
+        """Accept and read a TCP port's connections with this poller instead of the reactor.
 
-        A protocol that stands in front of the served one, such as TLS, must call `filter_input`. The ports of `unix:`
-        endpoints are a kind of TCP port to Twisted.
+        A wrapping protocol, such as TLS, must call `filter_input`. Other ports are left alone, including `unix:` ports,
+        which subclass the TCP port in Twisted.
         """
         if self._epoll is not None and type(port) is Port:
             cast(Any, port).doRead = partial(self._accept, port, port.doRead)
 
     def _accept(self, port: Port, accept_by_twisted: Callable[[], None]) -> None:
-        """Accept one batch now, and more as queued work.
+        """Accept one batch of connections now, and queue further batches with the scheduler.
 
-        Otherwise a busy process, whose iterations are long, would take minutes to accept the clients of a dead one.
+        Otherwise a busy process, whose iterations are long, would take minutes to accept a failed server's clients.
         """
         self._scheduler.repeat(partial(self._accept_batch, port, accept_by_twisted), port)
 
     def _accept_batch(self, port: Port, accept_by_twisted: Callable[[], None]) -> bool:
-        """Accept who waits, and serve what they sent meanwhile: most clients send their first request at once.
+        """Accept a batch of connections and read them immediately, since most clients send a request right away.
 
-        Returns whether more may wait and there are descriptors for them: refused ones are closed only later.
+        Return whether more may be pending and descriptors are left for them: rejected connections close only later.
         """
         if not port.connected or port.disconnecting:
             return False
-        # Not `socket.accept`: it makes enums of family and type for each client, which adds half of the kernel's time.
+        # Avoid `socket.accept`: it builds family and type enums for each client, which adds 50 % to the kernel's time.
         accept, family, kind = cast(Any, port.socket)._accept, port.addressFamily, port.socketType
         clients: list[tuple[socket.SocketType, Any]] = []
         while len(clients) < ACCEPT_LIMIT:
@@ -99,10 +99,10 @@ class SocketPoller:
             except BlockingIOError:
                 break
             except OSError:
-                accept_by_twisted()  # which knows what to do when descriptors or memory run out
+                accept_by_twisted()  # Twisted handles running out of descriptors or memory
                 break
         accepted: list[PolledServer] = []
-        for client, address in clients:  # in a loop of its own, as in `_receive`
+        for client, address in clients:  # a separate loop keeps the CPU caches warm, as in `_receive`
             try:
                 accepted.append(PolledServer(self, client, address, port))
             except Exception:
@@ -132,40 +132,40 @@ class SocketPoller:
         self._receive(polled)
 
     def add(self, descriptor: int, transport: PolledServer) -> None:
-        """Read this one when it is ready."""
-        if self._transports.get(descriptor) is not transport:  # not one of this number that was accepted in vain
+        """Start polling a connection for input."""
+        if self._transports.get(descriptor) is not transport:  # a failed accept may have left a stale entry
             self._epoll.register(descriptor, _EPOLLIN)
         self._transports[descriptor] = transport
 
     def remove(self, descriptor: int, transport: PolledServer) -> None:
-        """Leave it alone, whether it was being read or not."""
+        """Stop polling a connection. Do nothing if it is not registered."""
         if self._transports.get(descriptor) is transport:
             del self._transports[descriptor]
             try:
                 self._epoll.unregister(descriptor)
             except (OSError, ValueError):
-                pass  # a closed socket has left by itself, as all have when the poller is closed
+                pass  # closing the socket or the poller has already unregistered it
 
     def fileno(self) -> int:
         """The descriptor that is readable when any socket is."""
         return int(self._epoll.fileno())
 
     def doRead(self) -> None:
-        """Read one batch of the sockets that are ready now, and more as queued work."""
+        """Read one batch of ready sockets now, and queue further batches with the scheduler."""
         self._scheduler.repeat(self._read_batch, self)
 
     def _read_batch(self) -> bool:
-        """Returns whether more may be ready."""
+        """Read one batch of ready sockets. Return whether more may be ready."""
         ready = [] if self._epoll.closed else self._epoll.poll(0, READY_LIMIT)
         transports = self._transports
         self._receive([transports[descriptor] for descriptor, _ in ready])
         return len(ready) == READY_LIMIT
 
     def _receive(self, transports: Sequence[PolledServer]) -> None:
-        """Receive from all of these, then serve all that came.
+        """Read from all the transports, then pass the data to `serve` in one batch.
 
-        What is done for many in one go finds the processor's caches warm, and wakes a machine full of clients once:
-        their answers are sent together.
+        Batching keeps the CPU caches warm. The responses are also sent together, so a machine that runs many clients
+        wakes up only once.
         """
         received: list[tuple[Any, bytes]] = []
         ended: list[tuple[PolledServer, Failure]] = []
@@ -188,8 +188,7 @@ class SocketPoller:
                 transport.connectionLost(reason)
 
     def connectionLost(self, reason: Failure) -> None:
-        """The reactor stops."""
+        """Do nothing. The reactor calls this when it shuts down."""
 
     def logPrefix(self) -> str:
-        """How the reactor names it."""
         return "clients"

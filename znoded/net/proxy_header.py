@@ -1,7 +1,7 @@
 """Parses the header of HAProxy's PROXY protocol, versions 1 and 2.
 
-Twisted's parsers do not serve: they refuse `PROXY UNKNOWN` and a version 2 header that arrives in parts, and they take
-any text for an address.
+Twisted's parsers are unsuitable: they reject `PROXY UNKNOWN` and a version 2 header that arrives in parts, and they
+accept any text as an address.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 V1_SIGNATURE = b"PROXY "
 V2_SIGNATURE = b"\r\n\r\n\0\r\nQUIT\n"
-#: By the specification, with the line's end.
+#: The specification's limit, including CR LF.
 V1_BYTES_MOST = 107
 #: The format allows 64 KiB. Balancers that add TLS details or endpoint ids send a few hundred bytes.
 V2_BYTES_MOST = 4096
@@ -29,23 +29,23 @@ _IPV4_MAPPED = bytes(10) + b"\xff\xff"
 
 
 class InvalidHeader(ValueError):
-    """The message says what is wrong with the header."""
+    """The PROXY header is malformed. The message says why."""
 
 
 class Header(NamedTuple):
-    """`client` is a host and a port; None if the connection is the balancer's own, or it does not know the client."""
+    """A parsed PROXY header. `client` is (host, port), or None for an unknown client or the balancer itself."""
 
     size_bytes: int
     client: tuple[str, int] | None
 
 
 def may_be_header(data: bytes) -> bool:
-    """Whether `data`, however short, begins as a header does."""
+    """Return whether `data`, however short, could be the start of a PROXY header."""
     return any(signature.startswith(data[: len(signature)]) for signature in (V1_SIGNATURE, V2_SIGNATURE))
 
 
 def parse_header(data: bytes) -> Header | None:
-    """The header at the start of `data`, which `may_be_header`; None if it is not complete. Raises InvalidHeader."""
+    """Parse the header in `data`, which must satisfy `may_be_header`; None if incomplete. Raises InvalidHeader."""
     return _version_1(data) if data.startswith(b"P") else _version_2(data)
 
 
@@ -101,7 +101,7 @@ def _version_2(data: bytes) -> Header | None:
 
 
 def _host(family: int, address: bytes) -> str:
-    """A balancer that listens for both families reports an IPv4 client with a mapped address; ACLs name it as IPv4."""
+    """Format a packed IP address. An IPv4-mapped address from a dual-stack balancer becomes IPv4, as ACLs expect."""
     if address.startswith(_IPV4_MAPPED):
         return socket.inet_ntoa(address[len(_IPV4_MAPPED) :])
     return socket.inet_ntop(family, address)

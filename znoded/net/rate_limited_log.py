@@ -13,30 +13,30 @@ from znoded.net.log_level import threshold
 from znoded.net.reactor.interface import Reactor
 
 PERIOD_S = 60.0
-#: Of a period each.
+#: The limits on log lines per period.
 LINES_PER_ADDRESS = 5
 LINES_IN_ALL = 50
 LINES_PER_SUBJECT = 5
 
-#: Of one text in a line.
+#: The length at which `printable` truncates text.
 TEXT_CHARACTERS = 300
-#: Its first use imports a module, which fails when a flood has taken all file descriptors.
+#: Load the codec now: its first use imports a module, which fails once a flood has used all file descriptors.
 _ESCAPE = codecs.lookup("unicode_escape").name
 
 log = Logger()
 
 
 def printable(text: object) -> str:
-    """Text that a client may have chosen, as one line of ASCII of a bounded length."""
+    """Escape and truncate untrusted text, so that it can be logged as one line of ASCII."""
     escaped = str(text)[: TEXT_CHARACTERS + 1].encode(_ESCAPE).decode()
     return escaped if len(escaped) <= TEXT_CHARACTERS else escaped[:TEXT_CHARACTERS] + "..."
 
 
 class RateLimitedLog:
-    """Lets at most `max_lines` through in a period, and `max_per_key` of them for one key.
+    """A logger that writes at most `max_lines` lines per period, and at most `max_per_key` for one key.
 
-    `summarize(count)` logs how many were suppressed: at the period's end if there is a `call_later`, else with the next
-    line or `end_period`.
+    `summarize(count)` logs the number of suppressed lines. It is called at the end of the period if `call_later` is
+    given, and otherwise by the first line or `end_period` call after that.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class RateLimitedLog:
 
     @classmethod
     def about(cls, log: Logger, reactor: Reactor, subject: str, lines_per_minute: int) -> RateLimitedLog:
-        """A log whose summary names the suppressed lines by `subject`."""
+        """Create a rate-limited log whose summary reads "suppressed N more log lines about `subject`"."""
 
         def summarize(count: int) -> None:
             text = "suppressed {count} more log lines about {subject} in the last minute"
@@ -70,17 +70,20 @@ class RateLimitedLog:
         return cls(log, reactor.seconds, summarize, lines_per_minute, call_later=reactor.callLater)
 
     def info(self, text: str, **fields: Any) -> None:
-        """Log an expected event."""
+        """Log at info level, unless the rate limit is reached."""
         if self.admit():
             self._log.emit(LogLevel.info, text, **fields)
 
     def warn(self, text: str, **fields: Any) -> None:
-        """Log an event that an operator may have to look into."""
+        """Log a warning, unless the rate limit is reached."""
         if self.admit():
             self._log.emit(LogLevel.warn, text, **fields)
 
     def admit(self, key: Hashable = None, is_counted: bool = True) -> int:
-        """For a caller that logs the line itself: its number among those of its key in this period; 0 if suppressed."""
+        """Apply the rate limit to a line that the caller will log. Return 0 if the line must be suppressed.
+
+        Otherwise return the line count of `key` in this period. A suppressed line enters the summary if `is_counted`.
+        """
         self.end_period()
         lines = self._lines.get(key, 0)
         if lines < self._max_per_key and self._total < self._max_lines:
@@ -94,7 +97,7 @@ class RateLimitedLog:
         return 0
 
     def end_period(self) -> None:
-        """If the period is over, say what was suppressed in it, and begin the next."""
+        """If the period has elapsed, log the number of suppressed lines and start a new period."""
         now_s = self._seconds()
         if now_s >= self._period_ends_s:
             self._report()
@@ -108,7 +111,7 @@ class RateLimitedLog:
 
 
 class ClientLog:
-    """The lines about clients that broke a rule or met a limit: enough to find them, never a flood."""
+    """A rate-limited log of clients that broke a rule or hit a limit."""
 
     def __init__(self, monotonic_ms: Callable[[], int]) -> None:
         def seconds() -> float:
@@ -127,11 +130,11 @@ class ClientLog:
             log.info("suppressing further log lines about {host} for the rest of this minute", host=host)
 
     def allows(self, subject: str) -> bool:
-        """Whether another line may be logged on one of a fixed set of subjects."""
+        """Count a log line about `subject`, one of a fixed set, and return whether the rate limit allows it."""
         return bool(self._subjects.admit(subject))
 
     def end_period(self) -> None:
-        """If the period is over, say what was suppressed in it."""
+        """If the period has elapsed, log the number of suppressed lines."""
         self._closed.end_period()
 
 

@@ -1,4 +1,4 @@
-"""A value made from files, and made again when they change: certificates, keys and secrets are renewed in place."""
+"""Reloads a value when its files change, so that certificates, keys and secrets can be renewed in place."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ Stamp = tuple[int, ...] | None
 
 
 class Reloaded(Generic[Value]):
-    """Checks the files when the value is asked for, at most once a second.
+    """A value that is loaded from files and reloaded when they change. An access checks them at most once a second.
 
-    Symbolic links are followed at each check, so the swap of `..data` in a Kubernetes volume is a change. While the
-    files are unusable the last good value stays in force, and the error is logged once.
+    Each check follows symbolic links, so it detects the swap of `..data` in a Kubernetes volume. While the files are
+    unusable, the last good value is kept, and the error is logged once.
     """
 
     def __init__(
@@ -33,10 +33,10 @@ class Reloaded(Generic[Value]):
         subject: str = "",
         fallback: Value | None = None,
     ) -> None:
-        """`load` raises ValueError if the files are unusable; this first call passes that on, or takes `fallback`.
+        """Load the first value. If `load` raises ValueError (unusable files), use `fallback`, or re-raise without one.
 
-        A value that `is_outdated` is made again although its files are the same. `subject` names it in the log,
-        if it is only a part of the files.
+        A value that `is_outdated` is reloaded even if its files are unchanged. `subject` names the value in the log,
+        for a value that is only a part of its files.
         """
         self._is_outdated = is_outdated
         self._paths = paths
@@ -56,7 +56,7 @@ class Reloaded(Generic[Value]):
         self._checked_s = clock()
 
     def current(self) -> Value:
-        """The value of the newest files that were usable."""
+        """Return the last value that loaded successfully, after reloading the files if they have changed."""
         now_s = self._clock()
         if now_s - self._checked_s >= CHECK_INTERVAL_S:
             self._checked_s = now_s
@@ -64,7 +64,7 @@ class Reloaded(Generic[Value]):
         return self._value
 
     def _reload_if_changed(self) -> None:
-        stamps = self._stamps()  # before the files are read: the next check sees a change made meanwhile
+        stamps = self._stamps()  # stat before reading, so that the next check sees a concurrent change
         self.has_failed = False
         if stamps == self._loaded and not self._is_outdated(self._value):
             return

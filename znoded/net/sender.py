@@ -1,7 +1,7 @@
-"""The way out of a connection: send at once, queue what the peer is too slow for, and say when it is.
+"""Writes to a connection without delay, buffers the output for a slow peer, and reports backpressure.
 
-With nothing queued the bytes go straight to the socket, encrypted if the connection has TLS. Twisted's own path arms
-and disarms the poller for each reply, which costs more than the reply itself. The transport queues what is left over.
+If nothing is buffered, data goes straight to the socket, encrypted if the connection has TLS. Twisted's own path arms
+and disarms the poller for each reply, which costs more than the reply itself. The transport buffers the unsent rest.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ from zope.interface import implementer
 
 from znoded.net.tls.transport import TlsTransport
 
-#: How much `send_part` takes at a time where it has to be copied.
+#: The chunk size of `send_part` when the data has to be copied.
 PART_BYTES = 64 * 1024
 
 
 class Sender:
-    """Writes to one transport. `blocked` is true while the peer has not taken what was written before.
+    """Writes to one transport. `blocked` is true while earlier output is still waiting for the peer to read.
 
-    `is_broken` is true once a write has failed, or the transport has told the sender that the connection is gone.
+    `is_broken` is true once a write has failed, or the transport has reported that the connection is lost.
     """
 
     __slots__ = ("_resumed", "_transport", "blocked", "is_broken")
 
     def __init__(self, transport: Any, resumed: Callable[[], None]) -> None:
-        """`resumed` is called each time the sender stops being blocked."""
+        """Create a sender that calls `resumed` each time it becomes unblocked."""
         self._transport = transport
         self._resumed = resumed
         self.blocked = self.is_broken = False
@@ -39,9 +39,9 @@ class Sender:
         raise NotImplementedError
 
     def send_part(self, data: bytes, start: int) -> int:
-        """Write as much of `data` from `start` on as there is room for: how much that was. It may be blocked then.
+        """Write as much of `data[start:]` as fits, and return the byte count. The sender may be `blocked` afterwards.
 
-        So what many are sent is kept once, by who sends it, and not once for each who is slow.
+        The caller keeps the rest, so data for many peers is stored once and not copied for each slow peer.
         """
         if self.blocked:
             return 0
@@ -51,30 +51,30 @@ class Sender:
 
     @property
     def position(self) -> tuple[int, int]:
-        """While it is blocked, this changes whenever the socket takes more."""
+        """An opaque progress marker. While the sender is blocked, it changes whenever the socket accepts more data."""
         tcp = getattr(self._transport, "transport", self._transport)
         return (tcp.offset, len(tcp.dataBuffer)) if isinstance(tcp, TcpConnection) else (0, 0)
 
     def follow(self) -> None:
-        """Something was written past this sender: what it sends comes behind that."""
+        """Delay further output until data written directly to the transport has been sent, to keep the order."""
 
     def finish(self) -> None:
-        """Close the connection once all that was written has left."""
+        """Close the connection once all output has been sent."""
         raise NotImplementedError
 
     def let_go(self) -> None:
-        """The connection is gone: `resumed` is forgotten, so that its owner need not wait for the garbage collector."""
+        """Drop the `resumed` callback after a disconnect, so that its owner is freed without a garbage collection."""
         self._resumed = _nothing
 
 
 @implementer(IPullProducer)
 class DirectSender(Sender):
-    """Straight to the socket. As a pull producer it learns when the transport's own queue is empty again."""
+    """A sender that writes straight to the socket. As a pull producer, it learns when the transport's buffer drains."""
 
     __slots__ = ("_arming", "_encrypt", "_socket_send", "_tls")
 
     def __init__(self, transport: Any, resumed: Callable[[], None], tls: TlsTransport | None = None) -> None:
-        """`transport` has the socket, and `tls` is on top of it."""
+        """Create a sender for the TCP `transport`. `tls` is the TLS layer on top of it, if any."""
         super().__init__(transport, resumed)
         self._socket_send = transport.getHandle().send
         self._arming = False
@@ -100,9 +100,9 @@ class DirectSender(Sender):
 
     @staticmethod
     def send_each(senders: Sequence[DirectSender], outputs: Sequence[bytes]) -> None:
-        """`send` each output by the sender at the same place. No sender may be blocked, or be there twice.
+        """Send `outputs[i]` through `senders[i]`. No sender may be blocked or appear twice.
 
-        As little as possible is done between two sends: each system call leaves the processor's caches cold.
+        As little as possible is done between two sends, because each system call leaves the CPU caches cold.
         """
         for sender, data in zip(senders, outputs, strict=True):
             if sender._encrypt is not None:
@@ -110,7 +110,7 @@ class DirectSender(Sender):
             try:
                 sent = sender._socket_send(data)
             except OSError:
-                sent = 0  # `send` meets it again, and knows what to do
+                sent = 0  # `send` below hits the same error and handles it
             if sent < len(data):
                 sender.send(data[sent:], is_encrypted=True)
 
@@ -162,7 +162,7 @@ class DirectSender(Sender):
 
 @implementer(IPushProducer)
 class QueuedSender(Sender):
-    """For transports without a socket of their own: all goes through them, and they say when they are full."""
+    """A sender for transports without their own socket. It uses `transport.write` and the transport's flow control."""
 
     __slots__ = ()
 
@@ -193,7 +193,7 @@ def _nothing() -> None:
 
 
 def sender_for(transport: Any, resumed: Callable[[], None]) -> Sender:
-    """The quickest sender that `transport` allows."""
+    """Create the fastest kind of sender that `transport` supports."""
     if isinstance(transport, TcpConnection) and not transport.TLS:
         return DirectSender(transport, resumed)
     if isinstance(transport, TlsTransport) and isinstance(transport.transport, TcpConnection):

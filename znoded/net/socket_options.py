@@ -11,13 +11,13 @@ from twisted.internet.tcp import Connection
 
 #: Linux's numbers, which Python does not name. The last two came with Linux 6.15.
 TCP_THIN_LINEAR_TIMEOUTS, TCP_RTO_MAX_MS, TCP_RTO_MIN_US = 16, 44, 45
-#: The least time that TCP adds to the round trip before it sends a packet again; its default is 200 ms. A kernel with a
-#: coarse timer refuses the second value, and keeps the first.
+#: The minimum time that TCP adds to the round trip before it retransmits; the default is 200 ms. Both values are set in
+#: order: a kernel with a coarse timer rejects the second and keeps the first.
 RETRANSMIT_LEAST_MS = (20, 8)
 #: The longest pause between two retransmissions; the default is two minutes.
 RETRANSMIT_MOST_MS = 1_000
-#: Twisted reads 64 KiB and writes 128 KiB of each connection in an iteration. When thousands of clients make iterations
-#: long, the replication stream would fall behind by seconds.
+#: The read and write size for replication. Twisted reads 64 KiB and writes 128 KiB per connection and iteration, so
+#: replication would lag by seconds when thousands of clients make the iterations long.
 BULK_BYTES = 1 << 20
 USUAL_BYTES = Connection.bufferSize
 
@@ -31,10 +31,10 @@ def tcp_socket_of(transport: Any) -> socket.socket | None:
 
 
 def retransmit_quickly(connection: socket.socket) -> None:
-    """Have Linux repair lost packets in milliseconds. With its defaults, 20 % loss stalls a connection for seconds.
+    """Make Linux retransmit lost packets within milliseconds. By default, 20 % loss stalls a connection for seconds.
 
-    BBR takes steady loss for a rate limit, and then paces a quiet connection to a trickle, so it is replaced. Any user
-    may choose Reno. An option that the system lacks or refuses is left out.
+    BBR mistakes steady loss for a rate limit and throttles a quiet connection, so it is replaced by CUBIC, or else by
+    Reno, which needs no privilege. Options that the system lacks or refuses are skipped.
     """
     if sys.platform != "linux":
         return
@@ -49,18 +49,18 @@ def retransmit_quickly(connection: socket.socket) -> None:
 
 
 def detect_dead_peer(connection: socket.socket, timeout_s: int) -> None:
-    """Have the kernel close a TCP connection whose other end stops answering for about `timeout_s`, idle or not.
+    """Make the kernel close a TCP connection, idle or not, whose peer is unresponsive for about `timeout_s`.
 
-    A pod that is replaced closes nothing, and comes back at another address. An option that the system lacks or
-    refuses is left out: the connection then ends after TCP's own, longer timeouts.
+    A replaced pod does not close its connections, and comes back at another address. Options that the system lacks or
+    refuses are skipped: the connection then ends after TCP's own, longer timeouts.
     """
     with suppress(OSError):
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    idle_s = max(1, timeout_s // 2)  # the timeout includes it, and must leave room for several probes
+    idle_s = max(1, timeout_s // 2)  # the rest of the timeout must allow for several probes
     options = {
         "TCP_USER_TIMEOUT": timeout_s * 1000,
         "TCP_KEEPIDLE": idle_s,
-        "TCP_KEEPALIVE": idle_s,  # the same on macOS
+        "TCP_KEEPALIVE": idle_s,  # macOS's name for TCP_KEEPIDLE
         "TCP_KEEPINTVL": 1,
         "TCP_KEEPCNT": timeout_s,
     }
@@ -70,22 +70,22 @@ def detect_dead_peer(connection: socket.socket, timeout_s: int) -> None:
 
 
 def push(transport: Any) -> None:
-    """Write as much as the socket takes now. The reactor finds a broken connection later by itself."""
+    """Flush as much buffered output as the socket accepts now. The reactor detects a broken connection later."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection) and tcp.connected and not tcp.disconnecting:
         tcp.doWrite()
 
 
 def allow_bulk(transport: Any) -> None:
-    """For a TCP transport, or TLS on one. `fit_reads` has to follow each read."""
+    """Raise a TCP or TLS transport's write size to `BULK_BYTES`. Also call `fit_reads` after each read."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection):
         tcp.SEND_LIMIT = BULK_BYTES
 
 
 def fit_reads(transport: Any, received_bytes: int) -> None:
-    """Read into a large buffer only after a large read: allocating one takes longer than a small read does."""
+    """Size the read buffer by the last read, because allocating a large buffer takes longer than a small read."""
     tcp = getattr(transport, "transport", transport)
     if isinstance(tcp, Connection):
-        # With TLS, a full read may give up to one record less.
+        # With TLS, a full read may yield up to one record less than the buffer size.
         tcp.bufferSize = BULK_BYTES if received_bytes >= USUAL_BYTES // 2 else USUAL_BYTES

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 
-#: So many bytes tell all protocols apart.
+#: The number of bytes needed to distinguish all the protocols.
 FIRST_BYTES = 16
 
 
 class Spoken(StrEnum):
-    """A protocol, as the log names it."""
+    """A protocol that a peer may speak. The value is its name in log messages."""
 
     TLS = "TLS"
     HTTP = "HTTP"
@@ -37,14 +37,14 @@ _ADVICE = {
 
 
 def with_first_bytes(earlier: bytes, data: bytes) -> bytes:
-    """Collect the beginning of a connection, which may arrive in parts."""
+    """Append `data` to a connection's `earlier` bytes, up to `FIRST_BYTES` in total."""
     return earlier + data[: FIRST_BYTES - len(earlier)]
 
 
 def wrong_protocol(first_bytes: bytes, expected: Spoken, balancers_key: str = "") -> str:
-    """Say what the other end speaks; empty if that is `expected` or unknown. None of its bytes are quoted.
+    """Return a message that names the peer's protocol, or an empty string if that is `expected` or unknown.
 
-    `balancers_key` is the setting that would let it send a PROXY header.
+    The message quotes none of the input. `balancers_key` is the setting that would allow a PROXY header.
     """
     spoken = next((each for each, beginning in _BEGINNINGS.items() if beginning.match(first_bytes)), expected)
     if spoken is expected:

@@ -1,1 +1,6 @@
-"""The operating system's process around a server: signals, log files, memory, its supervisor and its exit."""
+"""Manages the server's operating system process: signals, log output, memory and exit.
+
+Start at `twistd.py`, which sets up the pid file, the signals and logging. Log events pass through `log_output.py` to
+`log_file.py`, standard output or syslog. `supervisor.py` reports the start and the stop to systemd, and `exit.py` ends
+the process after a fatal error.
+"""

@@ -1,4 +1,4 @@
-"""Ends the process with a failure that its supervisor can see, even without memory and with a disk that hangs."""
+"""Exits the process with a failure status, even when memory is exhausted or the disk hangs."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from znoded.net.reactor.interface import Reactor
 from znoded.process.journal import with_priority
 
 EXIT_STATUS = 1
-#: How long the rest of the process may take to wind up; what failed may be what it waits for.
+#: The time allowed for shutdown after a failure. The shutdown may be waiting for the very part that failed.
 GRACE_S = 5.0
-#: After so long the kernel ends a process in which no Python code runs any more.
+#: After this time, SIGALRM kills a process that can no longer run Python code.
 ALARM_S = 10
 #: How long an orderly stop may take. With `GRACE_S` it stays below the 30 s after which Kubernetes kills by default.
 STOP_LIMIT_S = 15.0
@@ -49,7 +49,7 @@ class _Deadline:
             self._thread.start()
 
     def arm(self) -> None:
-        """From any thread. Comes before any logging, which blocks when the log's disk or pipe does."""
+        """Start the exit countdown, from any thread. Call this before logging, which can block on a disk or pipe."""
         if self._unarmed.locked():
             self._unarmed.release()
             signal.alarm(ALARM_S)
@@ -66,9 +66,9 @@ _deadline = _Deadline()
 
 
 def exit_in_failure(reactor: IReactorCore, reason: str) -> None:
-    """Say why, stop the reactor in good order, and let the process end with a status that is not 0.
+    """Log the reason, stop the reactor cleanly, and make the process exit with a non-zero status.
 
-    Twisted has no way to give a reactor's process an exit status, so it is given last, when Python itself winds up.
+    Twisted has no way to set the exit status, so an atexit handler sets it.
     """
     _deadline.arm()
     _deadline.prepare()
@@ -79,9 +79,9 @@ def exit_in_failure(reactor: IReactorCore, reason: str) -> None:
 
 
 def limit_stop(reactor: IReactorCore, drain_s: float = 0.0) -> Callable[[], None]:
-    """End the process in failure unless the returned function is called within `drain_s` plus `STOP_LIMIT_S`.
+    """Start a shutdown watchdog that fails the process after `drain_s + STOP_LIMIT_S`. Return its cancel function.
 
-    A thread watches, since the reactor itself may wait for the disk. Whatever was acknowledged is in the log already.
+    It uses a thread, because the reactor may be blocked on the disk. All acknowledged writes are already in the log.
     """
     limit_s = drain_s + STOP_LIMIT_S
     reason = f"the stop did not finish within {limit_s:g} s, probably because the disk hangs"
@@ -105,10 +105,10 @@ async def until_next_signal(reactor: Reactor, waiting: Deferred[Any]) -> None:
 
 
 def exit_on_fatal_errors() -> None:
-    """From now on the process ends when it runs out of memory or threads, wherever that happens. Call it after a fork.
+    """Install hooks that exit the process wherever it runs out of memory or threads. Call this after any fork.
 
-    Twisted catches every exception of a timer, a protocol, a Deferred or a pool's thread and goes on, and a Deferred
-    may never log it. All of them make a `Failure` first, as `log.failure` does, so that is where it is noticed.
+    Twisted catches every exception in timers, protocols, Deferreds and pool threads, and a Deferred may never log it.
+    All of them create a `Failure` first, as `log.failure` does, so the check is in `Failure.__init__`.
     """
     _deadline.prepare()
     make_failure, thread_hook, unraisable_hook = Failure.__init__, threading.excepthook, sys.unraisablehook
@@ -131,7 +131,7 @@ def exit_on_fatal_errors() -> None:
 
 
 def _exit_if_exhausted(error: BaseException | None) -> None:
-    """At once, as after a kill: any state may be half changed, and must be neither served nor stored."""
+    """Exit at once if `error` means out of memory or threads. Half-changed state must not be served or stored."""
     if isinstance(error, MemoryError) or (isinstance(error, RuntimeError) and error.args == _NO_THREAD):
         try:
             _deadline.arm()

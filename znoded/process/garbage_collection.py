@@ -1,8 +1,8 @@
-"""When Python's garbage collector runs: never by itself in the midst of requests, only from a timer.
+"""Runs Python's garbage collector from a timer, so that it never interrupts a request.
 
-The automatic collector looks at everything it knows each time enough objects were made; with many sessions that is a
-pause of tens of ms at a random moment. Here what was loaded at start is frozen, that is never looked at again, and each
-generation has a time of its own.
+The automatic collector scans all tracked objects whenever enough have been allocated. With many sessions, that is a
+pause of tens of ms at a random moment. Instead, the objects loaded at startup are frozen (never scanned again), and
+each generation is collected on its own schedule.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from znoded.net.reactor.periodic import Periodic
 
 CHECK_INTERVAL_S = 1.0
 GENERATION_INTERVALS_S = (1.0, 10.0, 60.0)
-#: Below so many new objects a collection is not worth its call.
+#: With fewer new objects than this, collecting the youngest generation is skipped.
 YOUNG_OBJECTS_LEAST = 700
-#: A generation rests for so many times its last pause, so that collecting takes at most 1 % of the time.
+#: A generation's next collection waits this multiple of its last pause, so collecting takes at most 1 % of the time.
 IDLE_TO_PAUSE_RATIO = 100
-#: A full collection looks at every session of the cluster, and a request passes several processes. So it takes at most
-#: 0.1 % of the time, unless garbage would then wait for longer than `FULL_REST_S_MOST`.
+#: A full collection scans every session of the cluster, and a request passes through several processes. Full
+#: collections are therefore limited to 0.1 % of the time, unless that delays them beyond `MAX_FULL_IDLE_S`.
 FULL_IDLE_TO_PAUSE_RATIO = 1_000
 FULL_REST_S_MOST = 300.0
 FULL = 2
@@ -31,7 +31,7 @@ FULL = 2
 
 @dataclass(slots=True)
 class Pauses:
-    """What the collections of one generation took so far."""
+    """Statistics on the collection pauses of one generation."""
 
     count: int = 0
     total_s: float = 0.0
@@ -39,7 +39,7 @@ class Pauses:
 
 
 class GarbageCollection:
-    """Runs the collector of this process from `clock`; there is one in a process."""
+    """Runs the garbage collector from a timer. Create only one instance per process."""
 
     def __init__(self, clock: IReactorTime, now_s: Callable[[], float] = time.perf_counter) -> None:
         self.pauses = (Pauses(), Pauses(), Pauses())
@@ -53,20 +53,20 @@ class GarbageCollection:
         gc.disable()
 
     def freeze(self) -> None:
-        """Set everything that is there now apart for good, and collect from the timer. It may be repeated."""
+        """Exempt all existing objects from collection, and start the collection timer. May be called repeatedly."""
         gc.freeze()
         self._due_s = [self._clock.seconds() + interval_s for interval_s in GENERATION_INTERVALS_S]
         if not self._loop.running:
             self._loop.start(CHECK_INTERVAL_S, now=False)
 
     def stop(self) -> None:
-        """Give the collector back to Python."""
+        """Stop the timer and restore automatic garbage collection."""
         self._loop.stop()
         gc.unfreeze()
         gc.enable()
 
     def _check(self) -> None:
-        """Collect the oldest generation that is due; that takes the younger ones along."""
+        """Collect the oldest generation that is due, which includes the younger generations."""
         now_s = self._clock.seconds()
         due = [generation for generation, due_s in enumerate(self._due_s) if due_s <= now_s]
         if not due or (due[-1] == 0 and gc.get_count()[0] < YOUNG_OBJECTS_LEAST):

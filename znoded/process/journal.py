@@ -1,4 +1,4 @@
-"""Gives lines their priority in systemd's journal, by the prefix of sd-daemon(3)."""
+"""Sets the priority of log lines in systemd's journal, using the prefixes of sd-daemon(3)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def with_priority(text: str, level: str, descriptor: int = STDERR) -> str:
 
 
 def _is_journal(descriptor: int) -> bool:
-    """Compare device and inode: a process whose output is redirected inherits the variable too."""
+    """Return whether the descriptor is the journal. A redirected process inherits JOURNAL_STREAM, so compare inodes."""
     try:
         stream, status = os.environ["JOURNAL_STREAM"], os.fstat(descriptor)
     except (KeyError, OSError):

@@ -10,9 +10,9 @@ from twisted.logger import LogEvent, LogLevel, formatEvent
 
 
 def json_line(event: LogEvent) -> str:
-    """An event as ASCII without a line break, whatever text a client got into it.
+    """Format a log event as one line of ASCII JSON, even if it contains untrusted text.
 
-    Only an event with a name has `fields`. Other lines may carry whole objects, of which their text shows a part.
+    Only events with an `event` name get `fields`. Others may carry whole objects, of which the message shows a part.
     """
     record = {
         "time": datetime.fromtimestamp(event["log_time"], UTC).isoformat(timespec="milliseconds"),

@@ -11,21 +11,21 @@ from contextlib import contextmanager, suppress
 
 from twisted.logger import Logger
 
-#: As twistd's own log file, it is rotated at this size.
+#: The size at which the file is rotated, the same as in twistd.
 ROTATE_BYTES = 1_000_000
 
 log = Logger()
 
 
 class LogFile:
-    """Appends, so that it can be truncated, and starts a new file after it was renamed or removed.
+    """A rotating log file that tolerates being truncated, renamed or removed by another program.
 
-    Rotation renames FILE to FILE.1, FILE.1 to FILE.2, and so on. Any thread may write, and so may other
-    processes with the same path.
+    Rotation renames FILE to FILE.1, FILE.1 to FILE.2, and so on. Any thread may write, and so may other processes with
+    the same path.
     """
 
     def __init__(self, path: str, rotate_bytes: int | None = None, mode: int = 0o666) -> None:
-        """`mode` is that of a new file. Raises OSError."""
+        """Open the file for appending, and create it with `mode` if it does not exist. Raises OSError."""
         self._rotate_bytes = rotate_bytes or ROTATE_BYTES
         self._path = os.path.abspath(path)
         self._lock = threading.RLock()
@@ -33,7 +33,10 @@ class LogFile:
         self._is_failing = False
 
     def write(self, text: str) -> None:
-        """Append to the file that has the name now, or else to the old one. The first failure in a row is logged."""
+        """Append `text`, first reopening or rotating the file if needed. If that fails, write to the old file.
+
+        Only the first of consecutive failures is logged.
+        """
         fault = ""
         with self._lock:
             try:
@@ -56,12 +59,12 @@ class LogFile:
         return f"cannot start a new {self._path}: {error.strerror}; lines still go to the old file; {advice}"
 
     def flush(self) -> None:
-        """Nothing is buffered."""
+        """Do nothing, because writes are unbuffered."""
 
     def rotate(self) -> bool:
-        """Start a new file, unless something else just did: whether there is one. Raises OSError.
+        """Rotate the file, unless another process just did. Return whether a new file is now open. Raises OSError.
 
-        A device or a link, such as /dev/stdout, stays.
+        A device or a symbolic link, such as /dev/stdout, is never rotated.
         """
         with self._lock, suppress(BlockingIOError), self._alone():
             if self.reopen():
@@ -76,7 +79,7 @@ class LogFile:
 
     @contextmanager
     def _alone(self) -> Iterator[None]:
-        """Raises BlockingIOError while another process rotates the file. Closing the descriptor unlocks it too."""
+        """Lock the file for rotation, or raise BlockingIOError if another process has it. Closing also unlocks it."""
         try:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -94,7 +97,7 @@ class LogFile:
         return [int(end) for stem, _, end in parts if stem == name and end.isdecimal() and not end.startswith("0")]
 
     def reopen(self) -> bool:
-        """Reopen if the name no longer leads to the open file: whether it did. After an OSError the old one stays."""
+        """Reopen the path if the file was moved or removed; return whether it was. An OSError keeps the old file."""
         with self._lock:
             opened = os.fstat(self._descriptor)
             with suppress(OSError):

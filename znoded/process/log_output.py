@@ -32,13 +32,12 @@ class LogOutput:
         self._write = write
 
     def __call__(self, event: LogEvent) -> None:
-        """Write an event, or drop it."""
         if threshold.allows(event):
             self._write(event)
 
 
 def file_output(file: LogFile | None, log_format: str) -> LogOutput:
-    """Log to a file, or else to standard output. An event is one write, so no thread or rotation splits it."""
+    """Return an observer that logs to `file` or stdout. Each event is one write, so no thread or rotation splits it."""
 
     def text_of(event: LogEvent) -> str:
         text = json_line(event) + "\n" if log_format == "json" else formatEventAsClassicLogText(event) or ""
@@ -49,7 +48,7 @@ def file_output(file: LogFile | None, log_format: str) -> LogOutput:
 
 
 def syslog_output(prefix: str, log_format: str) -> LogOutput:
-    """Log to syslog, each event with the priority of its level."""
+    """Return an observer that logs to syslog, with the priority of each event's level."""
     opened: Any = SyslogObserver(prefix)
     send_text = LegacyLogObserverWrapper(opened.emit)
 

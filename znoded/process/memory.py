@@ -1,4 +1,4 @@
-"""How much memory the system gives this process: its cgroup, its resource limits and the machine."""
+"""Finds the memory available to this process, from its cgroup, its resource limits and the machine's RAM."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-#: By the type of the file system. Above memory.high a process without swap all but stands still.
+#: The limit files for each cgroup file system type. Above memory.high, a process without swap nearly stalls.
 _LIMIT_FILES = {"cgroup2": ("memory.max", "memory.high"), "cgroup": ("memory.limit_in_bytes",)}
-#: In version 1 it covers the ancestors that a container cannot see.
+#: In cgroup v1, this line of memory.stat includes the limits of ancestors that a container cannot see.
 _INHERITED = re.compile(r"^hierarchical_memory_limit (\d+)$", re.MULTILINE)
 _M_ARENA_MAX = -8
 
 
 class MemoryLimit(NamedTuple):
-    """`source` is what messages call it."""
+    """A memory limit. `source` says where it comes from, for use in messages."""
 
     size_bytes: int
     source: str
@@ -27,10 +27,11 @@ class MemoryLimit(NamedTuple):
 def process_limit(
     processes: int, stated_bytes: int | None = None, root: Path = Path("/"), map_bytes: int = 0
 ) -> MemoryLimit:
-    """What each process of a server has. They share the machine and the cgroup, or `stated_bytes` in place of both.
+    """Return the memory limit for each of a server's `processes`.
 
-    `map_bytes` is the size of a file mapping that counts also before it is made.
-    Raises OSError if a file cannot be read for now, as when no descriptor is free.
+    They share the machine's RAM and the cgroup's limit, or `stated_bytes` instead of both. `map_bytes` is the size of a
+    file mapping, which counts against `ulimit -v` even before it is made.
+    Raises OSError if a file is temporarily unreadable, for example when no descriptor is free.
     """
     if stated_bytes:
         shared = [MemoryLimit(stated_bytes, "limits.memory_bytes")]
@@ -54,7 +55,7 @@ def _resource_limits(root: Path, map_bytes: int) -> Iterator[MemoryLimit]:
 
 
 def _cgroup_limits(root: Path) -> Iterator[int]:
-    """Of the process' cgroup and of all its ancestors."""
+    """Yield the memory limits, in bytes, of the process's cgroup and all its ancestors."""
     groups = {}
     for controllers, group in re.findall(r"^\d+:([^:]*):(.*)$", _read(root / "proc/self/cgroup"), re.MULTILINE):
         if not controllers or "memory" in controllers.split(","):
@@ -79,7 +80,7 @@ def _unescaped(path: str) -> str:
 
 
 def _read(path: Path) -> str:
-    """Empty for a file that this system does not have, or hides."""
+    """Return a file's text, or an empty string if the file is missing or access is denied."""
     try:
         return os.fsdecode(path.read_bytes())
     except (FileNotFoundError, NotADirectoryError, PermissionError):
@@ -87,7 +88,7 @@ def _read(path: Path) -> str:
 
 
 def share_one_heap() -> None:
-    """With glibc, let all threads allocate from one arena, so that what one has freed is of use to the others."""
+    """Make all threads allocate from one glibc arena, so that they can reuse each other's freed memory."""
     with suppress(ImportError, OSError, AttributeError):
         import ctypes
 

@@ -1,4 +1,4 @@
-"""Tells whoever started the process how the start went: systemd (`Type=notify`), or the shell that ran `twistd`."""
+"""Reports whether the start succeeded to systemd (`Type=notify`), or to the shell that ran `twistd`."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ log = Logger()
 
 
 class Supervisor:
-    """Make it before twistd forks; then call `starting`, `started` and `stopping` as the service goes on."""
+    """Reports the service's start and stop to systemd and to a daemon's parent. Create it before twistd forks."""
 
     def __init__(self, twistd_options: MutableMapping[str, Any] | None = None) -> None:
         self._options = {} if twistd_options is None else twistd_options
         self._notify_address = os.environ.get("NOTIFY_SOCKET", "")
         is_daemon = not self._options.get("nodaemon", True) and sys.__stderr__ is not None
-        #: A daemon's standard error is /dev/null; this is the terminal's, kept until the start is decided.
+        #: A copy of the terminal's stderr, kept until the start succeeds or fails. A daemon's own is /dev/null.
         self._stderr = os.dup(STDERR) if is_daemon else None
         self._status_pipe: int | None = None
         self._failure = "znoded was stopped while it started"
@@ -38,14 +38,14 @@ class Supervisor:
             globalLogPublisher.addObserver(self._remember_failure)  # type: ignore[arg-type]
 
     def started(self, status: str) -> None:
-        """The process has done all that it can by itself. It may be called again with a newer status."""
+        """Report readiness, once the process has done all it can on its own. May be repeated with a newer status."""
         self._notify(f"READY=1\nSTATUS={status}")
         self._release_parent(b"0")
 
     def stopping(self, drain_s: float = 0.0) -> None:
-        """The process ends, after a drain of up to `drain_s`, for which systemd is asked to wait.
+        """Report that the process is stopping, and ask systemd to allow `drain_s` for draining clients.
 
-        If it never started, the parent of a daemon shows why and exits with 1.
+        If the service never started, the parent of a daemon shows the reason and exits with 1.
         """
         extension = f"\nEXTEND_TIMEOUT_USEC={(drain_s + STOP_LIMIT_S + GRACE_S) * 1e6:.0f}" if drain_s else ""
         self._notify(f"STOPPING=1{extension}")
@@ -69,7 +69,7 @@ class Supervisor:
         self._stderr = self._status_pipe = None
 
     def _notify(self, state: str) -> None:
-        """The protocol of sd_notify(3): one datagram; `@` begins a name in the abstract namespace."""
+        """Send `state` to systemd in one sd_notify(3) datagram. An address starting with `@` is an abstract socket."""
         address = self._notify_address
         if not address:
             return

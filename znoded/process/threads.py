@@ -1,4 +1,4 @@
-"""Runs calls that may never return, as to a dead host or a hung volume."""
+"""Runs blocking calls in threads when they may hang forever, for example on a dead host or a hung volume."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _last_answers: dict[Hashable, Future[Any]] = {}
 
 
 def in_background(work: Callable[[], T]) -> Future[T]:
-    """Run `work` in a thread. Unlike an executor's, it does not delay the exit while it waits for a dead host."""
+    """Run `work` in a daemon thread. Unlike an executor's thread, it cannot delay the process's exit by hanging."""
     future: Future[T] = Future()
 
     def run() -> None:
@@ -28,9 +28,9 @@ def in_background(work: Callable[[], T]) -> Future[T]:
 
 
 def ask_disk(query: Callable[..., T], *paths: str) -> T:
-    """Return `query(*paths)` to the reactor; if that is slow, its last result.
+    """Run `query(*paths)` in a thread and return its result, or the previous result after `DISK_TIMEOUT_S`.
 
-    Raises TimeoutError if there is none, and at once while the last call still hangs.
+    Raises TimeoutError if there is no previous result, and immediately if the previous call is still hanging.
     """
     last: Future[T] | None = _last_answers.get((query, paths))
     if last and not last.done():

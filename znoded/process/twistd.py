@@ -1,4 +1,4 @@
-"""The process around a service under twistd: its pid file, its log file, signals, and the duties of PID 1."""
+"""Sets up the process for a service under twistd: the pid file, the log file, signals, and the duties of PID 1."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ log = Logger()
 
 
 def prepare_process(twistd_options: MutableMapping[str, Any]) -> None:
-    """Call it while the command line is parsed, before twistd checks and writes its pid file. May raise SystemExit."""
+    """Check the pid file and, as PID 1, install a SIGTERM handler. May raise SystemExit.
+
+    Call this while the command line is parsed, before twistd checks and writes its pid file.
+    """
     if os.getpid() == 1:  # the kernel drops signals for which PID 1 has no handler; the reactor installs its own later
         signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
     path = twistd_options.get("pidfile")
@@ -42,13 +45,13 @@ def prepare_process(twistd_options: MutableMapping[str, Any]) -> None:
     if os.access(path if os.path.exists(path) else os.path.dirname(os.path.abspath(path)), os.W_OK):
         return
     if path == DEFAULT_PID_FILE and twistd_options["nodaemon"]:
-        twistd_options["pidfile"] = ""  # a read-only working directory; the lock of the data directory guards enough
+        twistd_options["pidfile"] = ""  # read-only working directory; the data directory's lock is sufficient
     else:
         sys.exit(f"cannot write the pid file {os.path.abspath(path)}: name another with --pidfile=FILE, or --pidfile=")
 
 
 class ProcessService(MultiService):
-    """The top service. When twistd adopts it, it takes over the log file and the signals SIGHUP and SIGUSR1."""
+    """The root service. Once added to twistd's application, it manages the log file and handles SIGHUP and SIGUSR1."""
 
     def __init__(
         self,
@@ -57,7 +60,7 @@ class ProcessService(MultiService):
         logging: LoggingConfig,
         reread: Callable[[], Config] | None,
     ) -> None:
-        """`reread` loads the configuration file again; None if no file decides the log level."""
+        """Create the service. `reread` reloads the configuration file; it is None if no file sets the log level."""
         super().__init__()  # type: ignore[no-untyped-call]
         self._options = twistd_options
         self._reactor = reactor
@@ -83,7 +86,7 @@ class ProcessService(MultiService):
             signal.signal(number, lambda number, _frame: self._reactor.callFromThread(self._signalled, number))
 
     def _observer(self, options: MutableMapping[str, Any]) -> LogOutput | None:
-        """What writes the log; None leaves it to twistd. Its option --logger wins over any observer."""
+        """Return the log observer, or None to use twistd's default. twistd's --logger option overrides either."""
         if options.get("syslog"):
             return syslog_output(options["prefix"], self._logging.format)
         return file_output(self._log_file, self._logging.format) if self._log_file or options["nodaemon"] else None
@@ -124,7 +127,7 @@ class ProcessService(MultiService):
 
 
 def _renew(file: LogFile, received: signal.Signals) -> None:
-    """Rotate or reopen the log file, and log what came of it."""
+    """Rotate the log file on SIGUSR1 or reopen it on SIGHUP, and log the outcome."""
     try:
         if received == signal.SIGUSR1:
             effect = "was rotated" if file.rotate() else "was not rotated: it is a link or a device, or is locked"
@@ -144,11 +147,11 @@ def _log_path(options: MutableMapping[str, Any]) -> str | None:
 
 
 def reap_orphans() -> None:
-    """Collect ended processes that PID 1 inherited, as an exec probe that timed out leaves them."""
+    """Reap the zombie processes that PID 1 has inherited, for example from an exec probe that timed out."""
     if sys.platform != "linux":
         return
     with suppress(ChildProcessError):
         while ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
             if ended.si_pid in reapProcessHandlers:
-                return  # our own child: the reactor collects it
+                return  # our own child, which the reactor reaps
             os.waitpid(ended.si_pid, 0)

@@ -1,4 +1,4 @@
-"""Bounds what an HTTP port holds in memory for clients that have not read it yet."""
+"""Limits the memory that an HTTP port uses for responses that clients have not read yet."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ class SlowConsumer(Protocol):
     """A client that has not read everything that was written for it."""
 
     def cut(self) -> int:
-        """Let go of what it has not read, and call `Unread.paid`: how many clients were cut off."""
+        """Drop the unread output and call `Unread.remove_consumer`. Return the number of clients cut off."""
 
 
 class Unread:
-    """Counts bytes that wait to be read, and cuts off who has kept some waiting for longest when they are too many.
+    """Counts unread response bytes. Over the limit, it cuts off the clients that have been lagging the longest.
 
-    Streams that watch the same share what they are told, so it counts once, however many have yet to read it.
+    Watch streams that get the same events share one buffer, which is counted once however many readers it has.
     """
 
     def __init__(self, reactor: Reactor, limit_bytes: int, were_cut: Callable[[int], None]) -> None:
@@ -26,27 +26,27 @@ class Unread:
         self._reactor = reactor
         self._limit_bytes = limit_bytes
         self.total_bytes = 0
-        #: How many were cut off for it.
+        #: The number of clients cut off so far.
         self.cut_count = 0
         self._shared: dict[int, tuple[bytes, int]] = {}
-        #: In the order in which they began to owe.
+        #: The consumers with unread output, longest-lagging first.
         self._consumers: dict[SlowConsumer, None] = {}
         self._is_enforcing_later = False
 
     @property
     def is_half_full(self) -> bool:
-        """Whether large answers should wait for the readers."""
+        """Whether over half of the limit is used, in which case large responses should be delayed."""
         return self.total_bytes > self._limit_bytes // 2
 
     def hold(self, shared: bytes) -> None:
-        """These bytes wait for one more reader."""
+        """Add a reference to a shared buffer. The first reference adds its size to the total."""
         _, holders = self._shared.get(id(shared), (shared, 0))
         self._shared[id(shared)] = shared, holders + 1
         if not holders:
             self.add(len(shared))
 
     def release(self, shared: bytes) -> None:
-        """One reader less."""
+        """Drop a reference to a shared buffer. The last reference subtracts its size from the total."""
         _, holders = self._shared.pop(id(shared))
         if holders > 1:
             self._shared[id(shared)] = shared, holders - 1
@@ -54,18 +54,18 @@ class Unread:
             self.total_bytes -= len(shared)
 
     def add(self, size_bytes: int) -> None:
-        """So many bytes wait that are nobody else's; a negative number takes them back."""
+        """Add unshared bytes to the unread total, or subtract them if `size_bytes` is negative."""
         self.total_bytes += size_bytes
         if self.total_bytes > self._limit_bytes and not self._is_enforcing_later:
             self._is_enforcing_later = True
             self._reactor.callLater(0, self._enforce)
 
     def owe(self, consumer: SlowConsumer) -> None:
-        """It has something to read, if it had not before."""
+        """Register a consumer that has unread output. If it is registered already, it keeps its position."""
         self._consumers.setdefault(consumer)
 
     def paid(self, consumer: SlowConsumer) -> None:
-        """It has read everything, or is gone."""
+        """Unregister a consumer that has read all its output or has disconnected."""
         self._consumers.pop(consumer, None)
 
     def _enforce(self) -> None:

@@ -1,9 +1,9 @@
-"""HTTP connections with limits: on the size of a body, the time for a request, and answers that are not read.
+"""HTTP connections with limits on body size, request time and unread responses.
 
-The HTTP API and the admin listener build on these classes. Twisted itself limits the headers of a request to 16 KiB
-and 500 lines.
+The HTTP API and the admin listener build on these classes. Twisted itself limits the headers of a request to 16 KiB and
+500 lines.
 
-A request's target is parsed once, so that access rules and handlers cannot read it differently.
+A request's target is parsed once, so that access rules and handlers cannot interpret it differently.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 
 
 class InvalidTarget(ValueError):
-    """Its text says what is wrong, and does not quote the target."""
+    """The request target is malformed. The message says why, without quoting the target."""
 
 
 class Target(NamedTuple):
-    """`path` is decoded UTF-8 and begins with a slash. `host` is that of an absolute URL, else empty."""
+    """A parsed request target. `path` is unescaped UTF-8 starting with "/". `host` is set only for an absolute URL."""
 
     path: bytes
     host: bytes
@@ -71,17 +71,17 @@ def parse_target(target: bytes) -> Target:
 log = Logger()
 
 DONE = Failure(ConnectionDone())
-#: From the first byte of a connection, or the end of its last request, to the whole of the next one. A client has the
-#: same time to read the rest of its answer when the connection is being closed.
+#: The time allowed for receiving a complete request, from the start of the connection or the end of the previous
+#: request. When a connection is closing, the client has the same time to read the rest of its response.
 REQUEST_TIMEOUT_S = 60.0
-#: The requests that a site is receiving or working on, at most. Beyond it, only small ones are taken.
+#: The limit on the total size of a site's request bodies in progress. Above it, only small requests are accepted.
 BODIES_BYTES = 256 * 1024 * 1024
-#: A connection is not read while so much of its input waits. Up to that it is, to notice a client that leaves.
+#: Reading pauses once this much input is buffered. Until then it continues, in order to detect a disconnect.
 READ_AHEAD_BYTES = 16 * 1024
 
 
 class Refusal(Enum):
-    """Why a request reaches no handler."""
+    """The reason why a request is rejected before it reaches a handler."""
 
     BUSY = auto()
     BODY_TOO_LARGE = auto()
@@ -90,16 +90,16 @@ class Refusal(Enum):
 
 
 class LimitedChannel(HTTPChannel):
-    """One connection. `_serve_next` alone gives input to Twisted's parser, and `_advance` decides whether to read.
+    """An HTTP connection that serves one request at a time, with backpressure.
 
-    A request is parsed only when the one before it is answered, and the transport has taken that answer: answers can be
-    a thousand times as large as requests.
+    A request is parsed only after the transport has accepted the previous response, because responses can be a thousand
+    times as large as requests. Only `_serve_next` feeds Twisted's parser, and `_advance` decides whether to read.
     """
 
     site: LimitedSite
     _is_counted = False
     _first_bytes = b""
-    #: Received and not parsed yet.
+    #: Input that has not been parsed yet.
     _input = b""
     #: Whether a call of `_serve_next` is pending or running.
     _is_scheduled = False
@@ -107,7 +107,7 @@ class LimitedChannel(HTTPChannel):
     _parsed: Callable[[], None] | None = None
     _is_closing = False
     _abort_timer: Any = None
-    #: Of its answers that it has not read yet; some of it may have left.
+    #: The response bytes counted as unread. Some of them may have been sent since.
     _unread_bytes = 0
 
     def connectionMade(self) -> None:
@@ -128,9 +128,9 @@ class LimitedChannel(HTTPChannel):
             self._advance(at_once=True)
 
     def _advance(self, at_once: bool = False) -> None:
-        """Schedule the next request if it may be served, and read only while input and output have room.
+        """Schedule the next request if it can be served, and pause reading while the input or output buffer is full.
 
-        It follows each call in which Twisted pauses or resumes the transport by rules of its own, and overrules them.
+        This runs after each call in which Twisted itself pauses or resumes the transport, and overrides that decision.
         """
         if self._can_serve and not self._is_scheduled:
             self._is_scheduled = True
@@ -168,11 +168,11 @@ class LimitedChannel(HTTPChannel):
             super().dataReceived(data)  # type: ignore[no-untyped-call]
         except ValueError:  # a Content-Length with more digits than `int` takes
             self._respondToBadRequestAndDisconnect()  # type: ignore[no-untyped-call]
-        self._input = b"".join(self._dataBuffer)  # what follows the request
+        self._input = b"".join(self._dataBuffer)  # the input after this request
         self._dataBuffer.clear()
 
     def request_parsed(self, serve: Callable[[], None]) -> None:
-        """`serve` is called when the parser has returned."""
+        """Store the callback that serves the request just parsed. It runs after the parser has returned."""
         self._parsed = serve
 
     def requestDone(self, request: LimitedRequest) -> None:
@@ -180,17 +180,17 @@ class LimitedChannel(HTTPChannel):
         self._advance()
 
     def callLater(self, period_s: float, act: Any) -> Any:
-        """The clock of its timeout."""
+        """Schedule a call on the site's reactor. Twisted uses this method for the connection's timeout."""
         return self.site.reactor.callLater(period_s, act)
 
     @property
     def raw_target(self) -> bytes:
-        """The target of the request being received. The request itself has it only after its body."""
+        """The unparsed target of the request being received. The request object gets it only after the body."""
         return self._path
 
     @property
     def host(self) -> str:
-        """The address of the client, as ACLs name it."""
+        """The client's IP address, in the form that ACLs use."""
         transport: Any = self.transport
         return str(getattr(transport.getPeer(), "host", "127.0.0.1")).removeprefix("::ffff:")
 
@@ -201,40 +201,40 @@ class LimitedChannel(HTTPChannel):
         return getattr(transport.getPeer(), "port", 0)
 
     def log_refusal(self, status: int, code: str, path: bytes = b"") -> None:
-        """Log an error answer at the level debug. Its message and the query are left out: they may have secrets."""
+        """Log an error response at debug level. The message and the query are omitted: they may contain secrets."""
         if threshold.is_debug:
             request = f"{self.site.name} request {printable(path.decode(errors='replace'))}".rstrip()
             text, address = "{request} of {address} refused: {code} ({status:d})", f"{self.host}:{self.port}"
             log.debug(text, event="http_refused", request=request, address=address, code=code, status=status)
 
     def complain(self, why: str) -> None:
-        """Log why it is closed."""
+        """Log why this connection is being closed, subject to the rate limit."""
         self.site.complaints.add(self.host, self.port, f"{self.site.name} listener: {why}")
 
     @property
     def is_blocked(self) -> bool:
-        """Whether more is queued for the client than the transport likes to hold."""
+        """Whether the transport's write buffer is full."""
         return bool(self._waitingForTransport)
 
     @property
     def is_answering(self) -> bool:
-        """Whether a whole request has arrived and its answer is not finished."""
+        """Whether a complete request has arrived and its response is still in progress."""
         return bool(self._handlingRequest) and not self._is_closing
 
     @property
     def has_input(self) -> bool:
-        """Whether something was received that is not answered yet."""
+        """Whether there is unparsed input or an unanswered request."""
         return bool(self.requests or self._input)
 
     def resetTimeout(self) -> None:
-        """A byte now and then does not make a request last longer."""
+        """Do nothing, so that a client cannot extend the request timeout by trickling bytes."""
 
     def timeoutConnection(self) -> None:
-        """Close it without Twisted's log line, which clients could cause as often as they like."""
+        """Close the timed-out connection without Twisted's log line, with which clients could flood the log."""
         self.loseConnection()
 
     def written(self, size_bytes: int) -> None:
-        """Count so much of an answer as unread, unless the transport has room for it."""
+        """Count response bytes that were just written as unread, if the transport's write buffer is full."""
         if self.is_blocked:
             self._unread_bytes += size_bytes
             self.site.unread.add(size_bytes)
@@ -246,7 +246,7 @@ class LimitedChannel(HTTPChannel):
         self.site.unread.paid(self)
 
     def cut(self) -> int:
-        """Break off in the midst of an answer: see `SlowConsumer`."""
+        """Abort the connection to free its unread output. See `SlowConsumer`."""
         self._was_read()
         self.abort()
         return 1
@@ -261,14 +261,14 @@ class LimitedChannel(HTTPChannel):
         self._advance()
 
     def loseConnection(self) -> None:
-        """Close when the client has read what is left. Twisted alone would wait for that without end."""
+        """Close after the remaining output is sent, or abort after a timeout. Twisted alone would wait forever."""
         if not self._is_closing:
             self._is_closing = True
             self._abort_timer = self.callLater(REQUEST_TIMEOUT_S, self.abort)
             super().loseConnection()  # type: ignore[no-untyped-call]
 
     def abort(self) -> None:
-        """Close at once."""
+        """Close the connection immediately, discarding unsent output."""
         self._is_closing = True
         transport: Any = self.transport
         transport.abortConnection()
@@ -285,7 +285,7 @@ class LimitedChannel(HTTPChannel):
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
 
     def refuse(self, refusal: Refusal, why: str = "") -> None:
-        """Answer a request that reaches no handler, and close. `why` says what is wrong with a target."""
+        """Send an error response without calling a handler, and close. `why` describes a bad target."""
         status, phrase, body = self.site.refused(self, refusal, why)
         head = b"HTTP/1.1 %d %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n"
         transport: Any = self.transport
@@ -294,21 +294,21 @@ class LimitedChannel(HTTPChannel):
 
 
 def _log_unless_info(event: LogEvent) -> None:
-    """Twisted logs the raw URI of each HEAD request, and other faults of clients, at the level info."""
+    """Publish only warnings and errors. At info level, Twisted logs client faults and each HEAD request's raw URI."""
     if event["log_level"] > LogLevel.info:
         globalLogPublisher(event)
 
 
 class LimitedRequest(Request):
-    """One request. Its body is kept in memory, and only up to the limit."""
+    """An HTTP request whose body is kept in memory, and rejected if it exceeds the site's limit."""
 
     channel: LimitedChannel
     _log = Logger(observer=_log_unless_info)  # type: ignore[arg-type]
-    #: Whether its client is not there any more.
+    #: Whether the client has disconnected.
     is_gone = False
     _body_bytes = 0
     _is_refused = False
-    #: The name that its Negotiate token proved, which is kept because a token is accepted only once.
+    #: The name authenticated by the request's Negotiate token. It is cached because a token is accepted only once.
     kerberos_name: bytes | None = None
 
     if TYPE_CHECKING:  # Twisted has no types for these
@@ -325,17 +325,17 @@ class LimitedRequest(Request):
 
     @property
     def body(self) -> bytes:
-        """Only until the request's resource has returned: the answer may take its time."""
+        """The request body. It is freed when the resource's `render` returns, because the response may take long."""
         return self._body.getvalue()
 
     @property
     def query(self) -> Mapping[bytes, list[bytes]]:
-        """The values of each parameter in its URL."""
+        """The values of each query parameter."""
         return self.args or {}
 
     @property
     def hosts(self) -> list[bytes]:
-        """Its Host headers."""
+        """The values of the request's Host headers."""
         return list(self.requestHeaders.getRawHeaders(b"host", ()))
 
     @property
@@ -345,7 +345,7 @@ class LimitedRequest(Request):
         return getattr(peer, "host", "a Unix socket"), getattr(peer, "port", 0)
 
     def on_gone(self, act: Callable[[], object]) -> None:
-        """Call `act` if the client leaves before the answer is finished."""
+        """Call `callback` if the client disconnects before the response is finished."""
         self.notifyFinish().addErrback(lambda _lost: act())
 
     def gotLength(self, length: int | None) -> None:
@@ -382,7 +382,7 @@ class LimitedRequest(Request):
         except InvalidTarget as error:
             self.channel.refuse(Refusal.BAD_TARGET, str(error))
             return
-        if host:  # RFC 9112, 3.2.2: it counts instead of the header
+        if host:  # RFC 9112, 3.2.2: the URL's host overrides the Host header
             self.requestHeaders.setRawHeaders(b"host", [host])
         super().process()  # type: ignore[no-untyped-call]
 
@@ -406,13 +406,16 @@ class LimitedRequest(Request):
 
 
 class LimitedSite(Site):
-    """Keeps no access log and shows no tracebacks. A subclass says who may connect and how a refusal is worded."""
+    """Base class for HTTP sites with limits, and without an access log or tracebacks in responses.
+
+    A subclass decides which connections to admit, and builds the responses to rejected requests.
+    """
 
     reactor: Reactor
     unread: Unread
-    #: Which listener it is, for the log.
+    #: The listener's name in log lines.
     name = "HTTP"
-    #: The setting that lists its load balancers, if it can have any.
+    #: The setting that lists the listener's load balancers; empty if it supports none.
     balancers_key = ""
 
     noisy = False
@@ -425,7 +428,7 @@ class LimitedSite(Site):
             root, request_class, timeout=REQUEST_TIMEOUT_S, reactor=reactor, parsePOSTFormSubmission=False
         )
         self.body_limit_bytes = body_limit_bytes
-        #: The size of the requests that are being received or worked on.
+        #: The total size of the request bodies that are being received or processed.
         self.bodies_bytes = 0
         self.bodies_limit_bytes = BODIES_BYTES
         self.open_channels: set[LimitedChannel] = set()
@@ -433,11 +436,11 @@ class LimitedSite(Site):
 
     @property
     def is_full(self) -> bool:
-        """Whether requests take all the memory that they may."""
+        """Whether the request bodies in progress exceed their memory limit."""
         return self.bodies_bytes > self.bodies_limit_bytes
 
     def takes_body(self, request: LimitedRequest, size_bytes: int) -> bool:
-        """Whether a request, of which the headers are known, may have a body of this size."""
+        """Return whether a request may have a body of this size. Its headers have been parsed."""
         return size_bytes <= self.body_limit_bytes
 
     def abort_connections(self) -> None:
@@ -446,20 +449,20 @@ class LimitedSite(Site):
             channel.abort()
 
     def enter(self, channel: Any) -> bool:
-        """Count a connection in, if there is room for it."""
+        """Register a new connection. Return False if the connection limit does not allow it."""
         raise NotImplementedError
 
     def leave(self, channel: Any) -> None:
-        """Count one out that was let in."""
+        """Unregister a connection that `enter` admitted."""
         raise NotImplementedError
 
     def refused(self, channel: Any, refusal: Refusal, why: str) -> tuple[int, str, bytes]:
-        """Take note of a refusal. Returns the status, its phrase and the JSON body to answer with."""
+        """Record a rejected request. Return the response's status code, reason phrase and JSON body."""
         raise NotImplementedError
 
     def acceptableProtocols(self) -> list[bytes]:
-        """No HTTP/2: a stream needs its connection for itself."""
+        """Offer only HTTP/1.1, because a streaming response needs exclusive use of its connection."""
         return [b"http/1.1"]
 
     def log(self, request: object) -> None:
-        """Say nothing about a request."""
+        """Do nothing: there is no access log."""

@@ -1,8 +1,8 @@
-"""Which names a listener is known by: the guard against DNS rebinding.
+"""Checks the Host and Origin headers of requests, to prevent DNS rebinding attacks.
 
-A page in a browser cannot read what another host answers. But whoever made the page can let the page's own name point
-to the address of a listener that only this machine reaches, or only its network: then the browser takes the listener
-for the page's own server. It still says the name in each request, and the name is not one of the listener's.
+A web page cannot read responses from another host. But an attacker can point the page's own domain at a listener on
+loopback or a private network, and the browser then treats that listener as the page's server. The Host header still
+carries the attacker's domain, so such requests can be rejected.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ PRIVATE_SUFFIXES = (*CLUSTER_SUFFIXES, ".local", ".localdomain", ".internal", ".
 
 
 def is_known(hosts: Sequence[bytes], names: Collection[str], local_address: object) -> bool:
-    """Whether requests with these Host headers are for a listener with these names.
+    """Return whether every Host header is an IP address, localhost or one of the listener's `names`.
 
-    Addresses and localhost always are. Without names, only what comes in through a loopback address is looked at,
-    `local_address` being where a connection came in: nobody knows by which names others reach it.
+    If `names` is empty, the names that remote clients use are unknown. Then only connections whose `local_address` is
+    loopback are checked, and Kubernetes service names pass too.
     """
     if not names and not is_loopback(str(getattr(local_address, "host", ""))):
         return True
@@ -30,13 +30,13 @@ def is_known(hosts: Sequence[bytes], names: Collection[str], local_address: obje
 
 
 def is_private(hosts: Sequence[bytes], names: Collection[str]) -> bool:
-    """Whether each Host header has an address, one of `names`, or a name that no stranger can register."""
+    """Return whether every Host header is an IP address, one of `names`, or a name that public DNS cannot hold."""
     asked = map(name_of, hosts)
     return all(_is_known(name, names) or "." not in name or name.endswith(PRIVATE_SUFFIXES) for name in asked)
 
 
 def is_own_page(origin: bytes, fetch_site: bytes | None, hosts: Sequence[bytes], names: Collection[str]) -> bool:
-    """Whether a request with these Origin, Sec-Fetch-Site and Host headers is from a page of the listener itself."""
+    """Return whether a request comes from the listener's own web page, judging by Origin, Sec-Fetch-Site and Host."""
     if fetch_site is not None:  # browsers send it only over TLS and to localhost, where no name can be rebound
         return fetch_site == b"same-origin"
     authority = origin.partition(b"://")[2]
@@ -50,7 +50,7 @@ def _is_known(name: str, names: Collection[str]) -> bool:
 
 
 def name_of(host: bytes) -> str:
-    """The host without its port."""
+    """Return the lower-case host name of a Host header, without the port."""
     text = host.decode("latin-1").strip().lower()
     if text.startswith("["):
         return text[1:].partition("]")[0]
@@ -66,5 +66,5 @@ def _is_address(name: str) -> bool:
 
 
 def is_loopback(address: str) -> bool:
-    """Whether this is a loopback address; a name is none."""
+    """Return whether `address` is a loopback IP address. Host names, even localhost, return False."""
     return _is_address(address) and ip_address(address.removeprefix("::ffff:")).is_loopback

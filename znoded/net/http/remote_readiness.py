@@ -1,4 +1,4 @@
-"""Asks another member's `/readyz`. It blocks."""
+"""A blocking client for another member's `/readyz` endpoint."""
 
 from __future__ import annotations
 
@@ -20,19 +20,23 @@ class State(Enum):
     NOT_READY = auto()
     #: The connection was refused, or the name does not exist.
     DOWN = auto()
-    #: Such as after a timeout: it may be serving.
+    #: No conclusive response, for example a timeout. The member may be serving.
     UNKNOWN = auto()
 
 
 class Readiness(NamedTuple):
-    """`revision` is that of the member's own probe. It says so only until it has had a leader."""
+    """The result of probing another member's `/readyz`.
+
+    `revision` is the pod revision that the member's own probe passes. It is reported only until the member has had a
+    leader.
+    """
 
     state: State
     revision: str = ""
 
 
 def connection_to(host: str, port: int, is_tls: bool, timeout_s: float = TIMEOUT_S) -> http.client.HTTPConnection:
-    """The certificate is not verified, as by the kubelet: send no credential on it, except to loopback."""
+    """Create an HTTP(S) connection that, like the kubelet, verifies no certificate. Send secrets only to loopback."""
     if not is_tls:
         return http.client.HTTPConnection(host, port, timeout=timeout_s)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -41,7 +45,7 @@ def connection_to(host: str, port: int, is_tls: bool, timeout_s: float = TIMEOUT
 
 
 def readiness_at(peer: str, port: int, is_tls: bool) -> Readiness:
-    """Of the admin listener on `port` at the host of the peer address `peer`."""
+    """Query `/readyz` on the admin port `port` of the member whose peer address is `peer`."""
     try:
         with closing(connection_to(host_of(peer), port, is_tls)) as connection:
             connection.request("GET", "/readyz")

@@ -1,8 +1,8 @@
-"""Linux's SCHED_BATCH (sched(7)) for the reactor's thread: when it is woken, it does not push aside who woke it.
+"""Runs the reactor's thread under Linux's SCHED_BATCH (sched(7)), so that it does not preempt the thread that wakes it.
 
-Where members and clients share processors, each message for a crowd would else interrupt a sender who has more to
-send. The share of the processor stays the same; but behind a process that never sleeps, each turn comes some
-milliseconds later. So it is for crowds only.
+When members and many clients share CPUs, each message would otherwise interrupt a sender that has more to send. The
+thread's CPU share is unchanged, but next to a CPU-bound process each wake-up is delayed by some milliseconds. The
+policy is therefore used only while many clients are active.
 """
 
 from __future__ import annotations
@@ -13,19 +13,19 @@ from contextlib import suppress
 
 
 class BatchPolicy:
-    """Of the calling thread; those that it starts meanwhile keep it, which suits checkpoints and snapshots.
+    """Switches the calling thread's scheduling policy between SCHED_BATCH and the default.
 
-    It does nothing while the thread has a policy that somebody else gave it, or where the system lacks or
-    refuses the calls.
+    New threads inherit the policy, which suits checkpoints and snapshots. Switching does nothing if the thread's policy
+    was set externally, or if the system lacks or refuses the calls.
     """
 
     def __init__(self) -> None:
-        #: Whether it has made the thread's policy SCHED_BATCH.
+        #: Whether this object has set SCHED_BATCH.
         self.is_on = False
-        self.switch(False)  # a filter of system calls that ends the process for it does so now, not under load
+        self.switch(False)  # if a system call filter kills the process for this, fail now and not under load
 
     def switch(self, on: bool) -> None:
-        """To SCHED_BATCH, or back to the ordinary policy."""
+        """Set the thread's policy to SCHED_BATCH if `on`, and otherwise back to the default."""
         if sys.platform != "linux":
             return
         with suppress(AttributeError, OSError):
@@ -33,4 +33,4 @@ class BatchPolicy:
                 os.sched_setscheduler(0, os.SCHED_BATCH if on else os.SCHED_OTHER, os.sched_param(0))
                 self.is_on = on
             else:
-                self.is_on = False  # a SCHED_BATCH that is found later is somebody else's
+                self.is_on = False  # if SCHED_BATCH is seen later, it was set externally

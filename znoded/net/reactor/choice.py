@@ -37,11 +37,11 @@ def _best_reactor() -> Any:
 
 
 def set_up_reactor() -> Any:
-    """The reactor of this process, on the monotonic clock: the best there is, unless `twistd --reactor` chose one."""
+    """Install the best reactor, unless `twistd --reactor` chose one. Switch it to the monotonic clock and return it."""
     if "twisted.internet.reactor" not in sys.modules:
         installReactor(_best_reactor())
     from twisted.internet import reactor
 
-    # Twisted's timers follow the wall clock: they would stand still when it is set back, all fire when it is set on.
+    # Twisted's timers use the wall clock: they would stall when it is set back, and all fire when it jumps forward.
     reactor.seconds = time.monotonic  # type: ignore[method-assign]
     return reactor

@@ -1,6 +1,6 @@
-"""What znoded uses of a reactor and of the system's clock. A part that only keeps time can take an `IReactorTime`.
+"""The reactor interface that znoded needs, and the wall clock. Code that only needs timers can take `IReactorTime`.
 
-The time of day is for commands in the log and for people. Timeouts use a monotonic clock.
+Wall-clock time is for commands in the log and for display. Timeouts use a monotonic clock.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from twisted.internet.protocol import Factory
 
 
 def call_soon_of(reactor: Reactor) -> Callable[[Callable[[], None]], object]:
-    """A function that has its argument called in the reactor's next turn: its `call_soon` if any, else a timer."""
+    """Return a function that schedules a callback for the next iteration: `call_soon`, or else `callLater(0, ...)`."""
     return getattr(reactor, "call_soon", partial(reactor.callLater, 0))
 
 
@@ -43,7 +43,7 @@ class Reactor(
     IReactorProcess,
     IReactorPluggableNameResolver,
 ):
-    """Timers, threads, sockets and processes."""
+    """The combined Twisted reactor interfaces that znoded uses: timers, threads, sockets and processes."""
 
     def adoptStreamConnection(fileDescriptor: int, addressFamily: int, factory: Factory[Any]) -> Any:
-        """The transport, which Twisted returns and does not declare."""
+        """Adopt a connected socket and return its transport. Twisted's interface omits the return value."""

@@ -1,4 +1,4 @@
-"""Twisted's epoll reactor, with less work for each socket and each turn. It cannot be imported without epoll."""
+"""Twisted's epoll reactor, with less overhead per socket and per iteration. It cannot be imported without epoll."""
 
 from __future__ import annotations
 
@@ -16,46 +16,46 @@ assert sys.platform == "linux"
 
 
 class LeanReactor(EPollReactor):
-    """Enters no logging context for a socket. That takes as long as to answer a read, and our log does without."""
+    """An epoll reactor that skips the per-socket logging context, which is unused and costs as much as a read."""
 
     def __init__(self) -> None:
         self._soon: deque[Callable[[], object]] = deque()
         self._is_woken = self._is_polling = False
         self._bell = os.eventfd(0)
         super().__init__()  # type: ignore[no-untyped-call]
-        self._poller.register(self._bell, select.EPOLLIN | select.EPOLLET)  # each write is an event: it is never read
+        self._poller.register(self._bell, select.EPOLLIN | select.EPOLLET)  # edge-triggered, so it need not be read
 
     def wakeUp(self) -> None:
-        """Have the reactor look at its queues, from any thread. Only one that may be asleep costs a system call."""
+        """Wake the reactor from any thread. This makes a system call only if the reactor may be blocked in poll."""
         self._is_woken = True
         if self._is_polling:
             os.eventfd_write(self._bell, 1)
 
     def call_soon(self, call: Callable[[], object]) -> None:
-        """As `callLater(0, call)`, without the twenty calls that it takes to sort a timer in. It cannot be cancelled.
+        """Schedule `call` like `callLater(0, call)`, without a timer's twenty function calls. It cannot be cancelled.
 
-        If `call` raises, the main loop logs that, and the calls behind it stay queued.
+        If `call` raises, the main loop logs the error, and the later calls stay queued.
         """
         self._soon.append(call)
 
     def stop(self) -> None:
-        """Begin to wind up, unless that has begun: a second signal is no error."""
+        """Stop the reactor. Do nothing if it is already stopping, so that a second signal is not an error."""
         with suppress(ReactorNotRunning):
             super().stop()
 
     def runUntilCurrent(self) -> None:
-        """Run the timers that are due, then what is to be called soon; what that asks for comes behind the sockets."""
+        """Run due timers, then the `call_soon` queue. Calls added while the queue runs wait for the next iteration."""
         self._is_woken = False
         super().runUntilCurrent()
         for _ in range(len(self._soon)):
             self._soon.popleft()()
 
     def doIteration(self, timeout_s: float | None) -> None:
-        """Wait so long for sockets, without end for None, and serve those that are ready."""
+        """Wait up to `timeout_s` (forever if None) for socket events, and dispatch them."""
         selectables = self._selectables
-        self._is_polling = True  # before `_is_woken` is read, and `wakeUp` does the reverse: one sees the other
+        self._is_polling = True  # set before reading `_is_woken`; `wakeUp` does the reverse, so no wake-up is lost
         events = self._poller.poll(0 if self._soon or self._is_woken else timeout_s, len(selectables) + 1)
         self._is_polling = False
         for descriptor, event in events:
-            if descriptor in selectables:  # it may be the bell, or closed by an earlier one
+            if descriptor in selectables:  # skip the wake-up descriptor, and sockets closed by an earlier event
                 self._doReadOrWrite(selectables[descriptor], descriptor, event)  # type: ignore[no-untyped-call]

@@ -13,18 +13,18 @@ from typing import Any, cast
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-#: A job gets into step with the others by pauses of this share of its interval.
+#: While a job aligns with the shared timers, its pauses may shrink to this fraction of its interval.
 SHORTEST_PAUSE = 0.9
 US = 1_000_000
-#: Keeps rounding from leaving a timer just short of due.
+#: Timers are set this much early, so that rounding cannot leave one just short of due.
 EARLY_US = 0.01
 
 
 class Periodic:
-    """Calls `call` again and again. If that returns a Deferred, runs are skipped until it has fired.
+    """Calls `call` at a regular interval. If `call` returns a Deferred, runs are skipped until it fires.
 
-    Missed runs are not made up for. A late run does not move the next one, unless the job `rests`: then a busy process
-    has a whole pause in which to read its sockets.
+    Missed runs are dropped. A late run does not postpone the next, unless `fixed_delay` is set: then a busy process has
+    a full pause between runs in which to read its sockets.
     """
 
     def __init__(self, clock: IReactorTime, call: Callable[[], object], rests: bool = False) -> None:
@@ -37,7 +37,7 @@ class Periodic:
         self._is_waiting = False
 
     def start(self, interval_s: float, now: bool = True) -> None:
-        """Run at this interval, in place of any earlier one; the first time at once if `now`."""
+        """Start or restart the job with this interval. If `now`, the first run is immediate."""
         self.stop()
         self.running, self.interval_s = True, interval_s
         self._due_us = _ticks_of(self._clock).now_us()
@@ -47,7 +47,7 @@ class Periodic:
             self._schedule()
 
     def stop(self) -> None:
-        """Stop, if it is running."""
+        """Cancel future runs. Do nothing if the job is not running."""
         if self.running:
             self.running = False
             _ticks_of(self._clock).remove(self._due_us, self._run)
@@ -61,7 +61,7 @@ class Periodic:
         ticks, interval_us = _ticks_of(self._clock), round(self.interval_s * US)
         now_us = max(ticks.now_us(), self._due_us)
         since_us = now_us if self._rests else now_us - (now_us - self._due_us) % interval_us
-        step_us = interval_us if interval_us <= US else gcd(interval_us, US)  # a long one keeps step with the seconds
+        step_us = interval_us if interval_us <= US else gcd(interval_us, US)  # long intervals align to seconds
         in_step_us = (since_us + interval_us) // step_us * step_us
         self._due_us = max(in_step_us, since_us + round(interval_us * SHORTEST_PAUSE), now_us + 1)
         ticks.add(self._due_us, self._run)
@@ -109,7 +109,7 @@ class _Ticks:
             while calls:
                 calls.pop(0)()
         finally:
-            if calls:  # one has raised, which the reactor logs
+            if calls:  # a call raised, which the reactor logs; run the rest later
                 self._timers[due_us] = self._clock.callLater(0, self._fire, due_us)
             else:
                 del self._calls[due_us]

@@ -1,9 +1,8 @@
-"""One time budget for all client work in a reactor turn, so that peers, the disk and timers are served in between.
+"""Limits the time for client work in each reactor iteration, so that peers, the disk and timers are not starved.
 
-Work that arrives runs at once while the turn's budget lasts. The rest is queued in lanes, one for each kind of work.
-Lanes get equal time, so a probe or a small read does not wait behind a thousand large lists.
-
-Coroutines resume through it too, so that those which wait for one event do not all run at once.
+New work runs immediately while the iteration's budget lasts. The rest waits in lanes: one FIFO queue per kind of work.
+Lanes get equal time, so a probe or a small read does not wait for a thousand large lists.
+Coroutines also resume through the scheduler, so that those waiting for the same event do not all run at once.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ T = TypeVar("T")
 
 
 def scheduled(reactor: Reactor, event: Deferred[T], lane: Hashable) -> Deferred[T]:
-    """Fires with the result of `event` when the turn's budget has room. Cancelling it cancels `event`."""
+    """Return a Deferred that relays the result of `event` when the time budget allows. Cancelling cancels `event`."""
     resumed: Deferred[T] = Deferred(lambda _resumed: event.cancel())
 
     def queue(result: Any) -> None:
@@ -32,41 +31,44 @@ def scheduled(reactor: Reactor, event: Deferred[T], lane: Hashable) -> Deferred[
     return resumed
 
 
-#: For the work that arrives in one turn.
+#: The time budget for new work in one reactor iteration.
 BUDGET_S = 0.02
-#: For one queued call, which should queue its rest again after that.
+#: The time budget of one queued call. After that, the call should requeue its remaining work.
 QUANTUM_S = 0.005
-#: Queued work runs for as long as the rest of the turn took, from one quantum up to this: half of a busy process.
-#: Far below an election timeout and the shortest session timeout.
+#: The maximum time for queued work per iteration, far below an election timeout and the shortest session timeout.
+#: Queued work gets as much time as the rest of the iteration took (half of a busy process), and at least one quantum.
 MAX_SLICE_S = 0.05
 
 log = Logger()
 
 
 def scheduler_of(reactor: Reactor) -> Scheduler:
-    """The one that all ports and cells of a process share."""
+    """Return the process-wide scheduler, creating it on first use."""
     if not hasattr(reactor, "client_scheduler"):
         cast(Any, reactor).client_scheduler = Scheduler(reactor)
     return cast(Scheduler, cast(Any, reactor).client_scheduler)
 
 
 class Scheduler:
-    """A lane is any name for a kind of work, such as a port or an op. There must be few. Each keeps its order."""
+    """Runs client work within a time budget, and shares the time fairly between lanes.
+
+    A lane is a FIFO queue for one kind of work, keyed by any value such as a port or an op. There must be few lanes.
+    """
 
     def __init__(self, reactor: Reactor) -> None:
         self.clock: Callable[[], float] = reactor.seconds
-        #: What is left of the turn's budget, or of the quantum of the queued call that runs. May be negative.
+        #: The time left of the iteration's budget, or of the running queued call's quantum. May be negative.
         self.left_s = BUDGET_S
         self._call_soon = call_soon_of(reactor)
         self._lanes: dict[Hashable, deque[Callable[[], object]]] = {}
         self._used_s: dict[Hashable, float] = {}
-        #: Where a new lane begins: it gains nothing by having been empty.
+        #: The used time with which a new lane starts, so that a lane earns no credit while it is empty.
         self._level_s = 0.0
         self._is_scheduled = False
         self._scheduled_s = 0.0
 
     def run(self, call: Callable[[], object], lane: Hashable = "") -> None:
-        """Call it now if there is time left and its lane is empty, and otherwise in a later turn."""
+        """Run `call` now if there is budget left and the queue `lane` is empty. Otherwise queue it."""
         if self.left_s <= 0 or lane in self._lanes:
             self.defer(call, lane)
             return
@@ -77,7 +79,7 @@ class Scheduler:
             self.spent(ends_s)
 
     def defer(self, call: Callable[[], object], lane: Hashable = "") -> None:
-        """Call it in a later turn, or later in this turn's queued work."""
+        """Append `call` to the queue `lane`, to run later in this reactor iteration or in a later one."""
         if lane not in self._lanes:
             self._lanes[lane] = deque()
             self._used_s[lane] = max(self._used_s.get(lane, 0.0), self._level_s)
@@ -85,7 +87,7 @@ class Scheduler:
         self._schedule()
 
     def repeat(self, step: Callable[[], bool], lane: Hashable) -> None:
-        """Take a step now, whatever is left, and queue the next while it returns True. The lane is the step's own."""
+        """Run `step` now, ignoring the budget, and requeue it while it returns True. No other work may use `lane`."""
         if step() and lane not in self._lanes:
             self.defer(partial(self.repeat, step, lane), lane)
 
@@ -94,9 +96,9 @@ class Scheduler:
         return lane in self._lanes
 
     def spent(self, ends_s: float) -> None:
-        """For work that watches the clock itself: it is done, and `ends_s` was `clock() + left_s` when it began."""
+        """Charge work that timed itself to the budget. `ends_s` is `clock() + left_s` from when the work began."""
         self.left_s = ends_s - self.clock()
-        # To learn of a turn's end costs a turn. So little work is carried into the next one instead.
+        # Resetting the budget costs an extra iteration, so a small charge is carried over to the next one instead.
         if self.left_s < 0.75 * BUDGET_S:
             self._schedule()
 
@@ -121,9 +123,9 @@ class Scheduler:
             self._used_s.clear()
 
     def _run_next(self, began_s: float) -> float:
-        """Run the first call of the lane that has had the least time. Returns the time afterwards."""
+        """Run the next call from the queue that has used the least time. Return the clock time afterwards."""
         lane = min(self._lanes, key=self._used_s.__getitem__)
-        queue = self._lanes.pop(lane)  # of lanes that have had equal time, it is now the last
+        queue = self._lanes.pop(lane)  # reinserted last, so that ties are served round-robin
         call = queue.popleft()
         self._level_s = self._used_s[lane]
         if queue:

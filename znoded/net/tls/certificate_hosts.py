@@ -1,4 +1,4 @@
-"""Whether a certificate is for a host."""
+"""Matches host names and IP addresses against a certificate."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from service_identity.hazmat import DNS_ID, DNSPattern
 
 
 def host_names(certificate: x509.Certificate) -> list[str]:
-    """As ZooKeeper takes them: the alternative names, or the common name where there are none."""
+    """Return the subject alternative names or, as in ZooKeeper, the common name if there are none."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -22,9 +22,9 @@ def host_names(certificate: x509.Certificate) -> list[str]:
 
 
 def names_host(certificate: x509.Certificate, host: str) -> bool:
-    """`host` is a name or an IP address. Nothing is looked up.
+    """Return whether the certificate is valid for `host`, a name or an IP address. No DNS lookup is made.
 
-    Each name is matched alone: service-identity refuses a whole certificate for one name that it finds invalid, such as
+    Each name is matched separately, because service-identity rejects a whole certificate for one invalid name, such as
     the DNS name 127.0.0.1 that Helm charts generate.
     """
     return any(_matches(name, host.strip("[]").rstrip(".")) for name in host_names(certificate))

@@ -1,7 +1,7 @@
 """TLS contexts for clients, peers and HTTP, reloaded when their files change.
 
-Every listener and dialler gets its context from `make_contexts`. A new setting is a field of `TlsSettings` and a line
-in one of its three steps: protocols and ciphers, the own identity, the trusted CAs.
+All contexts come from `make_contexts`. To add a setting, add a field to `TlsSettings` and apply it in one of that
+function's three steps: protocols and ciphers, the local certificate and key, or the trusted CAs.
 """
 
 from __future__ import annotations
@@ -54,9 +54,9 @@ __all__ = [
 CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20:!aNULL"
 NO_RENEGOTIATION_ALERT = 100
 VERSIONS = {"TLSv1.2": SSL.TLS1_2_VERSION, "TLSv1.3": SSL.TLS1_3_VERSION}
-#: By `client_auth`. Whoever dials always verifies.
+#: OpenSSL's verify mode for each value of `client_auth`. The connecting side always verifies.
 VERIFY_MODES = {"need": SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, "want": SSL.VERIFY_PEER}
-#: The last line of a PEM file that ends inside a BEGIN line, or in unwritten space. OpenSSL takes it for a comment.
+#: Matches the last line of a PEM file that ends inside a BEGIN line or in NUL bytes. OpenSSL treats it as a comment.
 _CUT_OFF = re.compile(rb"-{1,5}|-----B.*|.*\0")
 
 Loaded = TypeVar("Loaded")
@@ -64,12 +64,12 @@ Loaded = TypeVar("Loaded")
 
 @dataclass(frozen=True, slots=True)
 class TlsSettings:
-    """What a TLS context is made of. `certificate` and `ca` are PEM, PKCS12 or JKS; the other files are PEM."""
+    """The files and options of a TLS context. `certificate` and `ca` are PEM, PKCS12 or JKS; other files are PEM."""
 
-    #: The own certificate, then the intermediate CAs that lead to its root.
+    #: The file with this side's certificate, followed by its intermediate CAs.
     certificate: str
     private_key: str
-    #: When set, a certificate of the other end must lead to one in this file.
+    #: If set, the peer's certificate must chain to a certificate in this file.
     ca: str | None = None
     #: Intermediate CAs in a file of their own.
     chain: str | None = None
@@ -78,13 +78,13 @@ class TlsSettings:
     method: int = SSL.TLS_METHOD
     password: Password = field(default_factory=Password)
     ca_password: Password = field(default_factory=Password)
-    #: With a `ca`, whether whoever connects must show a certificate: need, want or none.
+    #: Whether clients must present a certificate: need, want or none. Applies only if `ca` is set.
     client_auth: str = "need"
     #: A file with revocation lists.
     crl: str | None = None
     crl_distribution_points: bool = False
     protocols: tuple[str, ...] = tuple(VERSIONS)
-    #: Empty: OpenSSL's.
+    #: Empty means OpenSSL's default.
     tls_1_3_ciphers: str = ""
 
     @property
@@ -94,7 +94,7 @@ class TlsSettings:
         return [path for path in (*stores, self.password.path, self.ca_password.path) if path]
 
     def read_trusted(self) -> list[Certificate]:
-        """The certificates in `ca`. Raises TlsFilesError."""
+        """Load the trusted certificates from the file `ca`. Raises TlsFilesError."""
         if self.ca is None:
             return []
         if is_binary_store(self.ca):
@@ -103,7 +103,10 @@ class TlsSettings:
 
 
 class Contexts(NamedTuple):
-    """The two differ if a key store has a key for each role. After `until`, other keys of it may be the best."""
+    """The OpenSSL contexts for the server and client roles, which differ if a key store has a key for each.
+
+    At `until`, a certificate in the store expires or becomes valid, so the keys must be chosen again.
+    """
 
     server: SSL.Context
     client: SSL.Context
@@ -115,10 +118,10 @@ class Contexts(NamedTuple):
 
 @implementer(IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator)
 class ReloadingContext:
-    """Makes the TLS side of each connection from the current files."""
+    """Creates OpenSSL connections, reloading the certificates and keys when their files change."""
 
     def __init__(self, settings: TlsSettings, clock: Callable[[], float] = time.monotonic) -> None:
-        """`clock` gives seconds that never go back. Raises TlsFilesError if the files are unusable now."""
+        """Load the TLS files, or raise TlsFilesError. `clock` returns monotonic seconds."""
         self._asks_clients = settings.client_auth in VERIFY_MODES
         load = partial(make_contexts, settings, DistributionPoints())
         self._contexts = Reloaded(settings.paths, load, clock, Contexts.is_outdated)
@@ -134,18 +137,18 @@ class ReloadingContext:
         return connection
 
     def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
-        """The side that dials."""
+        """Create the OpenSSL connection for an outgoing connection."""
         return self._new_connection(self._contexts.current().client)
 
     def serverConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
-        """The side that accepts."""
+        """Create the OpenSSL connection for an accepted connection."""
         connection = self._new_connection(self._contexts.current().server)
         if not self._asks_clients:
             connection.set_verify(SSL.VERIFY_NONE)
         return connection
 
     def would_accept(self, other: SSL.Connection) -> bool:
-        """Whether the certificate that a client showed on a connection of another listener would pass here too."""
+        """Return whether this context would accept the client certificate of `other`, another listener's connection."""
         trust, certificate = self._contexts.current().server.get_app_data(), other.get_peer_certificate()
         if not self._asks_clients or certificate is None or trust is None:
             return False
@@ -153,7 +156,7 @@ class ReloadingContext:
 
 
 def make_contexts(settings: TlsSettings, points: DistributionPoints | None = None) -> Contexts:
-    """Contexts for `TlsConnection`s of TLS 1.2 and later. `points` keeps downloads. Raises TlsFilesError."""
+    """Build the server and client contexts (TLS 1.2+). `points` caches downloaded CRLs. Raises TlsFilesError."""
 
     def make(load_identity: Callable[[SSL.Context], None]) -> SSL.Context:
         context = SSL.Context(settings.method)
@@ -182,7 +185,7 @@ def _set_protocols(context: SSL.Context, settings: TlsSettings) -> None:
         SSL.OP_NO_COMPRESSION | SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_TICKET | SSL.OP_CIPHER_SERVER_PREFERENCE
     )
     context.set_info_callback(_note_renegotiation)
-    # Nothing is resumed: a client is judged by its certificate, and by the CA of now, each time it connects.
+    # Disable session resumption, so that every connection's certificate is verified against the current CAs.
     context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
     if settings.dh_parameters:
         _load(context.load_tmp_dh, settings.dh_parameters, "Diffie-Hellman parameters")
@@ -201,7 +204,7 @@ def _load_pem_identity(settings: TlsSettings, context: SSL.Context) -> None:
             context.add_extra_chain_cert(each)
 
     def read_key(path: str) -> Any:
-        """Not by OpenSSL, which would ask for a missing passphrase on the terminal."""
+        """Load a PEM private key with `cryptography`. OpenSSL would prompt on the terminal for a missing passphrase."""
         pem = read_pem_or_der(path)
         check_pem_keys(pem)
         secret = password if b"ENCRYPTED" in pem else ""
@@ -209,9 +212,9 @@ def _load_pem_identity(settings: TlsSettings, context: SSL.Context) -> None:
 
     def use_key(_path: str) -> None:
         context.use_privatekey(key)
-        context.check_privatekey()  # OpenSSL takes a key of another type than the certificate's without an error
+        context.check_privatekey()  # OpenSSL silently accepts a key whose type differs from the certificate's
 
-    if settings.chain:  # OpenSSL would ignore it beside a chain in the certificate's own file
+    if settings.chain:  # OpenSSL would ignore this file if it also loaded a chain from the certificate file
         _load(context.use_certificate_file, certificate, "the server's certificate")
         _load(use_chain, settings.chain, "the certificates that lead to the server's CA")
     else:
@@ -253,7 +256,7 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
     else:
         _load(context.load_verify_locations, settings.ca, "the CA certificates to trust")
         context.load_client_ca(os.fsencode(settings.ca))
-    if digest != _digest_if_whole(settings.ca):  # it changed while it was loaded
+    if digest != _digest_if_whole(settings.ca):  # the file changed during loading
         digest = None
     lists = read_lists(settings.crl) if settings.crl else []
     trust = Trust(store, certificates, lists, points if settings.crl_distribution_points else None, digest)
@@ -262,14 +265,14 @@ def _load_trust(context: SSL.Context, settings: TlsSettings, points: Distributio
 
 
 def _digest_if_whole(path: str) -> bytes | None:
-    """Hash a CA file; None if it is cut off in a way that would not fail its loading."""
+    """Return the SHA-256 of a CA file, or None if the file is truncated in a way that OpenSSL would not notice."""
     content = _load(read_pem_or_der, path, "the CA certificates to trust")
     is_cut_off = not is_binary_store(path) and _CUT_OFF.fullmatch(content.rpartition(b"\n")[2])
     return None if is_cut_off else hashlib.sha256(content).digest()
 
 
 def _load(load: Callable[[str], Loaded], path: str, expected: str) -> Loaded:
-    """Call `load` with the file, or say what is wrong with it and what was expected in it."""
+    """Return `load(path)`. On failure, raise a TlsFilesError that names the file and its `expected` content."""
     try:
         read_pem_or_der(path)  # OpenSSL has no size limit, and does not say why it cannot open a file
         return load(path)
@@ -281,7 +284,7 @@ def _load(load: Callable[[str], Loaded], path: str, expected: str) -> Loaded:
 
 
 def explained(error: BaseException) -> str:
-    """The text of an error; for one of OpenSSL, its reasons without library and function names."""
+    """Return an error's message. For an OpenSSL error, omit the library and function names."""
     if isinstance(error, SSL.Error | crypto.Error) and error.args and isinstance(error.args[0], list):
         return "; ".join(reason for _, _, reason in error.args[0] if reason)
     return str(error)

@@ -1,4 +1,4 @@
-"""The dates that will lock clients out, and what the clients of a process have shown in their handshakes."""
+"""Tracks the expiry dates that will lock clients out, including those of the certificates that clients present."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from znoded.net.tls.distinguished_name import quoted_subject
 
 #: How long before an expiry the warning begins, as in the Prometheus alert.
 NOTICE_S = 14 * 86_400
-#: How long, and of how many clients, a handshake counts although its connection has closed.
+#: How long, and for how many clients, a handshake is remembered even if its connection has closed.
 RECENT_S, MAX_RECENT = 300, 1024
-#: Many clients have the same CAs.
+#: Interns sets of CAs, because many clients have the same set.
 _shared = lru_cache(64)(frozenset[Certificate])
 
 
 class Deadline(NamedTuple):
-    """When to warn of something, and when it expires, in seconds since 1970."""
+    """The warning time and expiry time of a certificate or CRL, in Unix seconds. `what` describes it in messages."""
 
     warn_s: float
     end_s: float
@@ -34,21 +34,25 @@ def is_znoded_ca(name: Name) -> bool:
 
 
 def deadline(what: str, issuer: Name, since: datetime, until: datetime) -> Deadline:
-    """Give less notice of what is short-lived, since a program renews it; but people run `znoded certs`."""
+    """Return the warning and expiry times for a certificate or CRL that is valid from `since` to `until`.
+
+    Short lifetimes get less notice, since a program renews those. znoded's own CAs get full notice: `znoded certs` is
+    run by hand.
+    """
     notice_s = NOTICE_S if is_znoded_ca(issuer) else min(NOTICE_S, (until - since).total_seconds() / 4)
     return Deadline(until.timestamp() - notice_s, until.timestamp(), what)
 
 
 class ClientChains:
-    """Has the first deadline and the CAs of each client's chain."""
+    """Records the earliest expiry and the CAs of each client's certificate chain."""
 
     def __init__(self) -> None:
         self.open: dict[object, tuple[Deadline, frozenset[Certificate]]] = {}
         self._recent: dict[str, tuple[float, tuple[Deadline, frozenset[Certificate]]]] = {}
 
     def add(self, connection: object, host: str, verified: Sequence[X509], now_s: float) -> None:
-        """Record a handshake, in place of the last one with that subject and host."""
-        with suppress(Exception):  # OpenSSL takes certificates that `cryptography` refuses, with errors of many classes
+        """Record a client's verified chain. It replaces the last recent handshake with the same subject and host."""
+        with suppress(Exception):  # OpenSSL accepts certificates on which `cryptography` raises various errors
             own, *cas = (each.to_cryptography() for each in verified)
             first = min([own, *cas[:-1]], key=lambda each: each.not_valid_after_utc)
             client = f"client {quoted_subject(own)} from {host}"
@@ -63,5 +67,5 @@ class ClientChains:
                 del self._recent[next(iter(self._recent))]
 
     def in_use(self, now_s: float) -> set[tuple[Deadline, frozenset[Certificate]]]:
-        """Those of the open connections and of the recent handshakes."""
+        """Return the (earliest expiry, CAs) pairs of all open connections and recent handshakes."""
         return {*self.open.values(), *(shown for at_s, shown in self._recent.values() if now_s - at_s < RECENT_S)}

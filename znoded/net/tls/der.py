@@ -8,15 +8,15 @@ from typing import NamedTuple
 CONSTRUCTED = 0x20
 INDEFINITE_LENGTH = 0x80
 END_OF_CONTENTS = b"\0\0"
-#: The first two numbers of an object identifier share one: the top, 0 to 2, stands in it this many times (X.690, 8.19).
+#: An object identifier's first two numbers are encoded as first * 40 + second, where first is 0 to 2 (X.690, 8.19).
 ARCS_PER_TOP = 40
-#: Each level copies its content, and each byte of an identifier its number. Real files stay far below both.
+#: Limits on parsing cost: each nesting level and each OID byte causes a copy. Real files stay far below both.
 MAX_DEPTH = 20
 MAX_OID_BYTES = 1024
 
 
 class Element(NamedTuple):
-    """One element: its tag, its content, all of its bytes, and how many elements are around it."""
+    """An ASN.1 element: its tag, its content, its whole encoding and its nesting depth."""
 
     tag: int
     content: bytes
@@ -25,7 +25,7 @@ class Element(NamedTuple):
 
     @property
     def parts(self) -> list[Element]:
-        """What a sequence, a set or an explicit tag holds."""
+        """The child elements of a sequence, a set or an explicit tag."""
         return list(elements(self.content, depth=self.depth + 1))
 
     @property
@@ -49,7 +49,7 @@ class Element(NamedTuple):
 
 
 def elements(data: bytes, position: int = 0, depth: int = 0) -> Iterator[Element]:
-    """The elements that follow each other in `data`. Raises ValueError if one is cut short or nested too deeply."""
+    """Yield the consecutive elements in `data`. Raises ValueError if one is truncated or nested too deeply."""
     if depth > MAX_DEPTH:
         raise ValueError(f"its elements are nested more than {MAX_DEPTH} deep")
     while position < len(data) and not data.startswith(END_OF_CONTENTS, position):

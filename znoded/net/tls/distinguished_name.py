@@ -1,8 +1,7 @@
-"""Distinguished names as text, as Java writes them.
+"""Formats distinguished names exactly as Java does.
 
-An x509 identity in an ACL of ZooKeeper is what `X500Principal.getName()` makes of the certificate's subject: RFC 2253,
-with some habits of its own. An ACL matches only if every byte of that is the same here, so the name is written from its
-DER encoding.
+An x509 identity in a ZooKeeper ACL is the certificate's subject as `X500Principal.getName()` formats it: RFC 2253, with
+some quirks. An ACL matches only if the text is the same byte for byte, so it is built from the name's DER encoding.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ EXPLICIT_VERSION = 0xA0
 
 
 def quoted_subject(certificate: Certificate) -> str:
-    """The subject for a message: short, and without control characters."""
+    """Return the certificate's subject for use in a message: quoted, truncated, and with control characters escaped."""
     return repr(subject_rfc2253(certificate).decode()[:SHOWN_SUBJECT_CHARACTERS])
 
 
@@ -51,7 +50,7 @@ def subject_of(tbs_certificate: bytes) -> bytes:
 
 
 def rfc2253(name: bytes) -> str:
-    """The text of a name in DER: the most specific part first, as `X500Principal.getName()` gives it."""
+    """Format a DER-encoded name like `X500Principal.getName()`, with the most specific part first."""
     (sequence,) = elements(name)
     parts = ["+".join(map(_assertion, elements(part.content))) for part in elements(sequence.content)]
     return ",".join(reversed(parts))

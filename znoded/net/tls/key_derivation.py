@@ -1,4 +1,4 @@
-"""Bounds the work of opening a key or a store. Its iteration counts decide that, and no library checks them."""
+"""Limits the key derivation work of opening an encrypted key or key store. No library checks the iteration counts."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from znoded.net.tls.der import CONSTRUCTED, Element, elements
 
-#: For all of a file. Java allows 5 million each for a store's checksum, its certificates and a key.
+#: The limit for a whole file. Java allows 5 million each for a store's checksum, its certificates and a key.
 MAX_ITERATIONS = 15_000_000
 #: scrypt takes 128 bytes for each step, so a step counts as this many iterations.
 SCRYPT_WEIGHT = 16
@@ -22,7 +22,7 @@ _PEM_KEY = re.compile(rb"-----BEGIN ENCRYPTED PRIVATE KEY-----([^-]*)-----END")
 
 
 def check_iterations(counts: Iterable[int]) -> None:
-    """Raise ValueError if they are too many together."""
+    """Raise ValueError if the iteration counts add up to more than `MAX_ITERATIONS`."""
     if sum(counts) > MAX_ITERATIONS:
         raise ValueError(
             f"opening it takes more than {MAX_ITERATIONS} iterations of key derivation: it is damaged, or must be "
@@ -31,12 +31,12 @@ def check_iterations(counts: Iterable[int]) -> None:
 
 
 def check_pem_keys(pem: bytes) -> None:
-    """As `check_iterations`, for the encrypted keys in a PEM file."""
+    """Raise ValueError if the encrypted keys in a PEM file need more than `MAX_ITERATIONS` in total."""
     check_iterations(iterations_in(key) for block in _PEM_KEY.findall(pem) for key in elements(base64.b64decode(block)))
 
 
 def iterations_in(element: Element) -> int:
-    """Of all key derivations in it. Raises ValueError."""
+    """Return the total iteration count of all key derivations in an ASN.1 element. Raises ValueError."""
     parts = element.parts if element.tag & CONSTRUCTED else []
     own = 0
     if len(parts) > 1 and parts[0].tag == _OID and parts[1].tag & CONSTRUCTED:
@@ -49,5 +49,5 @@ def iterations_in(element: Element) -> int:
 
 
 def count_of(integer: Element) -> int:
-    """The value of an INTEGER, but no more than is needed to refuse it."""
+    """Return the value of an ASN.1 INTEGER, capped at `MAX_ITERATIONS + 1`."""
     return min(int.from_bytes(integer.content), MAX_ITERATIONS + 1)

@@ -1,6 +1,6 @@
-"""Reads the key stores and trust stores of Java programs, PKCS12 and JKS, which are told apart by their content.
+"""Reads Java key stores and trust stores. The format, PKCS12 or JKS, is detected from the content.
 
-The keys that a handshake shows are chosen by the rules of Java's PKIX key manager.
+The keys to present in a handshake are chosen by the rules of Java's PKIX key manager.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ AS_SERVER, AS_CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIE
 
 
 def choose_keys(keys: Sequence[KeyEntry], role: x509.ObjectIdentifier, now: datetime) -> list[KeyEntry]:
-    """Of the best keys, the first of each algorithm: the other end picks among those.
+    """Choose the keys to offer in the client or server `role`: among the best-ranked, the first of each algorithm.
 
-    A certificate that is made for the role is better than one that is not; after that, one that is valid now.
+    Certificates rank first by whether they allow the role, then by whether they are valid now. The peer picks a key.
     """
 
     def faults(key: KeyEntry) -> tuple[bool, bool]:
@@ -51,13 +51,13 @@ def choose_keys(keys: Sequence[KeyEntry], role: x509.ObjectIdentifier, now: date
 
 
 def next_change(keys: Sequence[KeyEntry], now: datetime) -> datetime | None:
-    """When the choice may change next; None if it never does."""
+    """Return the next time at which `choose_keys` may choose differently, or None if it never will."""
     times = (time for key in keys for time in (key.chain[0].not_valid_before_utc, key.chain[0].not_valid_after_utc))
     return min((time for time in times if time >= now), default=None) if len(keys) > 1 else None
 
 
 def is_for(certificate: x509.Certificate, role: x509.ObjectIdentifier) -> bool:
-    """Whether its key usage allows a role."""
+    """Return whether the certificate's key usage extensions allow the client or server `role`."""
     try:
         values = [extension.value for extension in certificate.extensions]
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
@@ -94,13 +94,13 @@ class PasswordError(TlsFilesError):
 
 @dataclass(frozen=True, slots=True)
 class Password:
-    """The password of a store. As in ZooKeeper, the one in the file `path` counts if there are both."""
+    """A store's password, given as text or in the file `path`. As in ZooKeeper, the file takes precedence."""
 
     text: str = field(default="", repr=False)
     path: str | None = None
 
     def read(self) -> str:
-        """Without the end of the line. Raises TlsFilesError."""
+        """Return the password, without the file's trailing newline. Raises TlsFilesError."""
         if not self.path:
             return self.text
         try:
@@ -111,7 +111,7 @@ class Password:
 
 
 class KeyEntry(NamedTuple):
-    """A private key with its `chain`, own certificate first."""
+    """A private key and its certificate chain, leaf first."""
 
     private_key: PrivateKeyTypes
     chain: list[Certificate]
@@ -128,7 +128,7 @@ def is_binary_store(path: str) -> bool:
 
 
 def load_keys(path: str, password: str = "") -> list[KeyEntry]:
-    """The keys of a binary store that open with the store's password; at least one. Raises TlsFilesError."""
+    """Load the keys of a JKS or PKCS12 store that its password decrypts. Raises TlsFilesError if there are none."""
     keys = _load(path, password, _jks_keys, _pkcs12_keys)
     if not keys:
         raise PasswordError(f"{path} has no private key with a certificate, or its password is missing")
@@ -136,9 +136,9 @@ def load_keys(path: str, password: str = "") -> list[KeyEntry]:
 
 
 def load_trusted(path: str, password: str = "") -> list[Certificate]:
-    """What a binary store trusts, as in Java: its trusted entries and the certificates of its keys.
+    """Load the trusted certificates of a JKS or PKCS12 store: as in Java, its trusted entries and each key's leaf.
 
-    The CAs in the chain of a key do not count. Raises TlsFilesError.
+    The CAs in a key's chain are not trusted. Raises TlsFilesError.
     """
     entries, chains = _load(path, password, _jks_certificates, _pkcs12_certificates)
     if not entries and not chains:
@@ -153,14 +153,14 @@ def load_trusted(path: str, password: str = "") -> list[Certificate]:
 
 
 def pem_certificates(content: bytes) -> Iterator[Certificate]:
-    """Without those that only OpenSSL can parse, as some in the bundles of operating systems."""
+    """Yield the certificates in PEM data. Skip any that only OpenSSL can parse, as found in some system CA bundles."""
     for block in _PEM_CERTIFICATE.findall(content):
         with suppress(ValueError, InvalidVersion):
             yield load_pem_x509_certificate(block)
 
 
 def with_password(open_with: Callable[[str], Opened], password: str) -> Opened:
-    """A password that fails is tried without the blanks around it, which `echo` on Windows and editors leave."""
+    """Call `open_with(password)`, and retry without outer whitespace, which editors and Windows' `echo` add."""
     if password != password.strip():
         with suppress(ValueError):
             return open_with(password)
@@ -187,7 +187,7 @@ def _load(
 
 
 def _pkcs12(data: bytes, password: str) -> tuple[list[KeyEntry], list[Certificate]]:
-    """Its keys, and all its certificates."""
+    """Parse a PKCS12 store. Return its keys and all its certificates."""
     check_iterations(pkcs12_bags.iteration_counts(data))
     try:
         first, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
@@ -207,7 +207,7 @@ def _pkcs12_keys(data: bytes, password: str) -> list[KeyEntry]:
 
 
 def _pkcs12_certificates(data: bytes, password: str) -> tuple[list[Certificate], list[list[Certificate]]]:
-    """The trusted entries and the chains. Without a key all are trusted: `openssl pkcs12 -nokeys` marks none."""
+    """Return (trusted entries, key chains). With no key, trust all entries: `openssl pkcs12 -nokeys` marks none."""
     keys, certificates = _pkcs12(data, password)
     if not keys:
         return certificates, []
@@ -222,7 +222,7 @@ def _is_of(key: PrivateKeyTypes, certificate: Certificate) -> bool:
 
 
 def _chain(own: Certificate, certificates: Sequence[Certificate]) -> list[Certificate]:
-    """PKCS12 stores no chains. Of several CAs with the issuer's name, the one that signed and lasts longest counts."""
+    """Build the chain of `own`, as PKCS12 stores none. Among same-named CAs, prefer the signer that expires last."""
     chain = [own]
     while chain[-1].issuer != chain[-1].subject:
         issuers = [each for each in certificates if each.subject == chain[-1].issuer and each not in chain]
@@ -243,7 +243,7 @@ def has_signed(issuer: Certificate, certificate: Certificate) -> bool:
 
 
 def _jks(data: bytes, password: str) -> tuple[list[Certificate], list[tuple[bytes, list[Certificate]]]]:
-    """Its trusted entries, and its encrypted keys with their chains. As in Java, no password means no checksum."""
+    """Parse JKS into (trusted entries, encrypted keys with chains). As in Java, no password skips the checksum."""
     secret, body = password.encode("utf-16-be"), data[:-_SHA1_BYTES]
     if password and not hmac.compare_digest(_sha1(secret + _JKS_SALT + body), data[-_SHA1_BYTES:]):
         raise PasswordError("the password is wrong, or the file is damaged")
@@ -274,7 +274,7 @@ def _jks_certificates(data: bytes, password: str) -> tuple[list[Certificate], li
 
 
 def _jks_keys(data: bytes, password: str) -> list[KeyEntry]:
-    """As in Java, a key with another password is passed over."""
+    """Decrypt the private keys of a JKS store. As in Java, skip keys that have a different password."""
     _, locked = _jks(data, password)
     secret = password.encode("utf-16-be")
     keys = [KeyEntry(key, chain) for protected, chain in locked if (key := _jks_key(protected, secret))]
@@ -284,7 +284,10 @@ def _jks_keys(data: bytes, password: str) -> list[KeyEntry]:
 
 
 def _jks_key(protected: bytes, secret: bytes) -> PrivateKeyTypes | None:
-    """A DER sequence of the algorithm and a string: a salt, the key XOR a chain of SHA-1 values, and a checksum."""
+    """Decrypt one JKS private key. Return None if the password is wrong.
+
+    `protected` is a DER sequence of the algorithm and a string: a salt, the key XOR a SHA-1 chain, and a checksum.
+    """
     value = next(elements(protected)).parts[1].content
     block, encrypted, mask = value[:_SHA1_BYTES], value[_SHA1_BYTES:-_SHA1_BYTES], bytearray()
     while len(mask) < len(encrypted):

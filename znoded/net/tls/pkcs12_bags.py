@@ -1,7 +1,6 @@
-"""What `cryptography` does not tell of a PKCS12 file (RFC 7292): its cost, its further keys, Java's trusted entries.
+"""Reads PKCS12 (RFC 7292) data that `cryptography` does not expose: iteration counts, extra keys, trusted entries.
 
 Only `iteration_counts` reads a file before the library has checked its password and its integrity.
-
 The part that holds the certificates is decrypted here, in the schemes that keytool and openssl write.
 """
 
@@ -39,7 +38,7 @@ _RC2_TABLE = bytes.fromhex(
 
 
 def decrypt(scheme: Element, encrypted: bytes, password: str) -> bytes:
-    """The plain text, with its padding. `scheme` is an AlgorithmIdentifier. Raises ValueError."""
+    """Decrypt with the AlgorithmIdentifier `scheme`, and return the plaintext with its padding. Raises ValueError."""
     name, parameters = scheme.parts
     if name.oid == _PBES2:
         return _pbes2(parameters, encrypted, password)
@@ -67,7 +66,7 @@ def _pbes2(parameters: Element, encrypted: bytes, password: str) -> bytes:
 
 
 def _legacy_key(password: bytes, salt: bytes, iterations: int, purpose: int, size_bytes: int) -> bytes:
-    """RFC 7292, B.2, with SHA-1."""
+    """Derive a key or IV from a password, as in RFC 7292, B.2, with SHA-1."""
     source = b"".join(_repeated(each, -(-len(each) // 64) * 64) for each in (salt, password))
     key = b""
     while len(key) < size_bytes:
@@ -86,7 +85,7 @@ def _repeated(data: bytes, size_bytes: int) -> bytes:
 
 
 def _rc2_cbc(key: bytes, iv: bytes, encrypted: bytes) -> bytes:
-    """RFC 2268. Java 8 and OpenSSL 1 use it with 40 bits, which `cryptography` does not offer."""
+    """Decrypt RC2-CBC (RFC 2268). Java 8 and OpenSSL 1 use 40-bit keys, which `cryptography` does not support."""
     size, expanded = len(key), list(key)
     for index in range(size, 128):
         expanded.append(_RC2_TABLE[(expanded[-1] + expanded[index - size]) & 0xFF])
@@ -117,7 +116,10 @@ _TRUSTED_KEY_USAGE = "2.16.840.1.113894.746875.1.1"
 
 
 def iteration_counts(data: bytes) -> Iterator[int]:
-    """Of the checksum and of each part. Raises ValueError, and says if a file is cut short, unlike the library."""
+    """Yield the key derivation iteration counts of a PKCS12 file's checksum and of each of its parts.
+
+    Raises ValueError. Unlike the error of `cryptography`, it says when the file is truncated.
+    """
     for checksum in next(elements(data)).parts[2:]:
         digest, _salt, *count = checksum.parts
         yield iterations_in(digest) + sum(map(count_of, count))
@@ -126,7 +128,7 @@ def iteration_counts(data: bytes) -> Iterator[int]:
 
 
 def private_keys(data: bytes) -> Iterator[tuple[bytes, bool]]:
-    """Each key as PKCS8, and whether it is encrypted. Keys are in the parts that are not encrypted as a whole."""
+    """Yield (PKCS8 data, is encrypted) for each private key. Keys are in the file's unencrypted containers."""
     for kind, content in _safes(data):
         for bag in next(elements(content.octets)).parts if kind == _DATA else ():
             bag_kind, value, *_ = bag.parts
@@ -135,7 +137,7 @@ def private_keys(data: bytes) -> Iterator[tuple[bytes, bool]]:
 
 
 def trusted_certificates(data: bytes, password: str) -> Iterator[bytes]:
-    """The DER of each trusted entry. Raises ValueError."""
+    """Yield the DER of each certificate that Java has marked as trusted. Raises ValueError."""
     for kind, content in _safes(data):
         for bag in _bags(kind, content, password):
             bag_kind, value, *attributes = bag.parts

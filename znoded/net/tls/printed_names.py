@@ -16,7 +16,7 @@ from functools import lru_cache
 from znoded.net.tls.der import Element, elements
 from znoded.net.tls.distinguished_name import KEYWORDS
 
-#: The parts in the order of the certificate, each with its attribute types and values.
+#: A distinguished name: its parts (RDNs) in certificate order, each a set of (attribute type, value) pairs.
 Name = tuple[frozenset[tuple[str, str]], ...]
 
 _MORE_KEYWORDS = {
@@ -55,24 +55,24 @@ _ESCAPE = re.compile(rb"\\(?:x?([0-9A-Fa-f]{2})|(.))", re.DOTALL)
 
 
 def is_printed_as(subject: bytes, text: str) -> bool:
-    """`subject` is the DER of a name."""
+    """Return whether `text` is a printed form of the DER-encoded distinguished name `subject`."""
     return decode_name(subject) in readings(text)
 
 
 def decode_name(der: bytes) -> Name:
-    """A value that is not text in its own encoding matches only when it is given in hex."""
+    """Decode a distinguished name from DER. A value that is not valid text will match only its hex form."""
     parts = next(elements(der)).parts
     return tuple(frozenset((each.parts[0].oid, _text(each.parts[1])) for each in part.parts) for part in parts)
 
 
 def attributes_of(name: Name) -> list[tuple[str, str]]:
-    """The types and values of a name, the last part first."""
+    """Return the (attribute type, value) pairs of a distinguished name, last part first."""
     return [attribute for part in reversed(name) for attribute in sorted(part)]
 
 
 @lru_cache(maxsize=1024)
 def readings(text: str) -> tuple[Name, ...]:
-    """The names that are printed so: none if it is no name, and two where the text does not show its order."""
+    """Parse a printed distinguished name. Return no result if it is invalid, and two if its order is ambiguous."""
     label = _LABEL.match(text)
     assert label is not None
     rest = text[label.end() :]

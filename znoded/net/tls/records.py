@@ -29,19 +29,19 @@ _bio_read, _bio_write, _bio_size = lib.BIO_read, lib.BIO_write, lib.BIO_get_mem_
 
 
 class UnwantedRequestError(Exception):
-    """The other end asked for what OpenSSL answers by itself each time, whether or not that end reads."""
+    """The peer requested renegotiation or too many key updates. OpenSSL's replies would pile up if it never reads."""
 
 
 class Records:
-    """`stopped` is called with the reason when the connection cannot go on: ZeroReturnError for a close_notify."""
+    """The record layer of one TLS connection. It calls `stopped` with a fatal error, or ZeroReturnError on close."""
 
     __slots__ = ("_connection", "_frame_left_bytes", "_incoming", "_outgoing", "_handle", "_stopped", "held", "is_open")
 
     def __init__(self, connection: TlsConnection, stopped: Callable[[Exception], None], *, framed: bool) -> None:
-        """`framed`: the plaintext is length-prefixed frames, and each begins a record.
+        """Wrap `connection`. If `framed`, the output is length-prefixed frames, and each frame starts a new record.
 
-        Kazoo reads one frame and then waits on the socket, even if the rest of the record lies decrypted in its buffer.
-        The text that answers a four-letter word reads as one very long frame.
+        Kazoo reads one frame and then waits on the socket, even if the rest of the record is already in its buffer.
+        The response to a four-letter word is treated as one very long frame.
         """
         self._connection = connection
         self._handle: Any = connection._ssl
@@ -49,35 +49,35 @@ class Records:
         self._outgoing: Any = connection._from_ssl
         self._stopped = stopped
         self._frame_left_bytes = 0 if framed else sys.maxsize
-        #: From the end of the handshake until nothing more may be sent.
+        #: True from the end of the handshake until nothing more may be sent.
         self.is_open = False
-        #: The plaintext that waits for the end of the handshake; None after it.
+        #: Plaintext buffered until the handshake ends; None afterwards.
         self.held: list[bytes] | None = []
 
     def open(self) -> bytes:
-        """The handshake is done. Returns its last output, and the records of what was held."""
+        """Start encrypting after the handshake. Return its last output, followed by the buffered data as records."""
         held, self.held, self.is_open = self.held, None, True
         return self.encrypt(b"".join(held or ()))
 
     def close(self) -> bytes:
-        """Encrypt nothing more. Returns the last output: a close_notify, or the alert of a failure."""
+        """Stop encrypting. Return the last bytes to send: a close_notify, or the alert for a failure."""
         was_open, self.held, self.is_open = self.is_open, None, False
         if was_open:
             lib.SSL_shutdown(self._handle)
-            lib.ERR_clear_error()  # it fails after a fatal alert
+            lib.ERR_clear_error()  # SSL_shutdown fails after a fatal alert
         return self.take_output()
 
     def let_go(self) -> None:
-        """The connection is gone: `stopped` is forgotten, so that its owner need not wait for the garbage collector."""
+        """Stop encrypting and drop the `stopped` callback, so that its owner is freed without a garbage collection."""
         self.held, self.is_open = None, False
         self._stopped = lambda _error: None
 
     def decrypt(self, data: bytes) -> bytes:
-        """The plaintext of all records that `data` completes. Only the start of one record stays in OpenSSL."""
+        """Return the plaintext of all records that `data` completes. At most a partial record stays in OpenSSL."""
         ssl, incoming = self._handle, self._incoming
         _bio_write(incoming, data, len(data))
         size_bytes = _ssl_read(ssl, _BUFFER, RECORD_BYTES)
-        # OpenSSL does not read ahead: it takes one record at a time from `incoming`. Output is its answer to a request.
+        # OpenSSL reads one record at a time from `incoming`. Pending output means that it replied to a TLS request.
         if size_bytes > 0 and not _bio_size(incoming, _NULL) and not _bio_size(self._outgoing, _NULL):
             plaintext: bytes = _VIEW[:size_bytes]
             return plaintext
@@ -90,12 +90,12 @@ class Records:
             self._stopped(UnwantedRequestError("it asked to renegotiate TLS"))
         elif not lib.SSL_want_read(ssl):  # SSL_get_error would also see the errors that other code left in the queue
             self._report(size_bytes)
-        elif _bio_size(self._outgoing, _NULL) > RECORD_BYTES:  # these answers leave with the next write
+        elif _bio_size(self._outgoing, _NULL) > RECORD_BYTES:  # these replies are sent only with the next write
             self._stopped(UnwantedRequestError("it asked for too many TLS key updates"))
         return b"".join(pieces)
 
     def encrypt(self, data: bytes) -> bytes:
-        """The records for `data`, which must be sent in this order; none unless it is open."""
+        """Encrypt `data` into records, to be sent in order. Before `open` it is buffered; after `close`, dropped."""
         if not self.is_open:
             if self.held is not None:
                 self.held.append(data)
@@ -112,7 +112,7 @@ class Records:
             record = data[start : frame_end if frame_end - start < RECORD_BYTES else start + RECORD_BYTES]
             written_bytes = _ssl_write(ssl, record, len(record))
             if written_bytes <= 0:
-                self.is_open = False  # a close_notify could not be decrypted behind the records that are dropped here
+                self.is_open = False  # the peer could not decrypt a close_notify after the records dropped here
                 self._report(written_bytes)
                 return b""
             start += written_bytes
@@ -120,7 +120,7 @@ class Records:
         return b"".join([*pieces, self.take_output()]) if pieces else self.take_output()
 
     def take_output(self) -> bytes:
-        """All that OpenSSL has made for the other end."""
+        """Remove and return all the bytes that OpenSSL has queued for the peer."""
         size_bytes = _bio_read(self._outgoing, _BUFFER, BUFFER_BYTES)
         output: bytes = _VIEW[:size_bytes] if size_bytes > 0 else b""
         return output if size_bytes < BUFFER_BYTES else output + self.take_output()

@@ -1,4 +1,4 @@
-"""Decides when a changed CA file counts for open connections, and which of them it no longer admits."""
+"""Detects open connections whose CA has been removed from the CA file."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from twisted.logger import Logger
 
 from znoded.net.tls.trust import Trust
 
-#: How long a CA file must stay the same. One that is being written may look whole between two certificates.
+#: How long a CA file must be unchanged before it applies. A half-written file looks complete between two certificates.
 SETTLE_S = 5.0
 
 log = Logger()
 
 
 class RemovedCas:
-    """Follows the CA file of one TLS table. `current` gives its context, or None while its files are unusable."""
+    """Watches a CA file for removed CAs. `current()` returns the TLS context, or None if its files are unusable."""
 
     def __init__(self, path: str, current: Callable[[], SSL.Context | None], clock: Callable[[], float]) -> None:
         self._path = path
@@ -28,7 +28,7 @@ class RemovedCas:
         self._warned_of: SSL.Context | None = None
 
     def poll(self) -> bool:
-        """Look at the files, and return whether the open connections need another check."""
+        """Check the TLS files for changes, and return whether the open connections must be verified again."""
         context = self._current()
         digest = context.get_app_data().file_digest if context else None
         if digest != self._digest:
@@ -38,10 +38,10 @@ class RemovedCas:
         return self._settled not in (None, before)
 
     def shuts_out(self, connection: SSL.Connection, is_between_servers: bool) -> bool:
-        """Whether the other end's certificate has lost its CA since the handshake.
+        """Return whether to close a connection because the peer's CA has been removed since the handshake.
 
-        Links between servers stay while this server's own certificate has lost its CA too. None could be made again,
-        so one wrong file on all members would cost the quorum.
+        Links between servers stay open if this server's own CA was removed too. They could not be reopened, so one
+        wrong file on all members would cost the quorum.
         """
         context, shown = self._settled, connection.get_peer_certificate()
         if shown is None or context is None or context is not self._current():

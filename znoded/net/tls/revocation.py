@@ -1,7 +1,7 @@
-"""Checks certificates against revocation lists (CRLs): those in a file, and those that the certificates name.
+"""Checks certificates against revocation lists (CRLs), from a file or from the certificates' distribution points.
 
-A certificate passes only if a current list of its issuer is at hand. No handshake waits for a download: a list is
-fetched by a thread, and until it is there the certificate is refused and its owner connects again.
+A certificate passes only if a current CRL of its issuer is available. Handshakes never wait for a download: a thread
+fetches the CRL, and until it arrives the certificate is rejected and the peer has to reconnect.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from znoded.common.input_files import read_pem_or_der
 from znoded.net.tls.distinguished_name import quoted_subject
 from znoded.net.tls.key_stores import TlsFilesError
 
-#: `znoded certs --revoke` writes it, and a server looks for it beside each CA file.
+#: The CRL file that `znoded certs --revoke` writes. A server looks for it next to each CA file.
 LIST_FILE = "ca.crl"
 LIST_BYTES_MOST = 32 << 20
 URLS_MOST = 64
-#: As Java's own cache of lists.
+#: How long a downloaded CRL is cached, the same as in Java.
 REFRESH_S = 30.0
 RETRY_S = 2.0
 FETCH_TIMEOUT_S = 15.0
@@ -60,19 +60,18 @@ class RevocationList:
         self._signed_by: dict[x509.Certificate, bool] = {}
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Pickle it, for a worker."""
+        """Pickle the CRL as DER, so that it can be sent to a worker process."""
         return _from_der, (self.parsed.public_bytes(Encoding.DER),)
 
     def revokes(self, certificate: x509.Certificate) -> bool:
-        """Whether it has the serial number or the key of a certificate of its CA."""
+        """Return whether this CRL lists the certificate's serial number or key. The caller checks the issuer."""
         return certificate.serial_number in self.serials or bool(self.keys and key_id(certificate).value in self.keys)
 
     def succeeds(self, old: RevocationList) -> bool:
-        """Whether it can take the place of another. A CA may drop a serial number, but a key stays revoked."""
+        """Return whether this CRL can replace `old`. It may drop serial numbers, but not revoked keys."""
         return self.issuer == old.issuer and self.keys >= old.keys
 
     def is_of(self, issuer: x509.Certificate) -> bool:
-        """Whether this CA signed it."""
         if issuer.subject != self.issuer:
             return False
         if issuer not in self._signed_by:
@@ -84,7 +83,7 @@ class RevocationList:
         return self._signed_by[issuer]
 
     def covers(self, certificate: x509.Certificate) -> bool:
-        """Whether the certificate would be in it, were it revoked. A CA may divide its revocations among lists."""
+        """Return whether the certificate is in this CRL's scope. A CA may split its revocations over several CRLs."""
         scope = self.scope
         if self.is_delta or scope is None:
             return not self.is_delta
@@ -96,22 +95,22 @@ class RevocationList:
 
     @property
     def is_current(self) -> bool:
-        """Whether its successor is not overdue."""
+        """Whether the CRL has not passed its nextUpdate time, allowing for clock skew."""
         due = self.parsed.next_update_utc
         return due is None or (datetime.now(UTC) - due).total_seconds() <= CLOCK_SKEW_S
 
 
 def key_id(certificate: x509.Certificate) -> x509.UnrecognizedExtension:
-    """The extension by which an entry of a list revokes every certificate for this one's key.
+    """Return the CRL entry extension that revokes every certificate with the same key as `certificate`.
 
-    Nobody knows the serial numbers from before a renewal. Other programs ignore the extension.
+    It is needed because the serial numbers from before a renewal are unknown. Other programs ignore the extension.
     """
     identifier = x509.SubjectKeyIdentifier.from_public_key(certificate.public_key())
     return x509.UnrecognizedExtension(identifier.oid, identifier.public_bytes())
 
 
 def _key_ids(parsed: x509.CertificateRevocationList) -> Iterator[bytes]:
-    if _KEY_ID_OID in parsed.tbs_certlist_bytes:  # another CA's list may have a million entries
+    if _KEY_ID_OID in parsed.tbs_certlist_bytes:  # avoid a needless scan: a foreign CRL may have a million entries
         extensions = (extension for entry in parsed for extension in entry.extensions)
         yield from (each.value.public_bytes() for each in extensions if each.oid == x509.SubjectKeyIdentifier.oid)
 
@@ -121,7 +120,7 @@ def _from_der(der: bytes) -> RevocationList:
 
 
 def read_lists(path: str) -> list[RevocationList]:
-    """The lists in a PEM or DER file. Raises TlsFilesError."""
+    """Load the CRLs in a PEM or DER file. Raises TlsFilesError."""
     try:
         return _parse(read_pem_or_der(path, LIST_BYTES_MOST))
     except (OSError, ValueError) as error:
@@ -146,23 +145,23 @@ class _Download:
 
 
 class DistributionPoints:
-    """The lists at the `http:` and `file:` URLs that certificates name. Only verified certificates get here."""
+    """Fetches and caches the CRLs at the `http:` and `file:` URLs in certificates. Pass only verified certificates."""
 
     def __init__(self) -> None:
         self._downloads: dict[str, _Download] = {}
 
     def lists_for(self, certificate: x509.Certificate) -> list[RevocationList]:
-        """Those that are at hand. What is missing or old is fetched for the next time."""
+        """Return the cached CRLs for a certificate, and start fetching those that are missing or stale."""
         urls = [name.value for name in _points(certificate) if isinstance(name, x509.UniformResourceIdentifier)]
         return [each for url in urls if url.startswith(("http://", "file:")) for each in self._lists_at(url)]
 
     def all_lists(self) -> list[RevocationList]:
-        """The same for all certificates that were asked about."""
+        """Return the cached CRLs of all known URLs, and start fetching those that are missing or stale."""
         return [each for url in list(self._downloads) for each in self._lists_at(url)]
 
     def _lists_at(self, url: str) -> list[RevocationList]:
         download = self._downloads.pop(url, _Download([]))
-        self._downloads[url] = download  # now the newest
+        self._downloads[url] = download  # mark as most recently used
         if len(self._downloads) > URLS_MOST:
             del self._downloads[next(iter(self._downloads))]
         if not download.is_running and time.monotonic() >= download.due_s:
@@ -187,7 +186,7 @@ def _refresh(url: str, download: _Download) -> None:
 
 
 def _fetch(url: str) -> list[RevocationList]:
-    """No redirect is followed: the CA vouches for this URL only."""
+    """Fetch and parse the CRLs at `url`. Redirects are not followed, because the CA vouches only for this URL."""
     parts = urlsplit(url)
     if parts.scheme == "file":
         return read_lists(unquote(parts.path))
@@ -200,7 +199,7 @@ def _fetch(url: str) -> list[RevocationList]:
 
 
 def why_refused(certificate: x509.Certificate, issuer: x509.Certificate, lists: Iterable[RevocationList]) -> str:
-    """What stands against a certificate, as the end of a sentence about it; empty if nothing does."""
+    """Return why a certificate fails the revocation check, as a phrase such as "is revoked"; empty if it passes."""
     issued = [each for each in lists if each.is_of(issuer)]
     if any(each.revokes(certificate) for each in issued):
         return "is revoked"
@@ -213,13 +212,13 @@ def why_refused(certificate: x509.Certificate, issuer: x509.Certificate, lists: 
 
 
 def is_ca(certificate: x509.Certificate) -> bool:
-    """Whether it is marked as a CA, or has signed itself."""
+    """Return whether the certificate is marked as a CA or is self-issued."""
     constraints = _extension(certificate, x509.BasicConstraints)
     return bool(constraints and constraints.ca) or certificate.subject == certificate.issuer
 
 
 def cas_without_list(trusted: Iterable[x509.Certificate], lists: Sequence[RevocationList]) -> Iterator[str]:
-    """The quoted subjects of the CAs that have signed none of these lists."""
+    """Yield the quoted subject of each trusted CA that has signed none of the CRLs."""
     for ca in trusted:
         with suppress(ValueError):  # a malformed name
             if is_ca(ca) and not any(each.is_of(ca) for each in lists):

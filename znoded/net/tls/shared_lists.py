@@ -1,7 +1,7 @@
-"""What a process knows to be revoked. It counts at all its ports, for new connections and for open ones.
+"""The process-wide revocation lists (CRLs), which apply on all ports, to both new and open connections.
 
-A list refuses only what it names here. That it is missing or outdated counts only at a port whose own settings ask for
-it, which `Trust` checks.
+This module rejects only certificates that a CRL lists. A missing or expired CRL matters only on a port whose own
+settings require one, which `Trust` checks.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from znoded.net.tls.revocation import DistributionPoints, RevocationList, read_l
 
 class OpenConnection(Protocol):
     def close_if_revoked(self) -> None:
-        """Check the other end's certificate again."""
+        """Close the connection if the peer's certificate has been revoked."""
 
     def check_ca_soon(self, changed: Container[object]) -> None:
-        """Close if its CA file is one of these, and no longer has the CA of the other end."""
+        """If the connection's CA file is in `changed`, schedule a check that closes it if the peer's CA is gone."""
 
 
 class CaFile(Protocol):
-    """What connections use of `RemovedCas`."""
+    """The interface of `RemovedCas` that connections use."""
 
     def poll(self) -> bool: ...
 
@@ -38,19 +38,19 @@ class CaFile(Protocol):
 
 
 def revocations_of(reactor: Reactor) -> Revocations:
-    """The one that all ports and cells of a process share."""
+    """Return the process-wide `Revocations`, creating it on first use."""
     if not hasattr(reactor, "revocations"):
         cast(Any, reactor).revocations = Revocations()
     return cast(Revocations, cast(Any, reactor).revocations)
 
 
 class _ListFile:
-    """A file that may appear at any time. A list stays in force until the file has its successor."""
+    """A watched CRL file, which need not exist yet. A CRL stays in force until the file has its successor."""
 
     def __init__(self, path: str, in_force: list[RevocationList], clock: Callable[[], float]) -> None:
         self._path = path
         self._in_force = in_force
-        #: What a restart would find.
+        #: The CRLs currently in the file, which a restart would load.
         self.stored: list[RevocationList] = []
         self.current = Reloaded([path], self._read, clock, fallback=in_force).current
 
@@ -64,7 +64,7 @@ class _ListFile:
 
 
 class Revocations:
-    """The lists and CA files of all TLS tables, and the connections that they apply to."""
+    """Tracks all CRLs and CA files of the process, and closes the open connections that they no longer allow."""
 
     def __init__(self) -> None:
         self.connections: set[OpenConnection] = set()
@@ -75,27 +75,27 @@ class Revocations:
         self._enforced: set[bytes] = set()
 
     def follow(self, files: Mapping[str, list[RevocationList]], downloads: bool, clock: Callable[[], float]) -> None:
-        """Use these files, each beginning with the given lists; with `downloads`, the URLs in certificates too."""
+        """Watch `files`, a map from path to initial CRLs. With `downloads`, also fetch certificates' CRL URLs."""
         self._files = {path: _ListFile(path, lists, clock) for path, lists in files.items()}
         self._points = DistributionPoints() if downloads else None
 
     def by_file(self) -> dict[str, list[RevocationList]]:
-        """The lists in force."""
+        """Return the CRLs in force, by file path."""
         return {path: file.current() for path, file in self._files.items()}
 
     def downloaded(self) -> list[RevocationList]:
         return self._points.all_lists() if self._points else []
 
     def stored(self) -> list[RevocationList]:
-        """The lists that the files had when they were last read."""
+        """Return the CRLs that the files contained when they were last read."""
         return [each for file in self._files.values() for each in file.stored]
 
     def unstored(self) -> list[RevocationList]:
-        """The lists in force that a restart would not find, as when another CA's file has replaced theirs."""
+        """Return the CRLs in force that a restart would lose, for example because another CA's CRL overwrote them."""
         return [old for old in self._in_files() if not any(new.succeeds(old) for new in self.stored())]
 
     def revoked_in(self, chain: Sequence[crypto.X509]) -> crypto.X509 | None:
-        """Find a revoked certificate in a verified chain, which begins with the other end's own."""
+        """Return a revoked certificate from a verified chain (leaf first), or None if there is none."""
         lists = self._in_files()
         if not lists and self._points is None:
             return None
@@ -103,7 +103,7 @@ class Revocations:
         return next((shown for issuer, shown in links if self._is_revoked(shown, issuer, lists)), None)
 
     def close_revoked(self) -> None:
-        """Check the open connections if there is a new list or a new CA file."""
+        """If a CRL or a CA file has changed, close the open connections that are no longer trusted."""
         lists = self._in_files() + self.downloaded()
         before, self._enforced = self._enforced, {each.signature for each in lists}
         if self._enforced - before:
@@ -117,9 +117,9 @@ class Revocations:
         return [each for file in self._files.values() for each in file.current()]
 
     def _is_revoked(self, shown: crypto.X509, issuer: crypto.X509, lists: Iterable[RevocationList]) -> bool:
-        """A malformed certificate counts as revoked only if its CA has a list."""
+        """Return whether `issuer` has revoked the certificate. A malformed one is revoked if `issuer` has any CRL."""
         issued = []
-        with suppress(Exception):  # OpenSSL takes certificates that `cryptography` refuses, with errors of many classes
+        with suppress(Exception):  # OpenSSL accepts certificates on which `cryptography` raises various errors
             ca = issuer.to_cryptography()
             issued = [each for each in lists if each.is_of(ca)]
             certificate = shown.to_cryptography()

@@ -1,7 +1,7 @@
-"""TLS between a transport and its protocol: the handshake, the close, and a port that is shared with plain connections.
+"""The TLS layer between a transport and its protocol: handshake, shutdown, and ports that also accept plaintext.
 
-After the handshake a connection is read and written as a plain one is. The poller passes what it receives through
-`Records.decrypt`, and the sender what it sends through `Records.encrypt`.
+After the handshake, a connection takes the same path as a plain one. The poller passes its input through
+`Records.decrypt`, and the sender passes its output through `Records.encrypt`.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from znoded.net.tls.records import Records, UnwantedRequestError
 from znoded.net.tls.shared_lists import revocations_of
 from znoded.net.wrong_protocol import Spoken, with_first_bytes, wrong_protocol
 
-#: A connection that sends more before it is answered does not wait in the handshake queue.
+#: The maximum input buffered for a queued handshake. A connection that sends more skips the queue.
 HELLO_BYTES_MOST = 32 * 1024
 #: The first byte of every TLS connection. No frame, four-letter word or HTTP request begins with it.
 HANDSHAKE_RECORD = 0x16
-#: On a port for both kinds: how long a connection may send nothing, and how many may do so at a time.
+#: On a port for both TLS and plaintext: how long a new connection may stay silent, and how many may do so at a time.
 SILENCE_S = 10
 SILENT_CONNECTIONS = 512
 #: How long the other end has to answer a close_notify. After that the connection is closed as a plain one is.
@@ -38,12 +38,12 @@ CLOSE_WAIT_S = 10
 
 
 class NotTls(Exception):
-    """The other end speaks another protocol, which the text names."""
+    """The peer speaks a protocol other than TLS. The message names that protocol."""
 
 
 @implementer(ISSLTransport)
 class TlsTransport(ProtocolWrapper):
-    """The transport of the wrapped protocol. Producers and addresses are those of the transport under it."""
+    """A transport that adds TLS for the wrapped protocol. Producers and addresses go to the underlying transport."""
 
     factory: TlsFactory
     transport: Any
@@ -51,7 +51,7 @@ class TlsTransport(ProtocolWrapper):
     _send: Callable[[bytes], object]
     _is_greeted = _has_shaken_hands = False
     _first_bytes = b""
-    #: What the client sent while its handshake waits for its turn.
+    #: The client's input, buffered while its handshake is queued.
     _hello = b""
     _error: Exception | None = None
     _close_timer: Any = None
@@ -67,12 +67,12 @@ class TlsTransport(ProtocolWrapper):
         self._read_with(self._shake_hands if self.factory.dials else self._greet)
         super().makeConnection(transport)  # type: ignore[no-untyped-call]
         if self.factory.dials:
-            self._consume(b"")  # which sends the hello
+            self._consume(b"")  # sends the ClientHello
 
     def send_through(self, send: Callable[[bytes], None]) -> Callable[[bytes], bytes]:
-        """For a sender that writes to the socket: handshake messages and alerts go to `send` too, to keep the order.
+        """Route handshake messages and alerts through `send`, and return the function that encrypts application data.
 
-        Returns what encrypts the sender's own data.
+        A sender that writes directly to the socket calls this, so that all records stay in order.
         """
         self._send = send
         return self._records.encrypt
@@ -83,19 +83,19 @@ class TlsTransport(ProtocolWrapper):
     def getPeerCertificate(self) -> Any:
         return self._connection.get_peer_certificate()
 
-    # ---- in
+    # ---- input
 
     def dataReceived(self, data: bytes) -> None:
         if plaintext := self._consume(data):
             self.wrappedProtocol.dataReceived(plaintext)
 
     def _read_with(self, consume: Callable[[bytes], bytes]) -> None:
-        """`consume` takes what arrives from now on, and returns the plaintext in it."""
+        """Set the function that processes incoming bytes from now on, and returns their plaintext."""
         self._consume = consume
         filter_input(self.transport, consume, self.wrappedProtocol)
 
     def _greet(self, data: bytes) -> bytes:
-        """The first bytes of a client. To answer its hello is the costly step, which waits for its turn."""
+        """Buffer a client's first bytes, and queue the expensive reply to its ClientHello with the scheduler."""
         is_first, self._hello = not self._hello, self._hello + data
         if not is_first:
             if len(self._hello) > HELLO_BYTES_MOST:
@@ -109,7 +109,7 @@ class TlsTransport(ProtocolWrapper):
         return b""
 
     def _answer_hello(self) -> None:
-        """Nothing is done for a client that gave up meanwhile."""
+        """Start the handshake with the buffered ClientHello, unless the client has disconnected in the meantime."""
         hello, self._hello = self._hello, b""
         if hello:
             self._is_greeted = True
@@ -133,7 +133,7 @@ class TlsTransport(ProtocolWrapper):
             self._fail(error.with_traceback(None))
             return b""
         self._has_shaken_hands = True
-        if self._close_if_untrusted():  # it was verified with the CAs of the time when it connected
+        if self._close_if_untrusted():  # the handshake used the CAs from the time of connecting
             return b""
         if self.factory.has_clients and (chain := self._connection.chain):
             self.factory.revocations.clients.add(self, _host(self.transport), chain, time.time())
@@ -146,11 +146,11 @@ class TlsTransport(ProtocolWrapper):
         return self._consume(b"")
 
     def pauseProducing(self) -> None:
-        """A connection that is being closed reads on, or it would not see the other end close."""
+        """Pause reading, unless the connection is closing: it must then keep reading to see the peer's close."""
         if not self.disconnecting:
             self.transport.pauseProducing()
 
-    # ---- out
+    # ---- output
 
     def write(self, data: bytes) -> None:
         if not self.disconnecting:
@@ -163,13 +163,13 @@ class TlsTransport(ProtocolWrapper):
         if output:
             self._send(output)
 
-    # ---- the end
+    # ---- closing
 
     def loseConnection(self) -> None:
-        """Send a close_notify behind what was written, and close when the other end has done the same, or has closed.
+        """Send a close_notify after the pending output, and close once the peer has sent its own or has disconnected.
 
-        An earlier close would answer its close_notify with a reset, which may destroy what it has not read yet.
-        As on a plain connection, the protocol receives nothing more.
+        Closing earlier would answer the peer's close_notify with a TCP reset, which may destroy data that the peer has
+        not read yet. As on a plain connection, the protocol receives no more input.
         """
         if self.disconnecting:
             return
@@ -201,7 +201,7 @@ class TlsTransport(ProtocolWrapper):
             self.abortConnection()
 
     def check_ca_soon(self, changed: Container[object]) -> None:
-        """Verify the other end again if its CA file has changed. That is costly, so it waits for its turn."""
+        """If this connection's CA file is in `changed`, verify the peer again. The costly check may be queued."""
         if self._has_shaken_hands and self._connection.ca_file in changed:
             self.factory.scheduler.run(self._close_if_untrusted, "removed CAs")
 
@@ -213,7 +213,7 @@ class TlsTransport(ProtocolWrapper):
 
     def _stopped(self, error: Exception) -> None:
         if isinstance(error, SSL.ZeroReturnError):
-            # The requests in front of the close_notify are served first, as those in front of a FIN are.
+            # Requests received before the close_notify are served first, as they are before a FIN.
             self._read_with(_discard)
             self.factory.reactor.callLater(0, self._close)
         elif isinstance(error, UnwantedRequestError):
@@ -234,7 +234,7 @@ class TlsTransport(ProtocolWrapper):
             self.transport.loseConnection()
 
     def _stop(self) -> None:
-        """Nothing more is decrypted or encrypted."""
+        """Stop encrypting and decrypting, and cancel the close timer."""
         self.disconnecting = True
         self._hello = b""
         timer, self._close_timer = self._close_timer, None
@@ -252,7 +252,7 @@ class TlsTransport(ProtocolWrapper):
         # A connection that never sent a byte is a TCP health check, not a failed handshake.
         if self._is_greeted and not self._has_shaken_hands:
             self._log_failed_handshake()
-        if isinstance(self._error, SSL.Error):  # its own text is a list of tuples
+        if isinstance(self._error, SSL.Error):  # an SSL.Error prints as a list of tuples
             self._error = SSL.Error("; ".join(filter(None, (explained(self._error), self._connection.refusal))))
         super().connectionLost(Failure(self._error) if self._error else reason)  # type: ignore[no-untyped-call]
 
@@ -270,7 +270,7 @@ def _discard(_data: bytes) -> bytes:
 
 
 class Undecided(Protocol):
-    """A connection to a port for TLS and plain connections, until its first byte says which it is."""
+    """A temporary protocol that detects from a connection's first byte whether it is TLS or plaintext."""
 
     transport: Any
 
@@ -285,7 +285,7 @@ class Undecided(Protocol):
         silent[self] = self._factory.reactor.callLater(SILENCE_S, self.give_up, f"it sent nothing for {SILENCE_S} s")
 
     def give_up(self, why: str) -> None:
-        """Close it."""
+        """Abort a connection that has sent nothing, and log the reason."""
         self._forget()
         self._factory.complain(self.transport, why)
         self.transport.abortConnection()
@@ -313,7 +313,7 @@ class Undecided(Protocol):
 
 
 class TlsFactory(WrappingFactory):
-    """TLS around the protocols of another factory."""
+    """A factory that wraps another factory's protocols in TLS."""
 
     noisy = False
 
@@ -329,11 +329,12 @@ class TlsFactory(WrappingFactory):
         accepts_plain: bool = False,
         answer_plain: Callable[[bytes], bytes] = lambda _first_bytes: b"",
     ) -> None:
-        """`dials`: this is the client side of TLS. `peers`: servers connect, which report their own certificates.
+        """Create a factory that adds TLS from `context` to the protocols of `wrapped`.
 
-        `framed`: the wrapped protocol writes length-prefixed frames, and each is to be a record of its own.
+        `dials`: act as the TLS client. `peers`: the other ends are servers, which report their own certificates.
+        `framed`: the wrapped protocol writes length-prefixed frames, and each must start a new record.
         `accepts_plain`: a connection that does not begin with a TLS handshake is served without TLS.
-        `answer_plain`: what it returns for a connection's first bytes, if anything, is all that the connection gets.
+        `answer_plain`: called with a connection's first bytes. A non-empty result is sent, and the connection closed.
         """
         super().__init__(wrapped)  # type: ignore[no-untyped-call]
         self._context = context
@@ -343,7 +344,7 @@ class TlsFactory(WrappingFactory):
         self._complaints = ClientLog(lambda: int(reactor.seconds() * 1000))
         self.scheduler = scheduler_of(reactor)
         self.revocations = revocations_of(reactor)
-        #: With their timeouts, oldest first.
+        #: The connections that have sent nothing yet, with their timers, oldest first.
         self.silent: dict[Undecided, Any] = {}
         self.accepts_plain = accepts_plain
 
@@ -351,12 +352,12 @@ class TlsFactory(WrappingFactory):
         return Undecided(self) if self.accepts_plain else self.protocol_for(addr, is_tls=True)
 
     def protocol_for(self, address: Any, *, is_tls: bool) -> Any:
-        """The protocol of a connection whose kind is known."""
+        """Build the protocol for a connection, wrapped in TLS if `is_tls`."""
         protocol = self.wrappedFactory.buildProtocol(address)
         return TlsTransport(self, protocol) if is_tls and protocol is not None else protocol
 
     def new_connection(self) -> TlsConnection:
-        """From the current certificates."""
+        """Create an OpenSSL connection with the current certificates, in this factory's client or server role."""
         connection: TlsConnection
         if self.dials:
             connection = self._context.clientConnectionForTLS(None)

@@ -1,4 +1,4 @@
-"""The verdict on the other end's certificates: OpenSSL's, corrected for CAs that share a name, and revocation."""
+"""Verifies a peer's certificate chain. It adds revocation, and CAs that share a name ("namesakes"), to OpenSSL."""
 
 from __future__ import annotations
 
@@ -21,43 +21,46 @@ UNTRUSTED = "is not signed by a trusted CA"
 #: OpenSSL's usual verification errors, by their numbers.
 VERIFY_ERRORS = {9: "is not valid yet", 10: "has expired", 26: "is not made for this use (extended key usage)"}
 VERIFY_ERRORS |= dict.fromkeys((2, 7, 18, 19, 20, 21), UNTRUSTED)
-#: A wrong signature and an unknown self-signed certificate. OpenSSL tries only one trusted certificate of each name.
+#: Errors that a namesake CA can cause (bad signature, unknown self-signed): OpenSSL tries only one CA of each name.
 NAMESAKE_ERRORS = (7, 18)
 #: OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which pyOpenSSL has no name.
 NO_CHECK_TIME = 0x200000
 
 
 class TlsConnection(SSL.Connection):
-    """Keeps what OpenSSL's callbacks found out about the other end."""
+    """An OpenSSL connection that also stores the results of verifying the peer."""
 
-    #: The certificates that OpenSSL has passed, the other end's own first.
+    #: The certificates that OpenSSL has accepted, leaf first.
     passed: tuple[crypto.X509, ...] = ()
-    #: Whether one of them passed only for now, because a namesake of its issuer may have signed it.
+    #: Whether a certificate was accepted provisionally, because another CA with its issuer's name may have signed it.
     needs_namesake = False
     #: Why a certificate was refused.
     refusal = ""
     #: Whether the other end asked to renegotiate, which is always refused.
     tried_renegotiation = False
-    #: The verified chain of the other end, its own certificate first.
+    #: The peer's verified chain, leaf first.
     chain: Sequence[crypto.X509] = ()
-    #: Those of the whole process.
+    #: The process-wide revocation lists.
     revocations: Revocations | None = None
-    #: The file that the other end was verified with.
+    #: The CA file that the peer was verified against.
     ca_file: CaFile | None = None
 
     def why_untrusted(self, is_between_servers: bool) -> str:
-        """Name the other end's certificate if its CA was removed after it was verified; else return nothing."""
+        """Return an error message if the peer's CA was removed after the handshake, or else an empty string."""
         is_shut_out = self.chain and self.ca_file and self.ca_file.shuts_out(self, is_between_servers)
         return _refusal(self.chain[0], "is signed by a CA that is no longer trusted") if is_shut_out else ""
 
     def why_revoked(self) -> str:
-        """Name the certificate of the other end that a list of any port revokes; empty if there is none."""
+        """Return an error message if any of the process's CRLs revokes the peer's chain, or else an empty string."""
         revoked = self.revocations.revoked_in(self.chain) if self.revocations else None
         return _refusal(revoked, "is revoked") if revoked else ""
 
 
 class Trust:
-    """`store` is OpenSSL's, and holds the `trusted` certificates. `file_digest` is None if their file is cut off."""
+    """Verifies certificates against the CAs and revocation lists of one TLS context.
+
+    `store` is OpenSSL's store of the `trusted` certificates. `file_digest` is None if the CA file is truncated.
+    """
 
     def __init__(
         self,
@@ -78,15 +81,15 @@ class Trust:
         self._points = points
 
     def verify(self, connection: Any, shown: crypto.X509, error: int, depth: int, is_valid: int) -> bool:
-        """OpenSSL calls this with each error, and with each certificate that has passed, from the CA down."""
+        """Accept or reject a certificate. OpenSSL calls this for each error and each valid certificate, CA first."""
         try:
             connection.refusal = self._step(connection, shown, error, depth, bool(is_valid))
-        except Exception:  # OpenSSL parses certificates that `cryptography` refuses, with errors of many classes
+        except Exception:  # OpenSSL accepts certificates on which `cryptography` raises various errors
             connection.refusal = MALFORMED
         return not connection.refusal
 
     def accepts(self, own: crypto.X509, others: Sequence[crypto.X509]) -> bool:
-        """Whether a certificate that was shown with these intermediate CAs passes."""
+        """Return whether `leaf`, with the intermediate CAs `others`, is trusted and passes the revocation check."""
         chain, _ = _verified_chain([self._store, *self._namesakes], own, others)
         try:
             return bool(chain) and not self._why_revoked(chain)
@@ -94,7 +97,7 @@ class Trust:
             return False
 
     def has_ca_of(self, own: crypto.X509, others: Sequence[crypto.X509]) -> bool:
-        """Whether a certificate leads to a trusted CA, whatever the date: an expiry ends no open connection."""
+        """Return whether `leaf` chains to a trusted CA. Dates are ignored: expiry does not close open connections."""
         chain, _ = _verified_chain([self._store, *self._timeless_stores], own, others)
         return bool(chain)
 
@@ -122,9 +125,9 @@ class Trust:
         return self._why_revoked(connection.chain) or connection.why_revoked()
 
     def _has_list_for(self, chain: Sequence[crypto.X509]) -> bool:
-        """Whether a list has the name of a CA in the chain, and is not that of a trusted namesake.
+        """Return whether a CRL's issuer name matches a CA in the chain, ignoring CRLs signed by other trusted CAs.
 
-        If no trusted CA has signed any, the file is the wrong one, and nobody passes unchecked.
+        Also return True if no trusted CA has signed any of the CRLs: the file is wrong, and no peer may pass unchecked.
         """
         if self._lists and not any(each.is_of(ca) for each in self._lists for ca in self._trusted):
             return True
@@ -146,7 +149,7 @@ class Trust:
 def _verified_chain(
     stores: Sequence[crypto.X509Store], own: crypto.X509, others: Sequence[crypto.X509]
 ) -> tuple[list[crypto.X509], int]:
-    """From `own` to a certificate of the first store that it leads to; else no chain, and the most telling error."""
+    """Verify `leaf` against each store. Return (chain, 0) on the first success, or ([], most specific error code)."""
     errors = []
     for store in stores:
         try:
@@ -154,8 +157,8 @@ def _verified_chain(
         except crypto.X509StoreContextError as error:
             errors.append(error.errors[0])
         finally:
-            # A wrong signature stays in the thread's error queue. OpenSSL before 4.0 then takes the next lack of input,
-            # on any connection, for a fatal error.
+            # A signature error stays in the thread's error queue. OpenSSL before 4.0 would then treat the next read
+            # that lacks input, on any connection, as a fatal error.
             lib.ERR_clear_error()
     return [], min(errors, key=lambda error: _meaning(error) == UNTRUSTED)
 
@@ -172,7 +175,7 @@ def _store_of(*certificates: Certificate) -> crypto.X509Store:
 
 
 def _with_partial_chains(store: crypto.X509Store) -> crypto.X509Store:
-    """As in a Java trust store, an intermediate CA is trusted without its root. cert-manager's ca.crt often is one."""
+    """Make `store` trust an intermediate CA without its root, as Java does. cert-manager's ca.crt often is one."""
     store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
     return store
 
