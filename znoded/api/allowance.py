@@ -1,20 +1,24 @@
-"""How many bytes a call may touch and return before it has to wait for a turn."""
+"""The byte budget of an API call. A call that exceeds its budget must queue with the other large calls."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from math import inf
 
-#: What a key counts for in an answer, beside its path and value.
+#: The estimated size of a key in a response, without its path and value.
 ITEM_BYTES = 256
 
 
 class LargeCall(Exception):
-    """The call exceeds its allowance. It has changed nothing, and is run again in its turn."""
+    """Raised when a call exceeds its byte budget. The call has changed nothing, and is queued to run again."""
 
 
 class Allowance:
-    """`limit_bytes` is None for the second run, which has no limit. The first has passed the read barrier for it."""
+    """A budget for the bytes that one run of an API call may touch and return.
+
+    A call that exceeds `limit_bytes` is run again, with None for no limit. The second run skips the read barrier, which
+    the first run has passed.
+    """
 
     def __init__(self, limit_bytes: Callable[[], int] | None = None) -> None:
         self._limit_bytes = limit_bytes
@@ -22,11 +26,11 @@ class Allowance:
         self.is_first_run = limit_bytes is not None
 
     def spend(self, size_bytes: float) -> None:
-        """Count bytes before they are encoded or written. Raises LargeCall."""
+        """Charge bytes to the budget before they are encoded or written. Raises LargeCall if the budget is exceeded."""
         self._spent_bytes += size_bytes
         if self._limit_bytes is not None and self._spent_bytes > self._limit_bytes():
             raise LargeCall
 
     def search_history(self) -> None:
-        """Count a search of the history, whose cost is not known beforehand. Raises LargeCall."""
+        """Charge for a search of the history. Its cost is unknown, so this raises LargeCall if there is any limit."""
         self.spend(inf)

@@ -1,4 +1,4 @@
-"""What the API asks of its member: fresh reads, and writes."""
+"""The API handlers' access to their member: read barriers, session checks and writes."""
 
 from __future__ import annotations
 
@@ -30,20 +30,23 @@ from znoded.tree.history.history import History
 from znoded.tree.tenants.writes import explain
 from znoded.tree.txn_records import NONE_FAILED, TxnReply, TxnRequest
 
-#: A transaction has these bytes, and the identities, beside its record.
+#: The overhead of a transaction's log command, in addition to the request and the caller's identities.
 COMMAND_BYTES = 64
 LINEARIZABLE = "linearizable"
 
 
 class Committed(NamedTuple):
-    """A transaction that was carried out: its reply, and its revision."""
+    """The reply and the revision of a committed transaction."""
 
     reply: TxnReply
     revision: int
 
 
 class TenantRules(Protocol):
-    """What tenants add to a request. The first three methods raise ApiError."""
+    """Applies tenants' rate limits and watch quotas to API calls, and adds tenant-related causes to errors.
+
+    The `charge` and `count` methods raise ApiError to reject a call.
+    """
 
     async def charge(self, call: Call, operation: str, asked: Fields, identities: Identities) -> None: ...
 
@@ -55,7 +58,7 @@ class TenantRules(Protocol):
 
 
 class Backend:
-    """One member, as its API sees it."""
+    """Gives the API's handlers the member's state, its read barrier, and a way to write transactions."""
 
     def __init__(
         self,
@@ -71,7 +74,7 @@ class Backend:
         waiting: Waiting,
         tenants: TenantRules,
     ) -> None:
-        """`session` is the one that transactions are written in, and `sessions` are those of the API's clients."""
+        """Create a backend that writes through the internal `session`. `sessions` tracks the API clients' sessions."""
         self.state = state
         self.tree = state.tree
         self.availability = availability
@@ -85,44 +88,44 @@ class Backend:
         self.tenants = tenants
 
     def start(self) -> None:
-        """Begin to write, and to be woken."""
+        """Start accepting writes and observing the tree."""
         self._session.start()
         self.waiting.start()
 
     def stop(self) -> None:
-        """Leave the member alone."""
+        """Stop observing the tree and accepting writes."""
         self.waiting.stop()
         self._session.stop()
 
     @property
     def revision(self) -> int:
-        """The last one that is applied here."""
+        """The last revision that this member has applied."""
         return self.tree.zxid
 
     @property
     def value_limit_bytes(self) -> int:
-        """What the keys and values of one transaction may have together."""
+        """The maximum total size of the keys and values in one transaction."""
         return self.state.limits.frame_bytes - COMMAND_BYTES
 
     @property
     def history(self) -> History:
-        """The changes that are kept."""
+        """The tree's history of recent changes."""
         return self.tree.history
 
     # ---- reads
 
     def require_role(self, path: bytes, identities: Identities) -> None:
-        """Raise no_auth unless the roles allow reading at `path`. This comes before any look at what is there."""
+        """Raise no_auth unless the caller's tenant roles allow reading `path`. Call this before looking it up."""
         with named_errors():
             self.reads.require_role(path, identities)
 
     async def fresh(self, lane: str = READ_LANE) -> None:
-        """Return when all that was committed before is applied here. Raises not_leader."""
+        """Wait until this member has applied every write that was committed before the call. Raises not_leader."""
         with named_errors():
             await self.reads.barrier(PATIENCE_S, lane=lane)
 
     async def require_session(self, session_id: int, lane: str = WAKE_LANE) -> None:
-        """Return when the leader has confirmed that the session lives, and has all reports of it from here.
+        """Wait until the leader has received this member's keep-alives for a session, and confirmed that it is alive.
 
         Raises session_expired, not_leader and outcome_unknown.
         """
@@ -136,9 +139,9 @@ class Backend:
     # ---- writes
 
     async def write(self, request: TxnRequest, identities: Identities) -> Committed:
-        """Have a transaction carried out for who has these identities.
+        """Propose a transaction on behalf of a client with `identities`, and wait for its result.
 
-        Raises value_too_large, busy, not_leader, outcome_unknown, and what the tree refuses it for.
+        Raises value_too_large, busy, not_leader, outcome_unknown, or the error with which the tree rejects it.
         """
         record = request.encode()
         encoded = encode_identities(identities)
@@ -180,5 +183,5 @@ class Backend:
 
 
 def after_barrier(backend: Backend) -> Fields:
-    """The revision and the consistency of an answer that comes after a write, or after the read barrier."""
+    """Return the `revision` and `consistency` fields of a response that follows a write or a read barrier."""
     return {"revision": backend.revision, "consistency": LINEARIZABLE}

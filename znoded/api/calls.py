@@ -1,4 +1,4 @@
-"""A call of the API, whether it is an HTTP request or one of many on a multiplexed connection."""
+"""The interfaces between the API's handlers and its transports, plain HTTP and multiplexed connections."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from typing import Any, NamedTuple, Protocol
 from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedSite
 
-#: What an open call counts for, in addition to its request.
+#: The estimated memory of an open call, in addition to its request.
 CALL_BYTES = 4096
 SSE_TYPE = b"text/event-stream"
 
 
 def call_bytes(*parts: bytes) -> int:
-    """What a call counts for, given its request and its login. They are kept both as text and decoded."""
+    """Estimate a call's memory from its request and credentials, which are stored twice: raw and decoded."""
     return CALL_BYTES + 2 * sum(map(len, parts))
 
 
 class Form(NamedTuple):
-    """How a stream's client wants its lines."""
+    """The output format of a stream: NDJSON or server-sent events, with or without `text` fields and chunks."""
 
     is_sse: bool = False
     with_text: bool = False
@@ -29,49 +29,48 @@ class Form(NamedTuple):
 
     @property
     def content_type(self) -> bytes:
-        """The Content-Type of the stream."""
         return SSE_TYPE if self.is_sse else b"application/x-ndjson"
 
     @property
     def end(self) -> bytes:
-        """What follows the last line."""
+        """The bytes that terminate the response body."""
         return b"0\r\n\r\n" if self.is_chunked else b""
 
 
 class Sink(Protocol):
-    """Where a stream's bytes go."""
+    """The output through which a stream writes to its client."""
 
     @property
     def blocked(self) -> bool:
-        """Whether the client has not read what was sent before."""
+        """Whether the stream must pause until the client has read earlier output."""
 
     def send(self, data: bytes) -> None:
-        """Write, at once if that is possible."""
+        """Send `data` to the client, and buffer any part that cannot be sent now."""
 
     def finish(self) -> None:
-        """Close when all that was sent is read, or after a while."""
+        """Close the stream once the client has read all output, or after a timeout."""
 
     def abort(self) -> None:
-        """Close, whatever was not read."""
+        """Close the stream without waiting for the client to read pending output."""
 
 
 class Source(Protocol):
-    """A stream, as the `Sink` that it writes to sees it."""
+    """The methods of a stream that its transport and its `Sink` call."""
 
     def open(self, sink: Sink) -> None:
         """Start writing to `sink`."""
 
     def resumed(self) -> None:
-        """Called when the sink is no longer blocked."""
+        """Continue writing, now that the sink is no longer blocked."""
 
     def cut(self) -> int:
-        """Abort the stream, and those that hold the same unread lines. Returns how many were aborted."""
+        """Abort this stream and the others that keep the same unread lines in memory. Return how many were aborted."""
 
 
 class Channel(Hashable, Protocol):
     """The connection that a call arrived on."""
 
-    #: The total `size_bytes` of its calls that wait for a tenant's rate limit.
+    #: The total `size_bytes` of the connection's calls that are waiting for a tenant's rate limit.
     throttled_bytes: int
 
     @property
@@ -91,17 +90,17 @@ class Channel(Hashable, Protocol):
 
 
 class Call(Protocol):
-    """What the dispatcher needs of a request. The names in camel case are Twisted's."""
+    """One API request and its response, over plain HTTP or multiplexed. The names in camel case are Twisted's."""
 
     method: bytes
     path: bytes
     clientproto: bytes
     transport: Any
-    #: See `call_bytes`.
+    #: The call's estimated memory, from `call_bytes`.
     size_bytes: int
-    #: Whether its client has left, or has cancelled it.
+    #: Whether the client has disconnected or cancelled the call.
     is_gone: bool
-    #: Ends it with the error `stopping`; set if its answer can take any time.
+    #: Ends the call with the error `stopping`. Set only for long-running calls: lock waits and streams.
     interrupt: Callable[[], None] | None
 
     @property
@@ -121,16 +120,16 @@ class Call(Protocol):
     def setHeader(self, name: bytes, value: bytes) -> None: ...
 
     def on_gone(self, act: Callable[[], object]) -> None:
-        """Call `act` if the client leaves before the answer is finished."""
+        """Register a callback to run if the client disconnects or cancels before the response is complete."""
 
     def on_end(self, act: Callable[[], object]) -> None:
-        """Call `act` when the client leaves or the answer is finished."""
+        """Register a callback to run when the call ends, with a complete response or a disconnect."""
 
     def park(self) -> None:
-        """From now on it only waits."""
+        """Mark the call as idle, such as waiting for a lock, so that its connection can start other calls."""
 
     def reply(self, status: int, body: bytes, form: Form | None = None) -> None:
-        """Give the whole answer: JSON, or lines of this form."""
+        """Send a complete response. `body` is JSON, or stream lines in the format `form` if that is given."""
 
     def begin(self, form: Form, stream: Source, unread: Unread) -> None:
-        """Answer with a stream."""
+        """Start a streaming response, and open `stream` on it."""

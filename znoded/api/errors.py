@@ -1,4 +1,4 @@
-"""The named errors of the API, and which one a refused read gets. Each says what happened and what to do about it."""
+"""The API's errors, and the conversion of internal errors to them. Each has a code, a message and a remedy."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from znoded.tree.history.segment import Unreadable
 
 
 def named(error: RouteError) -> ApiError:
-    """The API's name for an error of `Reads`."""
+    """Convert the error of a failed read to the corresponding ApiError."""
     match error.__cause__, error.code:
         case Compacted(oldest=oldest), _:
             return compacted(oldest)
@@ -33,7 +33,7 @@ def named(error: RouteError) -> ApiError:
 
 @contextmanager
 def named_errors() -> Iterator[None]:
-    """Around calls of `Reads` and of the history."""
+    """Re-raise the block's errors from `Reads` and from the history as ApiError."""
     try:
         with history_errors():
             yield
@@ -42,7 +42,7 @@ def named_errors() -> Iterator[None]:
 
 
 class ApiError(Exception):
-    """An answer that is no success. `details` are further fields of the error."""
+    """An error response of the API. `action` tells the user what to do, and `details` become extra JSON fields."""
 
     def __init__(self, code: str, status: int, message: str, action: str, **details: object) -> None:
         super().__init__(message)
@@ -51,58 +51,58 @@ class ApiError(Exception):
 
     @property
     def code(self) -> str:
-        """Its name."""
+        """The machine-readable error code, such as `no_auth`."""
         return str(self.body["code"])
 
     @property
     def encoded(self) -> bytes:
-        """The body of the response."""
+        """The JSON body of the error response."""
         return json.dumps({"error": self.body}).encode() + b"\n"
 
 
 def bad_request(message: str, field: str = "") -> ApiError:
-    """The request is not one of those that the document describes."""
+    """Return the error for an invalid request. `field` names the offending field."""
     return ApiError(
         "bad_request", 400, message, "Correct the request: /v1/openapi.json describes each one.", field=field
     )
 
 
 def line_too_long() -> ApiError:
-    """The target of a request, or a header, is over the limit."""
+    """Return the error for a URL or a header that exceeds the length limit."""
     return bad_request("the URL or a header is longer than 16 KiB; send a long path by POST")
 
 
 def no_such_page(path: str) -> ApiError:
-    """There is nothing under this path."""
+    """Return the error for an unknown endpoint."""
     has_slash = path.endswith("/") and path != "/"
     action = ("Remove the trailing slash. " if has_slash else "") + "/v1/openapi.json lists the endpoints."
     return ApiError("no_such_page", 404, f"unknown endpoint {path}", action)
 
 
 def no_such_method(method: str, allowed: str) -> ApiError:
-    """The path is there for another method."""
+    """Return the error for an HTTP method that the endpoint does not support."""
     return ApiError("no_such_method", 405, f"this endpoint does not support {method}", f"Use {allowed}.")
 
 
 def wrong_host() -> ApiError:
-    """The request is for a name that is none of the listener's, as that of a page that was bound to its address."""
+    """Return the error for a Host header that is not one of the listener's names, as in a DNS rebinding attack."""
     message = "the name in the Host header is not allowed (DNS rebinding protection)"
     return ApiError("wrong_host", 421, message, "Use an IP address or localhost, or add the name to api.hosts.")
 
 
 def auth_failed(message: str) -> ApiError:
-    """The Authorization header is no good."""
+    """Return the error for missing or invalid credentials."""
     return ApiError("auth_failed", 401, message, "Send Authorization: Basic base64(user:password), or a certificate.")
 
 
 def no_auth(key: str = "") -> ApiError:
-    """An ACL forbids it."""
+    """Return the error for an operation that an ACL denies."""
     action = "Authenticate as an identity that the ACL allows."
     return ApiError("no_auth", 403, "permission denied by the ACL of a key", action, key=key)
 
 
 def no_role(key: str, is_write: bool) -> ApiError:
-    """A tenant's roles forbid it. The text follows from the request alone, so it tells a stranger nothing."""
+    """Return the error for a missing tenant role. Its text depends only on the request, so it leaks nothing."""
     if f"{key}/".startswith(("/zookeeper/tenants/", "/zookeeper/quota/zookeeper/")):
         message = "permission denied: this needs the superuser; the role admin may only read a policy and set its roles"
         return ApiError("no_auth", 403, message, "Authenticate as the superuser, or ask the operator.", key=key)
@@ -113,63 +113,66 @@ def no_role(key: str, is_write: bool) -> ApiError:
 
 
 def no_such_key(key: str = "") -> ApiError:
-    """The key, or the parent that it needs, is not there."""
+    """Return the error for a key, or a required parent, that does not exist."""
     action = 'Create it first; "parents": true creates missing parents.'
     return ApiError("no_such_key", 404, "the key or its parent does not exist", action, key=key)
 
 
 def not_there(key: str, revision: int, consistency: str) -> ApiError:
-    """A key that is asked for is not there: an answer like any other, of a revision."""
+    """Return the error for a read of a missing key. Like a successful read, it reports the revision that was read."""
     action = "To wait for it, watch the key after this revision."
     message = f"the key does not exist at revision {revision}"
     return ApiError("no_such_key", 404, message, action, key=key, revision=revision, consistency=consistency)
 
 
 def session_expired() -> ApiError:
-    """The session is over, or never was."""
+    """Return the error for a session that has ended or never existed."""
     action = "Create a new session. The locks, elections and ephemeral keys of the old one are released."
     return ApiError("session_expired", 410, "the session has expired, was closed or never existed", action)
 
 
 def not_leader() -> ApiError:
-    """The member neither leads nor reaches the leader, so it can't say what is newest, nor write."""
+    """Return the error for a member that cannot reach a leader, and so serves no writes or linearizable reads."""
     message = "this member has no leader (election, lost quorum or network partition)"
     action = 'Retry, or use another member. Possibly stale reads work with "consistency": "serializable".'
     return ApiError("not_leader", 503, message, action)
 
 
 def withdrawn() -> ApiError:
-    """A call was interrupted or cancelled, and has left no contender of its own in a queue."""
+    """Return the error for an interrupted or cancelled call that has left no contender in a lock's queue."""
     error = stopping()
     error.body["withdrawn"] = True
     return error
 
 
 def access_changed() -> ApiError:
-    """A proxy has inherited other settings, or a user is removed. On its code, clients resume their streams."""
+    """Return the error that ends streams when a proxy inherits new access settings or a user is removed.
+
+    It has the code not_leader, because clients resume their streams on that code.
+    """
     return ApiError("not_leader", 503, "the cluster's access settings have changed", "Retry; watches can resume.")
 
 
 def migrating() -> ApiError:
-    """ZooKeeper orders the writes, and has no transactions like these."""
+    """Return the error for a write during a live migration: ZooKeeper orders the writes and has no API transactions."""
     message = "the cluster follows a ZooKeeper ensemble; this API accepts no writes until the cutover"
     return ApiError("not_leader", 503, message, "Write with a ZooKeeper client, or wait for znoded migrate cutover.")
 
 
 def outcome_unknown() -> ApiError:
-    """The write was sent on its way and nothing was heard of it."""
+    """Return the error for a write that was submitted without a result, and may or may not be committed."""
     message = "no result for the write; it may or may not be committed"
     return ApiError("outcome_unknown", 504, message, "Read the keys before you retry.")
 
 
 def busy() -> ApiError:
-    """A limit of what may go on at one time is met."""
+    """Return the error for an overloaded member, which has reached a limit on connections or pending requests."""
     message = "member overloaded: a limit on connections or pending requests is reached, or the history is unreadable"
     return ApiError("busy", 429, message, "Retry in 1 s, or use another member.")
 
 
 def rate_limited(tenant: str, limit: str, rate: float, wait_s: float) -> ApiError:
-    """A client is over its share of a tenant's rate."""
+    """Return the error for a client that exceeds its share of a tenant's rate limit."""
     message = f"the tenant {tenant} is over its rate ({limit} is {rate:g})"
     wait_ms = math.ceil(wait_s * 1000)
     action = "Retry after retry_after_ms. The rate is for the whole cluster, so another member does not help."
@@ -192,106 +195,107 @@ _QUOTA_ACTIONS = {
 
 
 def quota_exceeded(key: str, limit: str, value: int) -> ApiError:
-    """The limit of this name refuses a write or a watch."""
+    """Return the error for a write or a watch that would exceed the limit named `limit`, which is set to `value`."""
     message = f"the request would exceed the limit {limit}, which is {value}"
     action = _QUOTA_ACTIONS.get(limit, "Delete keys, or raise the limit.")
     return ApiError("quota_exceeded", 507, message, action, key=key, limit=limit, limit_value=value)
 
 
 def tenant_moving(key: str) -> ApiError:
-    """The tenant is frozen here, or has not fully arrived."""
+    """Return the error for a tenant that is being moved: it is frozen here, or has not fully arrived."""
     action = "Retry when the move is over; /zookeeper/moves tells how far it is."
     return ApiError("tenant_moving", 503, "the tenant is being moved between clusters", action, key=key)
 
 
 def tenant_moved(key: str) -> ApiError:
-    """The tenant has left this cluster."""
+    """Return the error for a tenant that has moved to another cluster."""
     action = "Use its new cluster, with a new session; /zookeeper/moves names it."
     return ApiError("tenant_moved", 410, "the tenant was moved to another cluster", action, key=key)
 
 
 def cross_cell(places: str, key: str) -> ApiError:
-    """At a proxy with several cells, a request needs more than one of them."""
+    """Return the error for a request that spans several cells (clusters behind one proxy)."""
     action = 'Send one request for each tenant. Create a session with "tenant" to have it in that tenant\'s cell.'
     return ApiError("cross_cell", 400, f"the request spans cells: {places}", action, key=key)
 
 
 def placement_unknown(why: str) -> ApiError:
-    """A proxy with several cells cannot tell which of them a request is for. Nothing was done."""
+    """Return the error for a request that a proxy did not run because it cannot tell which cell to route it to."""
     return ApiError(
         "placement_unknown", 503, why, "Retry, or use another proxy. /cells on its admin listener says more."
     )
 
 
 def cell_unreachable(cell: str) -> ApiError:
-    """A proxy with several cells has no copy of this one's tree."""
+    """Return the error for a request to a cell whose tree the proxy has no copy of."""
     return ApiError("not_leader", 503, f"this proxy cannot reach cell {cell}", "Retry, or use another proxy.")
 
 
 def refused_value(why: str, key: str, op: int) -> ApiError:
-    """A tenant's policy refuses the value, or the value is no valid policy."""
+    """Return the error for a value that violates a tenant's policy, or that is itself an invalid policy."""
     return ApiError("bad_request", 400, why, "Correct the value.", field=key, op=op)
 
 
 def disk_full() -> ApiError:
-    """Writes are refused."""
     return ApiError(
         "disk_full", 507, "the member's disk is full", "Free disk space; writes resume automatically. Reads still work."
     )
 
 
 def compacted(oldest: int, message: str = "") -> ApiError:
-    """The history does not reach back so far, or cannot be sent."""
+    """Return the error for changes that are no longer in the history, or are too large to send."""
     message = message or f"history begins at revision {oldest}"
     action = "Read the current state with range, then watch after the revision of that response."
     return ApiError("compacted", 410, message, action, oldest=oldest)
 
 
 def future_revision(revision: int) -> ApiError:
-    """There is no such revision yet."""
+    """Return the error for a requested revision that does not exist yet. `revision` is the newest that does."""
     message = f"the newest revision is {revision}"
     return ApiError("future_revision", 400, message, "Use a revision that this cluster returned.", newest=revision)
 
 
 def value_too_large(limit_bytes: int) -> ApiError:
-    """The request does not fit into a command."""
+    """Return the error for a request that is too large for one log command."""
     message = f"request too large: keys and values are limited to {limit_bytes} bytes in total"
     return ApiError("value_too_large", 413, message, "Send less, or raise limits.frame_bytes.", limit_bytes=limit_bytes)
 
 
 def lock_timeout(lock: str) -> ApiError:
-    """It was not this contender's turn in time."""
     action = "Retry, or raise timeout_ms. This contender has left the queue."
     return ApiError("lock_timeout", 409, "timed out waiting for the lock", action, lock=lock)
 
 
 def superseded(lock: str) -> ApiError:
-    """Another request with the same contender was at work. Only the client knows which of them counts."""
+    """Return the error for an acquire whose contender znode was taken over or removed by a duplicate request.
+
+    Only the client knows which of its requests is the current one.
+    """
     message = "another request with the same contender took over its place in the queue, or left the queue"
     return ApiError("superseded", 409, message, "If this was your latest request, send it again.", lock=lock)
 
 
 def lock_lost(lock: str) -> ApiError:
-    """Somebody else deleted the contender's key."""
+    """Return the error for an acquire whose contender znode was deleted by someone else during the wait."""
     message = "the contender's key was deleted while it waited for the lock"
     action = "Acquire again, with the same contender if you chose one; find out who writes to keys below the lock."
     return ApiError("lock_lost", 409, message, action, lock=lock)
 
 
 def slow_reader(revision: int, limit_bytes: int) -> ApiError:
-    """A stream's client does not read; the end of the stream tells it."""
+    """Return the error that ends a stream whose client reads too slowly."""
     message = f"more than {limit_bytes} bytes were waiting to be read, or nothing was read for a minute"
     action = "Read faster, or watch less; resume after the last revision that you received."
     return ApiError("slow_reader", 429, message, action, revision=revision)
 
 
 def stopping() -> ApiError:
-    """The member ends."""
+    """Return the error for a call that ends because the member is shutting down."""
     return ApiError("stopping", 503, "this member is shutting down", "Use another member; watches can resume there.")
 
 
 def internal() -> ApiError:
-    """A fault of ours; the log has the rest."""
+    """Return the error for a bug in the server. The details are only in the log."""
     return ApiError("internal", 500, "internal error", "Report it as a bug, with the member's log.")
 
 
@@ -333,7 +337,10 @@ _BY_ERROR: dict[int, Callable[[str], ApiError]] = {
 
 
 def of_refusal(error: int, key: str = "", op: int | None = None, rule: tuple[str, int] | tuple[()] = ()) -> ApiError:
-    """What a refusal of the tree is called. `op`: which op of a transaction was refused. `rule`: see `Refused`."""
+    """Convert the ZooKeeper error code of a rejected write to an ApiError.
+
+    `op` is the index of the failed op in its transaction. `rule` is the violated limit or role, as in `Refused`.
+    """
     if rule:
         made = no_role(key, rule[1] != READ) if error == ErrorCode.NO_AUTH else quota_exceeded(key, *rule)
     else:

@@ -1,4 +1,4 @@
-"""Keys and values as JSON has them, and as the tree has them."""
+"""Converts keys, values and ACLs between the tree's format and the API's JSON."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from znoded.jute.records import Acl
 from znoded.tree.acl import Acls
 from znoded.tree.znode import data_of, parsed_stat
 
-#: What is JSON: an object as a request or answer has it.
+#: A JSON object in a request or a response.
 Fields: TypeAlias = dict[str, Any]
 
 _PERMS = {perm.name.lower(): int(perm) for perm in Perm if perm.name}
 
 
 def item_of(path: bytes, node: bytes, with_value: bool = True) -> Fields:
-    """A key with its value: the schema Item."""
+    """Convert a znode to the JSON object `Item` of the OpenAPI document."""
     stat = parsed_stat(node)
     return {
         "key": text_of(path),
@@ -32,7 +32,7 @@ def item_of(path: bytes, node: bytes, with_value: bool = True) -> Fields:
 
 
 def contender_fields(path: bytes, node: bytes, with_value: bool) -> Fields:
-    """A contender for a lock: the schema Contender."""
+    """Convert the znode of a lock's holder or waiter to the JSON object `Contender` of the OpenAPI document."""
     stat = parsed_stat(node)
     return {
         "token": stat.czxid,
@@ -44,28 +44,28 @@ def contender_fields(path: bytes, node: bytes, with_value: bool) -> Fields:
 
 
 def value_of(node: bytes) -> str:
-    """The data of a znode, in base64; null data is empty."""
+    """Return a znode's data in base64. Null data becomes an empty string."""
     return base64.b64encode(data_of(node)).decode()
 
 
 def text_of(path: bytes) -> str:
-    """A path as a JSON string. Clients of the wire can make none that is not UTF-8."""
+    """Decode a path for use in JSON. Clients cannot create paths that are not UTF-8."""
     return path.decode(errors="replace")
 
 
 def session_id_of(owner: int) -> str | None:
-    """The public id of a session, None for no session."""
+    """Format a session id in hex, as the API shows it. Return None for 0, which means no session."""
     return f"0x{owner & (1 << 64) - 1:x}" if owner else None
 
 
 def bytes_of(asked: Fields) -> bytes:
-    """The value of a checked request or op: its `text` as UTF-8, or else its `value` from base64."""
+    """Return the value in a validated request or op: its `text` as UTF-8, or else its `value` decoded from base64."""
     text: str | None = asked.get("text")
     return base64.b64decode(asked.get("value", "")) if text is None else text.encode()
 
 
 def with_text(content: Any) -> Any:
-    """A response with `text` beside each `value`. It is opt-in because older clients refuse unknown fields."""
+    """Copy a response, adding a decoded `text` beside each `value`. Opt-in: older clients reject unknown fields."""
     if isinstance(content, list):
         return [with_text(each) for each in content]
     if not isinstance(content, dict):
@@ -86,7 +86,7 @@ def _as_text(value: str | None) -> str | None:
 
 
 def acl_of(entries: list[Fields] | None) -> Acls | None:
-    """The ACL that a request asks for; None is the open one."""
+    """Convert a request's JSON ACL entries to the tree's format. None stands for the open ACL."""
     if entries is None:
         return None
     return tuple(

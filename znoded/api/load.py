@@ -1,4 +1,4 @@
-"""The requests of the HTTP API, for `znoded top` and the metrics by namespace."""
+"""Records API requests in the load statistics, for `znoded top` and the per-namespace metrics."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from znoded.jute.ops import Op
 from znoded.status.load.observer import Load, Operation
 from znoded.tree.acl import Identities
 
-#: What a read is in ZooKeeper's protocol. The others count as a read of their path, and not in the metrics.
+#: The ZooKeeper opcode for each API read. Other reads are counted for their path, but not in the metrics.
 _READS = {"get": Op.GET_DATA, "list": Op.GET_CHILDREN2, "range": Op.GET_DATA}
 
 
 class Caller(NamedTuple):
-    """A client is known by its address and its login: its calls come over any number of connections."""
+    """Identifies an API client by its address and identities, since its calls may use any number of connections."""
 
     host: str
     identities: Identities
@@ -24,7 +24,7 @@ class Caller(NamedTuple):
 
 
 def observe(load: Load, caller: Caller, operation: str, asked: Fields) -> None:
-    """Count a call as it arrives. A transaction counts as its compares and the first branch that it has."""
+    """Record an incoming call in the load statistics. A transaction counts its compares and first non-empty branch."""
     path = _path_of(asked)
     if operation.startswith("session_") or not (weight := load.api_weight()):
         return
@@ -39,7 +39,7 @@ def observe(load: Load, caller: Caller, operation: str, asked: Fields) -> None:
 
 
 def observe_range(load: Load, caller: Caller, asked: Fields, reply_bytes: int) -> None:
-    """The size of a range is known only when it is answered."""
+    """Record the size of a range response, which was not yet known when the call arrived."""
     if load.recording.slices:
         load.recording.add(caller, _path_of(asked), (0, 0, reply_bytes, 0))
 

@@ -1,10 +1,9 @@
-"""Checks requests by the OpenAPI document that is served. So what is documented and what is taken cannot drift apart.
+"""Validates requests against the served OpenAPI document, so that documentation and behaviour cannot drift apart.
 
-Of JSON Schema it knows what the document uses; a test sees to that. Every value is bounded by the document.
+Only the part of JSON Schema that the document uses is implemented; a test checks this. The document bounds every value.
 
-It is no library because `jsonschema` fills in no defaults, says of a wrong op in a transaction only that no alternative
-takes it, and not which field is wrong, and would hold the reactor for more than a millisecond to check a transaction of
-three writes, where this takes some tens of microseconds.
+The `jsonschema` library does not fit. It fills in no defaults, and does not name the wrong field of an invalid op. It
+also blocks the reactor for over a millisecond on a transaction of three writes, which takes tens of microseconds here.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _PYTHON_TYPES = {"string": str, "integer": int, "boolean": bool, "array": list, 
 DOCUMENT_BYTES = files(__package__).joinpath("openapi.json").read_bytes()
 DOCUMENT: Schema = json.loads(DOCUMENT_BYTES)
 
-#: The operations that wait for as long as their client says.
+#: The operations that block for up to a timeout that the client chooses.
 WAITS = ("lock_acquire", "election_campaign")
 STREAMS = ("watch", "election_observe")
 WRITES = frozenset(("txn", "delete", "lock_acquire", "election_campaign", "lock_release"))
@@ -34,7 +33,7 @@ PATH_FIELDS = ("key", "prefix", "lock", "election")
 
 
 def resolved(schema: Schema) -> Schema:
-    """The schema that a $ref leads to."""
+    """Follow any `$ref` in `schema`, and return the schema that it refers to."""
     while "$ref" in schema:
         node: Any = DOCUMENT
         for part in schema["$ref"].removeprefix("#/").split("/"):
@@ -44,7 +43,7 @@ def resolved(schema: Schema) -> Schema:
 
 
 def check(schema: Schema, value: Any, at: str) -> Any:
-    """The value with its defaults, if the schema takes it. `at` says where it is. Raises bad_request."""
+    """Validate `value` and return it with defaults filled in. Raises bad_request, naming the field path `at`."""
     schema = resolved(schema)
     if "oneOf" in schema:
         return check(_chosen(schema["oneOf"], value, at), value, at)
@@ -87,7 +86,7 @@ def _checked_object(schema: Schema, value: dict[str, Any], at: str) -> dict[str,
 
 
 def _check_alternatives(schema: Schema, value: dict[str, Any], at: str) -> None:
-    """Of an object, `anyOf` lists fields of which one is required, and `not` those that exclude each other."""
+    """Raise bad_request if an object has none of its `anyOf` fields, or all of its mutually exclusive `not` fields."""
     names = [alternative["required"][0] for alternative in schema.get("anyOf", ())]
     if names and not any(name in value for name in names):
         raise bad_request(f"the field {' or '.join(names)} is missing", at)
@@ -96,7 +95,7 @@ def _check_alternatives(schema: Schema, value: dict[str, Any], at: str) -> None:
 
 
 def _chosen(alternatives: list[Schema], value: Any, at: str) -> Schema:
-    """The alternative that a value's first field names; all of them have an enum of one there."""
+    """Return the `oneOf` alternative for `value`. Each alternative's first property is its tag: a one-value enum."""
     name = next(iter(alternatives[0]["properties"]))
     choices = {alternative["properties"][name]["enum"][0]: alternative for alternative in alternatives}
     chosen = value.get(name) if isinstance(value, dict) else None
@@ -116,7 +115,10 @@ def _check_text(schema: Schema, value: str, at: str) -> None:
 
 
 def _matches(schema: Schema, value: str) -> bool:
-    """Whether a text has its pattern. That of base64 repeats a group, for which `re` takes memory each time."""
+    """Return whether a string matches the schema's pattern.
+
+    Base64 is checked separately: its pattern repeats a group, and `re` allocates memory for each repetition.
+    """
     if "contentEncoding" in schema:
         return not len(value) % 4 and bool(_pattern("[A-Za-z0-9+/]*={0,2}").fullmatch(value))
     return bool(_pattern(schema["pattern"]).search(value))
@@ -142,7 +144,7 @@ def _check_length(schema: Schema, length: int, what: str, at: str) -> None:
 
 @lru_cache
 def _pattern(pattern: str) -> re.Pattern[str]:
-    # As JSON Schema means it: $ is the end, and not also before a line feed at the end.
+    # In JSON Schema, $ matches only at the very end. In Python it also matches before a final line feed.
     return re.compile(re.sub(r"\$$", r"\\Z", pattern))
 
 
@@ -151,7 +153,7 @@ def _wrong(at: str, value: object, expected: str) -> Exception:
 
 
 def shown(value: object) -> str:
-    """A value as JSON, and not too long."""
+    """Format a value for an error message, in at most 80 characters."""
     if isinstance(value, str):
         value = value[:80]
     elif isinstance(value, list | dict):

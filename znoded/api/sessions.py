@@ -1,4 +1,4 @@
-"""Sessions without a connection: kept alive by what is asked for in them, and opened by a secret."""
+"""API sessions. They have no connection: a client presents the session's secret, and each use keeps it alive."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from znoded.tree.tree import Tree
 
 
 class Sessions:
-    """The sessions of one member's API."""
+    """Creates, authenticates, renews and closes the sessions of API clients."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._tree = backend.tree
 
     async def open(self, timeout_ms: int) -> Session:
-        """A new session, kept alive by what is asked for in it."""
+        """Create a session, with `timeout_ms` clamped to the configured range, and wait until it is committed."""
         config = self._backend.state.config
         timeout_ms = min(max(timeout_ms, config.session_timeout_min_ms), config.session_timeout_max_ms)
         if not self._backend.availability.serving or self._backend.availability.turns_clients_away:
@@ -40,7 +40,7 @@ class Sessions:
         return self._tree.sessions[ids[-1]]
 
     async def opened_by(self, secret: str) -> Session:
-        """The session that a secret opens; it was heard of just now. Raises session_expired."""
+        """Return the session that `secret` belongs to, and reset its timeout. Raises session_expired."""
         if _parse_secret(secret)[0] not in self._tree.sessions:
             await self._backend.fresh()
         (live,) = await self._hear([secret], READ_LANE)
@@ -49,14 +49,14 @@ class Sessions:
         return self._tree.sessions[live.session_id]
 
     async def keep_alive(self, secrets: list[str], lane: str) -> list[int | None]:
-        """For each secret, the id of its session if the leader has confirmed it. None is no proof that it has ended."""
+        """Renew sessions and return their ids. None means unconfirmed by the leader, but not necessarily expired."""
         heard = await self._hear(secrets, lane)
         await self._backend.fresh(lane)
         still = [None if live is None else self._live(secret) for secret, live in zip(secrets, heard, strict=True)]
         return [None if live is None or live.closing else live.session_id for live in still]
 
     async def _hear(self, secrets: list[str], lane: str) -> list[LiveSession | None]:
-        """Count a request as a sign of life of these sessions. Raises not_leader if it cannot be served here."""
+        """Reset the sessions' timeouts and return the sessions, with None for an invalid secret. Raises not_leader."""
         backend = self._backend
         shortest_ms = backend.state.config.session_timeout_min_ms
         if backend.availability.turns_clients_away or not backend.sessions.has_lease(shortest_ms):
@@ -72,36 +72,36 @@ class Sessions:
         return self._backend.state.sessions.get(session_id)
 
     async def close(self, session: Session) -> None:
-        """End it; what it held is free then."""
+        """Close a session, and wait until its locks and ephemerals are released."""
         time_ms = wall_ms()
         attach, sequence = session.attach, session.sequence
         if not self._backend.log.propose([close_unconnected(time_ms, session.id, attach, sequence + 1)]):
             raise errors.disk_full()
-        # A socket client may have had it, and written: then the command was refused, and another is needed.
+        # If a ZooKeeper client has taken over the session and written, the close is rejected and must be retried.
         await self._backend.waiting.until(lambda: session.id not in self._tree.sessions or session.attach != attach)
         if session.id in self._tree.sessions:
             raise errors.outcome_unknown()
 
 
 def secret_of(session: Session) -> str:
-    """The secret that opens a session: its id and its password, which nobody can guess."""
+    """Return the secret with which a client uses a session: its id and its unguessable password, in base64."""
     return base64.urlsafe_b64encode(LONG.pack(session.id) + session.password).decode()
 
 
 def is_open(tree: Tree, secret: str) -> bool:
-    """Whether a secret opens a session of this tree."""
+    """Return whether `secret` is valid for a session that exists in `tree`."""
     session_id, password = _parse_secret(secret)
     return session_id in tree.sessions and hmac.compare_digest(tree.sessions[session_id].password, password)
 
 
 def is_issued(tree: Tree, secret: str) -> bool:
-    """Whether a secret is from this tree's cell, even if its session has ended or has not arrived here yet."""
+    """Return whether this cluster issued `secret`, even if its session has ended or is not replicated here yet."""
     session_id, password = _parse_secret(secret)
     return hmac.compare_digest(session_password(tree.cell_secret, session_id), password)
 
 
 def has_ended(tree: Tree, secret: str) -> bool:
-    """Whether the session of a secret from this tree's cell is known to be over."""
+    """Return whether the secret's session is known to have ended. The secret must have been issued by this cluster."""
     session_id, _ = _parse_secret(secret)
     return session_id in tree.moves.ending or password_if_not_over(tree, session_id) is None
 

@@ -1,4 +1,4 @@
-"""Waiting for time to go by or for what commands bring about; and work that outlives its request."""
+"""Lets API handlers wait for timers and for changes of the tree, and run tasks that outlive their request."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ from znoded.tree.tree import Tree
 
 log = Logger()
 
-#: How long a member tries before it says that it can't.
+#: How long a request waits, such as for the leader or for a commit, before it fails.
 PATIENCE_S = 10.0
-#: How soon it asks again for a leader that was not there.
+#: The interval between retries, and between polls of a condition.
 RETRY_S = 0.05
 
 
 def shielded(work: Coroutine[Any, Any, None]) -> Deferred[None]:
-    """Fires as the work ends. Who cancels this waits no longer, and the work goes on."""
+    """Start `work` and return a Deferred for its result. Cancelling the Deferred does not cancel the work."""
     done: Deferred[None] = Deferred()
     Deferred.fromCoroutine(work).chainDeferred(done)
     return done
 
 
 class Waiting(TreeObserver):
-    """The API requests of one front end that wait for the tree to change."""
+    """Wakes the API requests that are waiting for the tree to change, and tracks the API's background tasks."""
 
     def __init__(self, tree: Tree, observers: Observers, reactor: Reactor) -> None:
         self._tree = tree
@@ -43,24 +43,24 @@ class Waiting(TreeObserver):
         self._until: dict[Deferred[None], Callable[[], bool]] = {}
         self._gone: dict[bytes, dict[Deferred[None], None]] = {}
         self._work: dict[Deferred[Any], None] = {}
-        #: Called when something was applied, at most once in a turn of the reactor.
+        #: Callbacks to run after commands were applied, at most once per reactor iteration.
         self.woken: list[Callable[[], None]] = []
 
     def start(self) -> None:
-        """Begin to be woken by what is applied."""
+        """Start observing the tree."""
         self._observers.append(self)
 
     def stop(self) -> None:
-        """Stop following the tree."""
+        """Stop observing the tree."""
         if self in self._observers:
             self._observers.remove(self)
 
     async def sleep(self, time_s: float, lane: str = WAKE_LANE) -> None:
-        """Return after so long."""
+        """Sleep for `time_s` seconds, and then resume from the scheduler queue `lane`."""
         await scheduled(self._reactor, deferLater(self._reactor, time_s), lane)
 
     async def until(self, holds: Callable[[], bool]) -> None:
-        """Return when this holds after some command was applied. Raises outcome_unknown if that takes too long."""
+        """Wait until `condition()` is true, rechecking as commands are applied. Raises outcome_unknown on timeout."""
         if holds():
             return
         done: Deferred[None] = Deferred()
@@ -74,7 +74,7 @@ class Waiting(TreeObserver):
             self._until.pop(done, None)
 
     async def until_any_gone(self, paths: tuple[bytes, ...], timeout_s: float) -> bool:
-        """Wait until one of these znodes is deleted: whether one is."""
+        """Wait until any of the znodes at `paths` is deleted. Return False on timeout."""
         if any(path not in self._tree.nodes for path in paths):
             return True
         done: Deferred[None] = Deferred()
@@ -97,7 +97,7 @@ class Waiting(TreeObserver):
             self._gone.pop(path, None)
 
     def spawn(self, work: Coroutine[Any, Any, object]) -> Deferred[Any]:
-        """Have it done, whoever asked for it."""
+        """Run `work` as a background task, which continues even if the request that started it ends."""
         working: Deferred[Any] = Deferred.fromCoroutine(work)
         self._work[working] = None
         working.addBoth(self._worked, working)
@@ -109,7 +109,7 @@ class Waiting(TreeObserver):
             log.failure("internal error in a background task of the API", result)
 
     async def for_work(self, working: Deferred[Any], timeout_s: float) -> bool:
-        """Wait for what was spawned, not longer than this: whether it ended. If not, or if cancelled, it goes on."""
+        """Wait for a background task; return False on timeout. Neither a timeout nor a cancellation stops the task."""
         done: Deferred[None] = Deferred()
         working.addBoth(lambda _result: None if done.called else done.callback(None))
         done.addTimeout(timeout_s, self._reactor)
@@ -120,7 +120,7 @@ class Waiting(TreeObserver):
         return True
 
     async def idle(self, timeout_s: float) -> None:
-        """Wait until all that was spawned is done, but not longer than this."""
+        """Wait until all background tasks have finished, for at most `timeout_s`."""
         deadline_s = self._reactor.seconds() + timeout_s
         while self._work and self._reactor.seconds() < deadline_s:
             await self.sleep(RETRY_S)

@@ -1,4 +1,4 @@
-"""A set of certificates for a test, and the names of the builder for making others."""
+"""Generates TLS certificates for tests, and re-exports the helpers for building custom certificates."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ LOOPBACK_NAMES = (x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address
 
 @dataclass(frozen=True, slots=True)
 class Certificates:
-    """PEM files; each key belongs to the certificate of the same name."""
+    """The paths of the PEM files for a test CA, a server and a client."""
 
     ca_certificate: Path
     server_certificate: Path
@@ -39,9 +39,9 @@ class Certificates:
 
 
 def make_certificates(directory: Path, client_subject: x509.Name | None = None) -> Certificates:
-    """Write a fresh set below `directory`, valid for a day.
+    """Write new CA, server and client certificates, valid for a day, to `directory`.
 
-    The server's is for localhost and 127.0.0.1; the client's subject is CN=client unless another one is given.
+    The server certificate is for localhost and 127.0.0.1. The client's subject defaults to CN=client.
     """
     ca = issue("ca", None, CA_CONSTRAINTS)
     server = issue("localhost", ca, END_CONSTRAINTS, x509.SubjectAlternativeName(LOOPBACK_NAMES))

@@ -1,4 +1,4 @@
-"""A cluster for a test, with the faults that a test can cause in it."""
+"""A test cluster with fault injection: crashes, partitions, dropped connections and expired sessions."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Member(Process):
         self._wait = wait
 
     def wait_until_it_serves(self) -> None:
-        """A member that cannot be part of a quorum is only waited for until it listens."""
+        """Wait until the member serves clients, or only until it listens if it cannot be part of a quorum."""
         self._wait(self)
 
     def _ports_without_clients(self) -> list[int]:
@@ -42,8 +42,8 @@ class Member(Process):
 class Cluster(LocalCluster[Member]):
     """A cluster on free ports, in a temporary directory. `config` is TOML text, or its tables as a dict.
 
-    `config` is for all members; a function of the member's number gives each its own. Use the cluster in a `with`
-    block, or call `start()` and `close()`. Clients connect to `hosts` or `api_hosts`.
+    `config` applies to all members; pass a function of the member's number to configure each one separately. Use the
+    cluster in a `with` block, or call `start()` and `close()`. Clients connect to `hosts` or `api_hosts`.
     """
 
     def __init__(self, members: int = 3, config: Settings | Callable[[int], Settings] = "") -> None:
@@ -88,7 +88,7 @@ class Cluster(LocalCluster[Member]):
             member.wait_until(lambda: member.probe("/readyz") is not None)
 
     def _reachable(self) -> list[Member]:
-        """Those that form a quorum, on whichever side of a partition; none if there is no quorum."""
+        """Return the running, unpaused members on the side of any partition that has a quorum, or [] if none has."""
         awake = super()._reachable()
         for is_isolated in (False, True):
             side = [member for member in awake if (member in self._isolated) is is_isolated]
@@ -97,18 +97,18 @@ class Cluster(LocalCluster[Member]):
         return []
 
     def leader(self) -> Member:
-        """The leader, as soon as there is exactly one. Raises RuntimeError without a quorum."""
+        """Wait until there is exactly one leader, and return it. Raises RuntimeError without a quorum."""
         if not self._reachable():
             raise RuntimeError("the cluster has no quorum: too many members are stopped, paused or partitioned")
         return super().leader()
 
     def followers(self) -> list[Member]:
-        """The other members of the leader's quorum."""
+        """Return the running, unpaused members that can reach the leader, without the leader itself."""
         leader = self.leader()
         return [member for member in self._reachable() if member is not leader]
 
     def kill_leader(self) -> Member:
-        """Crash the leader and return it. If a quorum is left, it has a new leader by then."""
+        """Kill the leader and return it. If a quorum remains, wait until it has elected a new leader."""
         leader = self.leader()
         leader.kill()
         self.wait_until_it_serves()
@@ -141,7 +141,7 @@ class Cluster(LocalCluster[Member]):
                 member.disconnect_clients()
 
     def expire_session(self, client: Any) -> None:
-        """As `Server.expire_session`. It needs a quorum."""
+        """Expire a client's session, like `Server.expire_session`. The cluster must have a quorum."""
         expire_session(client, self.leader)
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""A child process that runs one of our modules and takes commands: lines of JSON on a socket that is its stdin."""
+"""Helpers to run a znoded module as a child process, and to send it JSON commands over a socket on its stdin."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ _PACKAGE_PARENT = str(Path(__file__).resolve().parents[2])
 
 
 def module_command(module: str) -> list[str]:
-    """Runs `module.main()`, also where znoded is not installed and only the caller's `sys.path` has it."""
+    """Return a command line that runs `module.main()`, even if znoded is only on the caller's `sys.path`."""
     program = f"import sys; sys.path.append({_PACKAGE_PARENT!r}); from {module} import main; main()"
     return [sys.executable, "-P", "-c", program]
 
 
 def send_command(control: socket.socket, command: object, timeout_s: float) -> None:
-    """In the parent: return when the child has carried it out. Raises OSError."""
+    """Send a command to the child process, and wait until the child has executed it. Raises OSError."""
     control.settimeout(timeout_s)
     control.sendall(json.dumps(command).encode() + b"\n")
     if not control.recv(1):
@@ -27,7 +27,7 @@ def send_command(control: socket.socket, command: object, timeout_s: float) -> N
 
 
 def commands(control: socket.socket) -> Iterator[Any]:
-    """In the child. Each command is acknowledged when the next one is asked for."""
+    """Yield the commands from the parent process. Each is acknowledged when the caller requests the next."""
     control.setblocking(True)  # gevent and eventlet make both ends of a pair non-blocking
     for line in control.makefile("rb"):
         yield json.loads(line)

@@ -1,4 +1,4 @@
-"""Servers and clusters under the names that Kazoo's test harness gives to its Java ones."""
+"""Adapters that give znoded servers and clusters the interface of the ZooKeeper ones in Kazoo's test harness."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from znoded.testing.reaper import temporary_directory
 from znoded.testing.server import Server
 from znoded.testing.settings import merged
 
-#: As Kazoo configures ZooKeeper. The superuser is super:test.
+#: The settings that Kazoo's harness gives ZooKeeper. The superuser is super:test.
 SETTINGS = {"auth": {"super_digest": "super:D/InIHSb7yEEbrWz8b9l71RjZJU="}, "tree": {"reconfig": True}}
 SASL_SETTINGS = {"auth": {"sasl_users": {"super": "super_secret", "jaasuser": "jaas_password"}}}
 
 
 class ManagedServer:
-    """What Kazoo's tests take for one server: processes that start and stop together. Clients use the last one."""
+    """One server for Kazoo's tests, made of processes that start and stop together. Clients connect to the last."""
 
     def __init__(self, processes: Sequence[Process], secure_client_port: int) -> None:
         self.processes = processes
@@ -38,16 +38,16 @@ class ManagedServer:
         return all(process.launched for process in self.processes)
 
     def run(self) -> None:
-        """Start it, and return when it serves."""
+        """Start the server, and wait until it serves clients."""
         _start(self.processes)
 
     def stop(self) -> None:
-        """Shut it down. The data stays."""
+        """Shut down the server, keeping its data."""
         for process in reversed(self.processes):
             process.stop()
 
     def reset(self) -> None:
-        """Shut it down and delete its data. It can be run again."""
+        """Shut down the server and delete its data. The server can be started again."""
         self.stop()
         shutil.rmtree(self.processes[0].data_dir, ignore_errors=True)
 
@@ -61,7 +61,7 @@ S = TypeVar("S", bound=ManagedServer)
 
 
 class ManagedCluster(Generic[S]):
-    """Kazoo's `ZookeeperCluster`."""
+    """A group of test servers with the interface of Kazoo's `ZookeeperCluster`."""
 
     def __init__(self, servers: Sequence[S], certificates: Certificates) -> None:
         self._servers = servers
@@ -91,7 +91,7 @@ class ManagedCluster(Generic[S]):
         return [line for server in self for line in server.get_logs()]
 
     def get_ssl_client_configuration(self) -> dict[str, bytes]:
-        """What a client needs for the TLS listeners, as PEM."""
+        """Return the client's key, its certificate and the CA certificate for the TLS listeners, as PEM."""
         return {
             "client_key": self._certificates.client_key.read_bytes(),
             "client_cert": self._certificates.client_certificate.read_bytes(),
@@ -107,12 +107,12 @@ def _start(processes: Sequence[Process]) -> None:
         process.wait_until_it_serves()
 
 
-#: One cluster, under Kazoo's names and under ours.
+#: Two views of one cluster: with Kazoo's interface, and with znoded's.
 SharedCluster = tuple[ManagedCluster[ManagedServer], Server | Cluster]
 
 
 def global_cluster() -> SharedCluster:
-    """This process's cluster for Kazoo's environment variables. A forked process gets its own."""
+    """Return the process-wide cluster, configured by Kazoo's environment variables. A forked process gets its own."""
     login = os.environ.get("ZOOKEEPER_JAAS_AUTH", "")
     if login not in ("", "digest"):
         raise ValueError(f"ZOOKEEPER_JAAS_AUTH must be digest or unset, not {login!r}")

@@ -23,7 +23,10 @@ log = logging.getLogger(__name__)
 
 
 class KazooTestHarness(unittest.TestCase):
-    """Call `setup_zookeeper()` and `teardown_zookeeper()` around each test. All tests share one cluster."""
+    """A base class for tests that use Kazoo clients. All tests share one znoded cluster.
+
+    Call `setup_zookeeper()` before each test and `teardown_zookeeper()` after it.
+    """
 
     DEFAULT_CLIENT_TIMEOUT = 15
 
@@ -31,7 +34,7 @@ class KazooTestHarness(unittest.TestCase):
         super().__init__(*args, **kwargs)
         self.client: Any = None
         self._clients: list[Any] = []
-        #: From the setup to the teardown. A process that a test forks keeps to the test's cluster.
+        #: The current test's cluster, stored so that a process forked by the test uses the same cluster.
         self._shared: SharedCluster | None = None
         self._origin = Origin()
 
@@ -52,7 +55,7 @@ class KazooTestHarness(unittest.TestCase):
         log.log(level, msg, *args, **kwargs)
 
     def setup_zookeeper(self, **client_options: Any) -> None:
-        """Start the members that are stopped, and connect `client` to `hosts`, which has a new chroot."""
+        """Start any stopped members, and connect `self.client` to a new chroot. `self.hosts` includes that chroot."""
         self._leave_inherited_clients()
         self._shared = global_cluster()
         self.cluster.start()
@@ -80,7 +83,7 @@ class KazooTestHarness(unittest.TestCase):
         self.client = self._shared = None
 
     def _leave_inherited_clients(self) -> None:
-        """Their threads are in the parent, and so is the duty to stop them."""
+        """Forget the clients inherited through a fork. Their threads run in the parent, which must stop them."""
         if self._origin.is_inherited:
             self._clients, self._origin = [], Origin()
 
@@ -93,13 +96,13 @@ class KazooTestHarness(unittest.TestCase):
         return self._clients[-1]
 
     def lose_connection(self, event_factory: Callable[[], Any] = threading.Event) -> None:
-        """Take `client` through SUSPENDED and back to CONNECTED, in the same session."""
+        """Drop the connection of `self.client`, and wait for SUSPENDED and then CONNECTED in the same session."""
         self._interrupt(_CONNECTION_DROP, KazooState.SUSPENDED, event_factory)
 
     def expire_session(self, event_factory: Callable[[], Any] = threading.Event) -> None:
-        """Take `client` through LOST to a new session. The old session's ephemerals are gone on return.
+        """Expire the session of `self.client`, and wait until it has a new session and its old ephemerals are gone.
 
-        As with Kazoo's harness, listeners see no SUSPENDED before LOST, so the client is told before the server is.
+        The client is expired before the server, so that listeners see LOST without SUSPENDED, as with Kazoo's harness.
         """
         session_id = session_id_of(self.client)
         self._interrupt(_SESSION_EXPIRED, KazooState.LOST, event_factory)
@@ -124,7 +127,7 @@ class KazooTestHarness(unittest.TestCase):
 
 
 class KazooTestCase(KazooTestHarness):
-    """Each test has a connected `client` in a chroot of its own. Each class has an empty cluster."""
+    """A test case that gives each test a connected `client` in its own chroot, and each class an empty cluster."""
 
     def setUp(self) -> None:
         self.setup_zookeeper()

@@ -14,7 +14,7 @@ from znoded.testing.control import commands
 
 
 def main() -> None:
-    gc.disable()  # the server does so anyway once it starts; this spares a tenth of the time for its imports
+    gc.disable()  # the server disables it anyway once it starts; doing so now saves a tenth of the import time
     threading.Thread(target=_take_commands, args=[socket.socket(fileno=os.dup(0))], daemon=True).start()
     runpy.run_module("znoded", run_name="__main__")
 
@@ -26,9 +26,10 @@ def _take_commands(control: socket.socket) -> None:
 
 
 def _drop_connections(spared_ports: Collection[int]) -> None:
-    """Shut down the connections that this process accepted. To the server, that is as if its clients had hung up.
+    """Shut down this process's accepted connections, except on `spared_ports`, as if the clients had hung up.
 
-    They share their port with another socket that has no peer, the listener. macOS does not answer SO_ACCEPTCONN.
+    An accepted socket shares its port with a listener. Listeners are found by having no peer, because macOS does not
+    support SO_ACCEPTCONN.
     """
     unconnected = set()
     for each in _tcp_sockets():
@@ -51,7 +52,7 @@ def _has_peer(tcp: socket.socket) -> bool:
 
 
 def _tcp_sockets() -> Iterator[socket.socket]:
-    """They are only borrowed: closing even a duplicate of a descriptor can release a file lock."""
+    """Yield this process's IP sockets. Do not close them: closing even a duplicate descriptor can free a file lock."""
     for name in os.listdir("/dev/fd"):
         try:
             borrowed = socket.socket(fileno=int(name))

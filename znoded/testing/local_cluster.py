@@ -20,7 +20,7 @@ P = TypeVar("P", bound=Process)
 
 
 class Ports(NamedTuple):
-    """Where a member is reached."""
+    """The ports at which one member is reached."""
 
     client: int
     admin: int
@@ -29,7 +29,7 @@ class Ports(NamedTuple):
 
 
 def member_settings(number: int, ports: Sequence[Ports]) -> dict[str, Any]:
-    """Who a member is, and who the others are. Numbers begin at 1."""
+    """Return the settings that give a member its number and the addresses of all members. Numbers begin at 1."""
     members = {
         str(each_number): {"peer": f"{HOST}:{each.peer}", "client": f"{HOST}:{each.client}"}
         for each_number, each in enumerate(ports, 1)
@@ -38,14 +38,14 @@ def member_settings(number: int, ports: Sequence[Ports]) -> dict[str, Any]:
 
 
 def member_directory(directory: Path, number: int) -> Path:
-    """It is made if it is missing."""
+    """Return a member's subdirectory of `directory`, creating it if needed."""
     path = directory / f"member-{number}"
     path.mkdir(parents=True, exist_ok=True)
     return path
 
 
 class LocalCluster(Generic[P]):
-    """As a context manager it serves inside the block. `cluster[0]` is member 1."""
+    """A cluster of local server processes, which a `with` block starts and stops. `cluster[0]` is member 1."""
 
     def __init__(self, members: Sequence[P]) -> None:
         self.members = tuple(members)
@@ -53,7 +53,7 @@ class LocalCluster(Generic[P]):
 
     @staticmethod
     def on_ports(directory: Path, ports: Sequence[Ports], config: Settings = "") -> LocalCluster[Process]:
-        """One member for each of `ports`, below `directory`, where it finds its data again."""
+        """Create a cluster with one member for each entry of `ports`. Members reuse any data below `directory`."""
         members = []
         for number, own in enumerate(ports, 1):
             api = {} if own.api is None else {"api": {"listen": endpoint(own.api)}}
@@ -77,7 +77,7 @@ class LocalCluster(Generic[P]):
 
     @property
     def api_hosts(self) -> str:
-        """The HTTP API of all members, for `asyncio_client` and `twisted_client`."""
+        """The comma-separated HTTP API addresses of all members, for `asyncio_client` and `twisted_client`."""
         return ",".join(member.api_hosts for member in self)
 
     def start(self) -> None:
@@ -88,7 +88,7 @@ class LocalCluster(Generic[P]):
         self.wait_until_it_serves()
 
     def wait_until_it_serves(self) -> None:
-        """A member that exits is reported at once, though the others would wait for it."""
+        """Wait until all reachable members serve clients. Raises RuntimeError at once if any member exits."""
         for member in self._reachable():
             member.wait_until(partial(self._serves, member))
 
@@ -98,11 +98,11 @@ class LocalCluster(Generic[P]):
         return member.serves()
 
     def _reachable(self) -> list[P]:
-        """Those that can take part in a quorum."""
+        """Return the members that can take part in a quorum: launched and not paused."""
         return [member for member in self if member.launched and not member.paused]
 
     def leader(self) -> P:
-        """The leader, as soon as there is exactly one. Raises RuntimeError."""
+        """Wait until there is exactly one leader, and return it. Raises RuntimeError on timeout."""
         deadline_s = time.monotonic() + START_TIMEOUT_S
         while time.monotonic() < deadline_s:
             leaders = [member for member in self._reachable() if member.mode() in ("leader", "standalone")]
@@ -119,7 +119,7 @@ class LocalCluster(Generic[P]):
                 members.callback(member.stop)
 
     def close(self) -> None:
-        """What the end of a `with` block does. In a forked process it does nothing."""
+        """Stop all members, as at the end of a `with` block. Does nothing in a forked process."""
         if not self._origin.is_inherited:
             self.stop()
 

@@ -1,4 +1,4 @@
-"""The network between members and proxies, as relays in front of the peer ports, so that a test can impair it."""
+"""TCP relays in front of the peer ports, with which a test can cut or delay traffic between members and proxies."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from znoded.testing.ports import HOST
 #: The start of a peer connection: frame length, magic, format, kind, cluster id, and the dialler's number.
 HELLO = struct.Struct(">4x12s3x16xI")
 MAGIC = b"znoded peer\n"
-#: The source of a connection that does not begin so, as with TLS. No cut applies to it.
+#: The source number of a connection that does not begin with `HELLO`, as with TLS. Such a connection is never cut.
 UNKNOWN = -1
 
 
 class Cut(Enum):
-    """How a network is cut: connections end and are refused, or nothing gets through and nobody is told."""
+    """The kind of a partition: REFUSED resets and refuses connections; SILENT stalls traffic without any error."""
 
     REFUSED = "refused"
     SILENT = "silent"
 
 
 class Network:
-    """One relay for each member. Who dials is told by the first bytes of a connection, so that pairs can be cut.
+    """A set of TCP relays, one per member, that can cut or delay the traffic between pairs of members.
 
-    A proxy does not say who it is, and has relays of its own.
+    The first bytes of a connection identify the connecting member. A proxy sends no id, so it has its own relays.
     """
 
     def __init__(self) -> None:
@@ -35,23 +35,23 @@ class Network:
         self.delays_s: dict[tuple[int, int], float] = {}
 
     async def serve(self, member: int, port: int, behind_port: int, source: int | None = None) -> None:
-        """Listen on `port` for what is to reach `member` at `behind_port`; from `source`, if that is given."""
+        """Relay connections from `port` to `member` at `target_port`. If given, `source` is the id of every caller."""
         loop = asyncio.get_running_loop()
         server = await loop.create_server(lambda: _Link(self, source, member, behind_port).near, HOST, port)
         self._servers.append(server)
 
     def slow_down(self, pairs: list[tuple[int, int]], delay_s: float) -> None:
-        """Delay the bytes from the first of each pair to the second, and carry at most one read in that time."""
+        """Delay the traffic of each (source, target) pair by `delay_s`, relaying at most one socket read per delay."""
         self.delays_s.update(dict.fromkeys(pairs, delay_s))
 
     def cut(self, pairs: list[tuple[int, int]], how: Cut) -> None:
-        """Cut what the first member of each pair sends to the second, in place of any earlier cut."""
+        """Cut the connections of each (source, target) pair of members, replacing any earlier cut."""
         self._cuts = dict.fromkeys(pairs, how)
         for link in list(self._links):
             link.enforce()
 
     def heal(self) -> None:
-        """Let everything through; what was held on the way arrives, as TCP sends it again."""
+        """Remove all cuts and delays. Stalled data is then delivered, as after a TCP retransmission."""
         self.delays_s.clear()
         self.cut([], Cut.SILENT)
 
@@ -72,7 +72,7 @@ class Network:
 
 
 class _Link:
-    """One connection through a relay: `near` is the dialler's end, `far` leads to the member behind."""
+    """One relayed connection: `near` is the socket to the connecting peer, and `far` the socket to the target."""
 
     def __init__(self, network: Network, source: int | None, target: int, port: int) -> None:
         self.near = _End(self)
@@ -87,7 +87,7 @@ class _Link:
         network.begun(self)
 
     def delay_s(self, end: _End) -> float:
-        """How long the bytes wait that were read at this end."""
+        """Return the delay for data that was read from `end`."""
         if self._source is None:
             return 0.0
         pair = (self._source, self._target) if end is self.near else (self._target, self._source)
@@ -103,7 +103,7 @@ class _Link:
             self._greeted()
 
     def _greeted(self) -> None:
-        """The dialler says who it is before it is connected to anybody."""
+        """Identify the connecting peer once its hello is complete, and connect it to the target unless cut off."""
         if len(self._hello) < HELLO.size:
             return
         if self._source is None:
@@ -112,7 +112,7 @@ class _Link:
         self.enforce()
 
     def enforce(self) -> None:
-        """Do to this connection what the network is to do to it now."""
+        """Apply the network's current cuts to this connection: abort it, stall it, or let it proceed."""
         if self._source is None:
             return
         cut = self._network.cut_between(self._source, self._target)
@@ -136,7 +136,7 @@ class _Link:
             self.far.close()
 
     def lost(self) -> None:
-        """One end is gone; the other one hears of it, unless the network is silent."""
+        """Close both ends after either has disconnected, unless a silent cut hides the disconnect."""
         if self.is_silent:
             return
         self.near.close()
@@ -152,7 +152,7 @@ class _Link:
 
 
 class _End(asyncio.Protocol):
-    """One end of a link, which is read from while the other end has room and the network lets through."""
+    """One socket of a relayed connection. Reading pauses during a cut or delay, or while the other socket is full."""
 
     def __init__(self, link: _Link) -> None:
         self.transport: asyncio.Transport | None = None

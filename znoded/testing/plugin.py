@@ -50,7 +50,7 @@ def _check_platform(request: pytest.FixtureRequest) -> None:
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
-    """Those of the `znoded` markers. A test's own win over those of its class and module."""
+    """Merge the keyword arguments of a test's `znoded` markers. The test's own override its class's and module's."""
     options: dict[str, Any] = {}
     for marker in request.node.iter_markers("znoded"):
         if marker.args:
@@ -60,6 +60,6 @@ def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 
 def _report_logs(request: pytest.FixtureRequest, servers: Iterable[Process]) -> None:
-    """pytest shows these sections if the test failed."""
+    """Attach the servers' logs to the test report. pytest shows them if the test fails."""
     for server in servers:
         request.node.add_report_section("teardown", f"log of znoded {server.address}", server.log())

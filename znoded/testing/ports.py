@@ -1,4 +1,4 @@
-"""Free loopback ports that no other test process takes, even while nothing listens on them."""
+"""Reserves free loopback ports, so that no other test process takes them even while nothing listens on them."""
 
 from __future__ import annotations
 
@@ -12,25 +12,25 @@ from functools import cache
 from znoded.common.platforms import IS_POSIX, lock_byte, needs_posix
 
 HOST = "127.0.0.1"
-#: Below those that the system gives to connections: one of these would be taken again before a server listens on it.
+#: Below the ephemeral range, where an outgoing connection could take a port before the server listens on it.
 PORTS = range(15_000, 25_000)
 
-#: Each process begins at another port, so that it seldom has to skip those of others.
+#: Each process starts at a different port, so that it seldom has to skip other processes' reservations.
 _places = itertools.count(os.getpid() * 997)
-#: A lock does not exclude the process that holds it.
+#: The ports that this process has reserved. File locks only exclude other processes.
 _reserved: set[int] = set()
 
 
 @cache
 def _lock_file() -> int:
-    """Byte N is locked by the process that reserved port N. Not under TMPDIR, which differs between test runs."""
+    """Open the shared file in which a lock on byte N reserves port N. It is not in TMPDIR, which varies by test run."""
     if sys.platform == "win32" or not IS_POSIX:
         raise needs_posix("a znoded server")
     return os.open(f"/tmp/znoded-test-ports-{os.getuid()}", os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600)
 
 
 def free_port() -> int:
-    """A loopback port that nothing listens on, reserved until it is released or this process ends."""
+    """Reserve and return an unused loopback port. It stays reserved until it is released or this process exits."""
     lock_file = _lock_file()
     for place in itertools.islice(_places, len(PORTS)):
         port = PORTS[place % len(PORTS)]
@@ -56,5 +56,5 @@ def release_ports(ports: Iterable[int]) -> None:
 
 
 def endpoint(port: int) -> str:
-    """A listener on loopback, as the configuration names it."""
+    """Return the endpoint string that configures a listener on a loopback port."""
     return f"tcp:{port}:interface={HOST}"

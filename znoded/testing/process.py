@@ -1,6 +1,6 @@
-"""One znoded process on loopback: starting it, asking for its state, and signalling it.
+"""Starts, probes and signals one znoded server process on loopback.
 
-Signals that Windows lacks are looked up by name, for mypy's sake. There the constructor raises.
+Signals that Windows lacks are looked up by name, to satisfy mypy. On Windows the constructor raises an error.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ PROBE_TIMEOUT_S = 1.0
 
 
 class Process:
-    """A server in `directory`, configured by `toml` except for its data directory and its client and admin listeners.
+    """A server subprocess in `directory`. `toml` configures all but its data directory and client and admin listeners.
 
-    As a context manager it serves inside the block. A forked process has its addresses, but cannot control it.
+    A `with` block starts and stops the server. A forked process can use its addresses, but cannot control it.
     """
 
     def __init__(self, directory: Path, toml: str = "", port: int | None = None, admin_port: int | None = None) -> None:
@@ -91,13 +91,13 @@ class Process:
         return (self._process or self._started()).pid
 
     def _own_process(self) -> subprocess.Popen[bytes] | None:
-        """Raises ForkError in a forked process, which can neither wait for it nor tell its parent of a change."""
+        """Return the subprocess, if launched. Raises ForkError after a fork, since only the parent can manage it."""
         self._origin.check(f"znoded at {self.address}", "use only its addresses here, or make a new one")
         return self._process
 
     @property
     def launched(self) -> bool:
-        """Whether the process was started and not ended by us. It may have exited by itself."""
+        """Whether the process was started and not yet stopped or killed by us. It may have exited by itself."""
         return self._own_process() is not None
 
     @property
@@ -106,22 +106,22 @@ class Process:
         return self.launched and self._started().poll() is None
 
     def log(self) -> str:
-        """All that the server has logged, over all its starts."""
+        """Return the server's whole log, including that of earlier runs."""
         return self.log_path.read_text(encoding="utf-8", errors="replace") if self.log_path.exists() else ""
 
     def start(self) -> None:
-        """Start it if it is not running, and return when it serves. Raises RuntimeError, with the log."""
+        """Start the server if it is not running, and wait until it serves. Raises RuntimeError, with the log."""
         if not self.running:
             self.launch()
         self.wait_until_it_serves()
 
     def launch(self) -> None:
-        """Start the process, and do not wait."""
+        """Start the server process without waiting for it to be ready."""
         if self.running:
             raise RuntimeError(f"znoded at {self.address} is running already")
         if not self.directory.is_dir():
             raise RuntimeError(f"znoded at {self.address} was closed and its directory removed; make a new one")
-        self.kill()  # to release what is left of one that exited by itself
+        self.kill()  # clean up after a previous process that exited by itself
         self._control, theirs = socket.socketpair()
         with theirs, self.log_path.open("ab") as log:
             self._process = spawn(
@@ -139,15 +139,15 @@ class Process:
         ]
 
     def _environment(self) -> dict[str, str]:
-        """It is not the service that systemd waits for."""
+        """Return the server's environment, without NOTIFY_SOCKET: a test server must not report to systemd."""
         return {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
 
     def wait_until_it_serves(self) -> None:
-        """Raises RuntimeError, with the log, after killing a process that does not serve in time."""
+        """Wait until the server is ready for clients. On timeout, kill it and raise RuntimeError with its log."""
         self.wait_until(self.serves)
 
     def wait_until(self, has_started: Callable[[], bool]) -> None:
-        """As `wait_until_it_serves`, for another sign that the start is done."""
+        """Poll until `has_started()` is true. On timeout, kill the server and raise RuntimeError with its log."""
         self._started()
         if self.paused:
             raise RuntimeError(f"znoded at {self.address} is paused; call resume()")
@@ -159,7 +159,7 @@ class Process:
             time.sleep(POLL_INTERVAL_S)
 
     def check_alive(self) -> None:
-        """Raises RuntimeError, with the log, if the process has exited by itself."""
+        """Raise RuntimeError, with the server's log, if the process has exited by itself."""
         if self.launched and (status := self._started().poll()) is not None:
             self._fail(f"exited with status {status}")
 
@@ -168,11 +168,11 @@ class Process:
         raise RuntimeError(f"znoded at {self.address} {reason}; its log:\n{self.log()}")
 
     def serves(self) -> bool:
-        """Whether the process says that it is ready for clients."""
+        """Return whether the server reports on /readyz that it is ready for clients."""
         return self.probe("/readyz") == http.client.OK
 
     def probe(self, path: str) -> int | None:
-        """The HTTP status of an admin route; None without an answer."""
+        """GET `path` from the admin listener, and return the HTTP status, or None if there is no response."""
         try:
             with closing(http.client.HTTPConnection(HOST, self.admin_port, timeout=PROBE_TIMEOUT_S)) as connection:
                 connection.request("GET", path, headers={"Connection": "close"})
@@ -183,18 +183,18 @@ class Process:
             return None
 
     def mode(self) -> str:
-        """`leader`, `follower`, `observer` or `standalone`; empty when it does not say."""
+        """Return the server's role: `leader`, `follower`, `observer` or `standalone`, or "" if it reports none."""
         try:
             return mode_in(ask_word((HOST, self.port), b"srvr", PROBE_TIMEOUT_S))
         except (TimeoutError, ConnectionError):
             return ""
 
     def stop(self) -> int | None:
-        """Shut it down with SIGTERM. The data stays. Returns the exit status, or None if it was stopped already."""
+        """Stop the server with SIGTERM, keeping its data. Return the exit status, or None if it was already stopped."""
         return self.end(signal.SIGTERM) if self.launched else None
 
     def kill(self) -> None:
-        """Crash it with SIGKILL. The data stays."""
+        """Kill the server with SIGKILL, keeping its data."""
         if self.launched:
             self.end(signal.Signals["SIGKILL"])
 
@@ -216,12 +216,12 @@ class Process:
                 self._control.close()
 
     def restart(self) -> None:
-        """`stop()`, then `start()` on the same data and ports."""
+        """Stop the server, and start it again with the same data and ports."""
         self.stop()
         self.start()
 
     def pause(self) -> None:
-        """Freeze it with SIGSTOP. Its connections stay open and nothing answers on them."""
+        """Freeze the server with SIGSTOP. Its connections stay open, but get no responses."""
         process = self._started()
         process.send_signal(signal.Signals["SIGSTOP"])
         deadline_s = time.monotonic() + STOP_TIMEOUT_S
@@ -233,7 +233,7 @@ class Process:
         self.paused = True
 
     def resume(self) -> None:
-        """Let it go on after `pause()`."""
+        """Unfreeze the server after `pause()`."""
         if self.launched and self.paused:
             self._started().send_signal(signal.Signals["SIGCONT"])
             self.paused = False
@@ -255,7 +255,7 @@ class Process:
         return process
 
     def close(self) -> None:
-        """What the end of a `with` block does. In a forked process it does nothing."""
+        """Stop the server, as at the end of a `with` block. Does nothing in a forked process."""
         if not self._origin.is_inherited:
             self.stop()
 
@@ -272,9 +272,9 @@ class Process:
 
 
 def _can_run(pid: int) -> bool:
-    """Whether a thread of the process is not stopped yet. False if the system does not tell.
+    """Return whether any thread of the process has yet to stop after SIGSTOP. False if the state is unavailable.
 
-    `waitpid` would not do: gevent's SIGCHLD handler takes the notice of a stop, and drops it.
+    `waitpid` cannot be used: gevent's SIGCHLD handler consumes the stop notification and drops it.
     """
     states = []
     try:

@@ -1,7 +1,7 @@
-"""Ends the processes that this one started, and removes their temporary directories, however this one ends.
+"""Kills the test servers and removes their temporary directories when the test process exits, even by a crash.
 
-They all join the process group of one small helper, which reads a pipe. The kernel closes the pipe when this process
-dies, and the helper then kills the group. A parent-death signal would not do: it is sent when the starting thread ends.
+The servers join the process group of a small helper, which reads a pipe. When the test process dies, the pipe closes
+and the helper kills the group. A parent-death signal would not work: it fires when the spawning thread exits.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 from znoded.common.forks import after_fork
 from znoded.common.platforms import IS_POSIX, needs_posix
 
-#: The kill would include the helper, so a child of it leaves the group first. It removes a directory only after a
-#: moment, in which a killed process finishes its last system call.
+#: The helper's program. Killing the group kills the helper too, so it forks a child that leaves the group first.
+#: The child sleeps briefly before it removes the directories, so that killed processes finish their last system call.
 _HELPER = """
 import os, signal, sys
 directories = [each for each in sys.stdin.buffer.read().split(b"\\0") if os.path.isdir(each)]
@@ -41,17 +41,17 @@ class _Helper(NamedTuple):
     pipe: int
 
 
-#: By the id of the process that started it.
+#: The running helpers, by the pid of the process that started each.
 _helpers: dict[int, _Helper] = {}
 
 
 def spawn(command: Sequence[str | Path], **options: Any) -> subprocess.Popen[bytes]:
-    """As `subprocess.Popen`. The process and its children get no Ctrl-C, and do not outlive this process."""
+    """Start a subprocess like `subprocess.Popen`. It and its children get no Ctrl-C, and die with this process."""
     return subprocess.Popen(command, process_group=_running_helper().pid, **options)
 
 
 def temporary_directory() -> Path:
-    """A new directory that does not outlive this process."""
+    """Create a temporary directory that is removed when this process exits."""
     pipe = _running_helper().pipe
     directory = Path(tempfile.mkdtemp(prefix="znoded-")).absolute()
     os.write(pipe, bytes(directory) + b"\0")
@@ -59,7 +59,10 @@ def temporary_directory() -> Path:
 
 
 def _running_helper() -> _Helper:
-    """It takes no lock, which a fork or late monkey-patching could leave held. A spare helper ends with its pipe."""
+    """Return this process's cleanup helper, starting it if needed.
+
+    No lock is used, since a fork or late monkey-patching could leave it held. After a race, the spare helper is closed.
+    """
     pid = os.getpid()
     if pid not in _helpers:
         started = _start_helper()
@@ -90,7 +93,7 @@ def _start_helper() -> _Helper:
 
 
 def _forget_helpers() -> None:
-    """A forked child must not hold its parent's pipe open."""
+    """Close the helpers' pipes in a forked child, so that the helpers still notice when the parent exits."""
     while _helpers:
         os.close(_helpers.popitem()[1].pipe)
 

@@ -18,7 +18,10 @@ from znoded.testing.reaper import spawn
 
 
 class Relays:
-    """`routes` has, for each member's number, the port that the others dial and the port that the member listens on."""
+    """Controls the subprocess that relays the traffic between a test cluster's members.
+
+    `routes` maps each member's number to (the port that its peers connect to, the port that it listens on).
+    """
 
     def __init__(self, routes: Mapping[int, tuple[int, int]]) -> None:
         self._routes = routes
@@ -26,7 +29,7 @@ class Relays:
         self._running: tuple[subprocess.Popen[bytes], socket.socket] | None = None
 
     def start(self) -> None:
-        """Return when they listen. Raises ForkError in a forked process."""
+        """Start the relay process if needed, and wait until it listens. Raises ForkError in a forked process."""
         self._origin.check("the cluster", "use only its addresses here, or make a new one")
         if self._running is None:
             control, theirs = socket.socketpair()
@@ -35,7 +38,7 @@ class Relays:
             self._send({"serve": [(number, *ports) for number, ports in self._routes.items()]})
 
     def cut(self, pairs: list[tuple[int, int]]) -> None:
-        """From now on exactly these pairs of members lose all that the first sends to the second."""
+        """Silently block the traffic of each (source, target) pair of members, replacing any earlier cut."""
         self.start()
         self._send({"cut": pairs})
 

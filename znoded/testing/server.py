@@ -26,9 +26,9 @@ class Server(Process):
         super().__init__(temporary_directory(), tomlkit.dumps(with_api(settings, self._free_api_port)))
 
     def expire_session(self, client: Any) -> None:
-        """End the session of a KazooClient, of an HTTP API `Session`, or with this id. Its ephemerals are deleted.
+        """Expire a session and delete its ephemerals. `client` is a KazooClient, an HTTP API `Session` or a session id.
 
-        For a KazooClient it returns when the client has gone through LOST and has a new session.
+        For a KazooClient, wait until the client has gone through LOST and has a new session.
         """
         expire_session(client, lambda: self)
 

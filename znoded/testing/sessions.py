@@ -14,16 +14,16 @@ from znoded.testing.process import POLL_INTERVAL_S, START_TIMEOUT_S, Process
 
 
 def expire_session(client: object, leader: Callable[[], Process]) -> None:
-    """`client` is a KazooClient, an HTTP API `Session`, or a session id. `leader()` is a server with a quorum."""
+    """Expire the session of a KazooClient, HTTP API `Session` or id. `leader()` must return a server with a quorum."""
     session_id = session_id_of(client)
     if not _end_session(session_id, leader):
         raise ValueError(f"there is no session {session_id:#x}: it has ended, or is on another server")
-    if _is_kazoo(client):  # it fails every request until it has a new session
+    if _is_kazoo(client):  # Kazoo fails every request until it has a new session
         _next_session_id(client, session_id)
 
 
 def session_id_of(client: object) -> int:
-    """That of anything that `expire_session` takes."""
+    """Return the numeric session id of a KazooClient, an HTTP API `Session`, or an id given as an int or in hex."""
     session_id = _next_session_id(client) if _is_kazoo(client) else getattr(client, "id", client)
     if isinstance(session_id, str):
         return int(session_id, 16)
@@ -39,7 +39,7 @@ def _is_kazoo(client: object) -> TypeGuard[KazooLike]:
 
 
 def _next_session_id(client: KazooLike, old_id: int | None = None) -> int | None:
-    """Wait until a KazooClient is connected in a session other than `old_id`. None if it is stopped, or gives up."""
+    """Wait for a KazooClient to have a session other than `old_id`. Return its id, or None if the client closes."""
     deadline_s = time.monotonic() + START_TIMEOUT_S
     while client.client_state != "CLOSED":
         session = client.client_id
@@ -47,13 +47,13 @@ def _next_session_id(client: KazooLike, old_id: int | None = None) -> int | None
             return int(session[0])
         if time.monotonic() > deadline_s:
             raise RuntimeError(f"the client has not reconnected after {START_TIMEOUT_S:.0f} s")
-        time.sleep(POLL_INTERVAL_S)  # Kazoo keeps the `sleep` from before a late monkey-patch
-        client.handler.sleep_func(0)  # its gevent and eventlet handlers also run without a patch
+        time.sleep(POLL_INTERVAL_S)  # Kazoo's own `sleep` may predate a late monkey-patch, and not yield
+        client.handler.sleep_func(0)  # lets gevent and eventlet handlers run without a monkey-patch
     return None
 
 
 def _end_session(session_id: int, leader: Callable[[], Process]) -> bool:
-    """Return when the session is over; False if there was none. It is tried again over a reconnect or an election."""
+    """Expire a session, retrying through reconnects and elections. Return False if the session did not exist."""
     deadline_s = time.monotonic() + START_TIMEOUT_S
     is_retry = False
     while True:

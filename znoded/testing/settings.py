@@ -1,4 +1,4 @@
-"""The configuration of a local server: tables that are merged and written as TOML, and where its API is."""
+"""Defaults for a test server's configuration, and helpers to merge settings and to find or set the API's address."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 from znoded.common.addresses import Address, host_of
 from znoded.testing.ports import HOST, endpoint
 
-#: TOML text, or its tables.
+#: A configuration, as TOML text or as a dict of its tables.
 Settings = str | Mapping[str, Any]
 
-#: Sessions may be short or long, all clients come from one address, and a failover is quick.
+#: Defaults that allow short and long session timeouts, many clients from one address, and a quick failover.
 TEST_DEFAULTS = {
     "tick_ms": 500,
     "limits": {"connections_per_address": 0, "api_connections_per_address": 0, "session_timeout_max_ms": 600_000},
@@ -24,7 +24,7 @@ _WILDCARDS = {"": HOST, "0.0.0.0": HOST, "::": "::1"}
 
 
 def merged(*layers: Settings) -> dict[str, Any]:
-    """The keys of all layers; a later one wins. Raises ValueError for text that is not TOML."""
+    """Deep-merge configurations, with later layers overriding earlier ones. Raises ValueError for invalid TOML."""
     result: dict[str, Any] = {}
     for layer in layers:
         try:
@@ -53,7 +53,7 @@ class ApiAddress(NamedTuple):
 
 
 def api_address(settings: Mapping[str, Any]) -> ApiAddress | None:
-    """None if `api.listen` is not a TCP port. It is `HOST:PORT`, `:PORT`, or one of Twisted's endpoints."""
+    """Parse `api.listen`, which is `HOST:PORT`, `:PORT` or a Twisted endpoint. Return None if it has no TCP port."""
     api = settings.get("api")
     if not isinstance(api, Mapping):
         return None
@@ -72,7 +72,7 @@ def api_address(settings: Mapping[str, Any]) -> ApiAddress | None:
 
 
 def with_api(settings: Mapping[str, Any], port: int) -> dict[str, Any]:
-    """With the API on `port`, unless the settings have their own `api.listen`. Their port 0 is replaced too."""
+    """Return the settings with the API listening on `port`, if `api.listen` is unset or has port 0."""
     ours = {"api": {"listen": endpoint(port)}}
     theirs = api_address(settings)
     return merged(settings, ours) if theirs and not theirs.address.port else merged(ours, settings)

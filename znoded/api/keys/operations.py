@@ -1,4 +1,4 @@
-"""The operations that answer at once: sessions, get, range, list, txn, delete."""
+"""The handlers for sessions and for the key operations get, range, list, txn and delete."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ from znoded.tree.history.history import PastNode
 from znoded.tree.txn_records import Compare, Kind, OpResult, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import owner_of, parsed_stat, stat_of
 
-#: The scheduler's lane in which a keep-alive waits behind neither reads nor lock waiters.
+#: A separate scheduler queue, so that keep-alives do not wait for reads or lock waiters.
 KEEP_ALIVE_LANE = "API keep-alives"
 PAST = "past"
 SLICE_KEYS = 200
-#: A page ends when its keys and values reach this size. It shrinks with the memory.
+#: A page ends when its keys and values reach this size. It is scaled down on members with little memory.
 PAGE_BYTES = 4 * 1024 * 1024
 
 _RELATIONS = {"=": Relation.EQUAL, "!=": Relation.NOT_EQUAL, "<": Relation.LESS, ">": Relation.GREATER}
@@ -38,7 +38,10 @@ _KINDS = {kind.name.lower(): kind for kind in Kind}
 
 
 class Operations:
-    """Each takes the fields of a checked request and who is asking, and gives those of the answer."""
+    """The handlers for keys and sessions. Each method is named after its operationId in openapi.json.
+
+    A handler takes the validated request fields and the caller's identities, and returns the response fields.
+    """
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -50,48 +53,47 @@ class Operations:
     # ---- sessions
 
     async def session_create(self, asked: Fields, identities: Identities) -> Fields:
-        """Begin a session."""
+        """Create a session, and return its secret, its id and the granted timeout."""
         session = await self._sessions.open(asked["timeout_ms"])
         self._backend.sessions.opened(session.id, dict(identities)[IP.name].decode())
         granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
         return {"session": secret_of(session), **granted, **after_barrier(self._backend)}
 
     async def session_keepalive(self, asked: Fields, identities: Identities) -> Fields:
-        """Hear of it, and answer when the leader has: whoever is answered has its full timeout."""
+        """Renew a session. Respond only once the leader has the renewal, so that success guarantees a full timeout."""
         session = await self._sessions.opened_by(asked["session"])
         await self._backend.require_session(session.id, KEEP_ALIVE_LANE)
         granted = {"id": session_id_of(session.id), "timeout_ms": session.timeout_ms}
         return {**granted, **self._missing(asked, {session.id}), **after_barrier(self._backend)}
 
     async def session_keepalives(self, asked: Fields, identities: Identities) -> Fields:
-        """The same for many sessions."""
+        """Renew several sessions, and report which of them the leader has confirmed as alive."""
         confirmed = await self._sessions.keep_alive(asked["sessions"], KEEP_ALIVE_LANE)
         alive = [session_id is not None for session_id in confirmed]
         return {"alive": alive, **self._missing(asked, set(filter(None, confirmed))), **after_barrier(self._backend)}
 
     def _missing(self, asked: Fields, session_ids: set[int]) -> Fields:
-        """The `keys` of a keep-alive that are not ephemerals of these sessions. It reveals nothing of other keys."""
+        """Report which of a keep-alive's `keys` these sessions do not own, without revealing whether they exist."""
         if "keys" not in asked:
             return {}
         nodes = {key: self._backend.tree.nodes.get(key.encode()) for key in asked["keys"]}
         return {"missing": [key for key, node in nodes.items() if node is None or owner_of(node) not in session_ids]}
 
     async def session_close(self, asked: Fields, identities: Identities) -> Fields:
-        """End it."""
         await self._sessions.close(await self._sessions.opened_by(asked["session"]))
         return {"closed": True, **after_barrier(self._backend)}
 
     # ---- reads
 
     async def get(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
-        """One key, now or as it was."""
+        """Read one key, at the current or a past revision."""
         told = await self._read(asked, allowance)
         past = await self._readable(asked, told, identities)
         allowance.spend(len(past.node))
         return {"item": item_of(past.path, past.node), **told}
 
     async def list(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
-        """A page of the children of a key, now or as they were."""
+        """Read one page of a key's children, at the current or a past revision."""
         told = await self._read(asked, allowance)
         count = parsed_stat((await self._readable(asked, told, identities)).node).num_children
         parent, after = asked["key"].encode(), asked.get("after", "").encode()
@@ -115,7 +117,7 @@ class Operations:
             raise named(error) from None
 
     async def range(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
-        """A page of a key and all below it, as of one revision, read in slices: others have their turn in between."""
+        """Read one page of a subtree at a single revision, pausing between slices so that other work can run."""
         prefix, limit = asked["prefix"].encode(), asked["limit"]
         told = await self._read(asked, allowance)
         self._backend.require_role(prefix, identities)
@@ -139,7 +141,7 @@ class Operations:
         return {"items": items, "more": more, **told}
 
     async def _read(self, asked: Fields, allowance: Allowance) -> Fields:
-        """Wait until what is asked for can be told: the revision and the consistency of the answer."""
+        """Wait until the requested read can be served, and return the `revision` and `consistency` to serve it at."""
         revision = asked.get("revision")
         if revision is None:
             if asked["consistency"] == LINEARIZABLE and allowance.is_first_run:
@@ -154,7 +156,7 @@ class Operations:
     # ---- writes
 
     async def txn(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
-        """Compare, then do one list of ops or the other."""
+        """Run a transaction: apply its `then` ops if all its comparisons hold, and its `else` ops otherwise."""
         level = self._backend.tree.level
         if level < Level.LINEAGE and any(op["op"] == "put" and op["ephemeral"] for op in asked["then"] + asked["else"]):
             needed = f"put with ephemeral needs feature level {Level.LINEAGE:d}, and the cluster is at {level:d}"
@@ -172,7 +174,7 @@ class Operations:
         try:
             reply, revision = await self._backend.write(request, identities)
         except CancelledError:
-            # It may be in the log. Who is told that nothing was done, since the member stops, would ask for it again.
+            # The write may be in the log. `stopping` would mean that nothing was done, and invite a retry.
             raise errors.outcome_unknown() from None
         results = [_result(result) for result in reply.results or ()]
         return {"succeeded": reply.holds, "results": results, "revision": revision, "consistency": LINEARIZABLE}
@@ -190,7 +192,7 @@ class Operations:
 
 
 class _Page:
-    """The keys of a page, each with as much of its znode as is shown: all of it, the Stat, or nothing."""
+    """Collects the keys of one response page. Each maps to its whole znode, only its Stat, or b"" if unreadable."""
 
     def __init__(self, asked: Fields, limit_bytes: int, allowance: Allowance) -> None:
         self.nodes: dict[bytes, bytes] = {}
@@ -199,7 +201,7 @@ class _Page:
         self._allowance = allowance
 
     def take(self, found: PastNode, may_read: bool = True) -> bool:
-        """Add a key, unless the page is full: whether it was added. Raises LargeCall."""
+        """Add a key unless the page is full, and return whether it was added. Raises LargeCall."""
         if len(self.nodes) == self._asked["limit"] or self._left_bytes <= 0:
             return False
         shown = stat_of(found.node) if self._asked["keys_only"] else found.node
@@ -210,7 +212,10 @@ class _Page:
 
 
 def _child(path: bytes, node: bytes, keys_only: bool) -> Fields:
-    """As in ZooKeeper, READ on the parent shows the name. Everything else needs READ on the child."""
+    """Return the JSON entry of one child in a listing. `node` is empty if the caller may not read the child.
+
+    As in ZooKeeper, READ on the parent shows the name. Everything else needs READ on the child.
+    """
     return {
         "name": text_of(path.rpartition(b"/")[2]),
         "key": text_of(path),

@@ -21,7 +21,7 @@ from znoded.tree.txn_records import NO_VERSION, Kind, TxnOp, TxnRequest
 #: The limits of one transaction. Deleted values count, since the history keeps a copy of them.
 BATCH_KEYS = 128
 BATCH_BYTES = 1024 * 1024
-#: What a delete takes in a transaction beside its path, rounded up.
+#: The size of a delete op in a transaction, without its path, rounded up.
 OP_BYTES = 64
 #: The errors that mean that another client changed the subtree since the batch was chosen.
 _RACES = ("no_such_key", "not_empty")
@@ -63,7 +63,7 @@ async def delete_subtree(backend: Backend, key: bytes, timeout_s: float, identit
 
 
 async def _delete(backend: Backend, paths: list[bytes], identities: Identities) -> bool:
-    """Whether the keys were deleted; if not, none was."""
+    """Delete `paths` in one transaction. Return False, with nothing deleted, if a concurrent change interfered."""
     ops = tuple(TxnOp(Kind.DELETE, path, b"", None, 0, NO_VERSION, None, False) for path in paths)
     try:
         await backend.write(TxnRequest(0, (), ops, ()), identities)
@@ -75,6 +75,7 @@ async def _delete(backend: Backend, paths: list[bytes], identities: Identities) 
 
 
 def _batch(tree: Tree, key: bytes, identities: Identities, limit_bytes: int) -> list[bytes]:
+    """Return the next paths of the subtree to delete, as many as fit in one transaction."""
     paths: list[bytes] = []
     size_bytes = 0
     for path in _children_first(tree, key, identities):
@@ -86,7 +87,7 @@ def _batch(tree: Tree, key: bytes, identities: Identities, limit_bytes: int) -> 
 
 
 def _children_first(tree: Tree, key: bytes, identities: Identities) -> Iterator[bytes]:
-    """The subtree in an order in which it can be deleted. Raises no_auth for a key that the caller may not list."""
+    """Yield the subtree's paths, children before parents. Raises no_auth for a key that the caller may not list."""
     stack: list[tuple[bytes, Iterator[bytes]]] = [(b"", iter((key,)))]
     while stack:
         path = next(stack[-1][1], None)

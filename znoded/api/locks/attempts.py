@@ -1,4 +1,4 @@
-"""What is wanted of a lock, and by which request: whose a contender in line is."""
+"""The state of one request to acquire a lock, including which znodes in the lock's queue it owns."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ OnWait = Callable[[], None]
 
 
 class Wish(NamedTuple):
-    """What is wanted: a lock, by a session; `contender` names the attempt, `value` is what others are told of it.
+    """The parameters of a request to acquire a lock.
 
-    `asked_at` is the member's revision when the request came; None if no other request can have its `contender`.
+    `contender` is a name that stays the same when the client retries. `value` is the znode's data, for others to read.
+    `arrived_at` is the member's revision when the request arrived, or None if no other request can have this name.
     """
 
     lock: bytes
@@ -35,51 +36,51 @@ class Wish(NamedTuple):
 
 
 class Attempt:
-    """One request for a lock, and which contenders in line are its own.
+    """Tracks which contenders (znodes in a lock's queue) one acquire request owns.
 
-    A client whose request broke off asks again with the same contender, maybe at another member, while the first one
-    is not known to be gone there. So a contender belongs to one request: to the one that created it, which is in its
-    name, until another takes it over, which its version tells. Only whose it is may take it away.
+    A client retries an interrupted request with the same contender name, possibly at another member, while the first
+    request may still be running. So each znode has one owner: the request that created it, whose id is in its name,
+    until another request takes it over by incrementing its version. Only the owner may withdraw the znode.
 
-    Nothing tells which request is the later one: an earlier one that was held up may come to take over what its client
-    holds by now. So what had the lock when it was taken over goes only by a release, or with its session.
+    The order of the requests is unknown: a delayed one may take over a znode with which its client now holds the lock.
+    So a znode that held the lock when it was taken over is deleted only by a release or at the end of its session.
     """
 
     def __init__(self, wish: Wish) -> None:
         self.wish = wish
         self.prefix = wish.lock.rstrip(b"/") + b"/" + wish.contender + b"-"
         self.path = self.prefix + secrets.token_hex(REQUEST_BYTES).encode() + b"-lock-"
-        #: Something was written for it that is not known to have been refused.
+        #: Whether a create or a takeover was submitted, and is not known to have been rejected.
         self.may_be_in_line = False
-        #: The outcome of its last write is not known, so the tree may not show it yet.
+        #: Whether the outcome of the last write is unknown, so that the tree may not show it yet.
         self.may_be_written_yet = False
-        #: Its withdrawal does not queue behind others any more.
+        #: Whether this request's withdrawal has begun, and no longer waits for other withdrawals.
         self.had_turn = False
-        #: Path -> the version with which it was taken over.
+        #: The znodes taken over from other requests: path -> version after the takeover.
         self.taken: dict[bytes, int] = {}
-        #: Those of them that another request may have answered with the lock.
+        #: The paths in `taken` for which another request may already have granted the lock to the client.
         self.maybe_held: set[bytes] = set()
-        #: It found another request's contender in line, which may since have had the lock.
+        #: Whether this request found another request's znode in the queue. That znode may have held the lock since.
         self.met_another = False
-        #: A take-over is under way, so that `taken` may not be complete.
+        #: Whether a takeover is in flight, so that `taken` may be incomplete.
         self.is_taking = False
 
     def had(self, path: bytes) -> bool:
-        """Whether it is, or was, one of this request's."""
+        """Return whether this request created the znode at `path`, or took it over at some point."""
         return path in self.taken or path.startswith(self.path)
 
     def has(self, path: bytes, node: bytes) -> bool:
-        """Whether it still is."""
+        """Return whether this request currently owns the znode at `path`."""
         return self.had(path) and version_of(node) == self.taken.get(path, 0)
 
 
 class Held(NamedTuple):
-    """A lock that is held: the path of the contender and its token."""
+    """An acquired lock: the path of the holder's znode, and its fencing token."""
 
     path: bytes
     token: int
 
 
 def new_contender() -> bytes:
-    """A name for an attempt that nobody else has."""
+    """Return a random, unique contender name."""
     return secrets.token_hex(CONTENDER_BYTES).encode()

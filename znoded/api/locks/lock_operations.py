@@ -1,4 +1,4 @@
-"""The operations on locks and elections, which may wait for their turn."""
+"""The API's handlers for locks, elections and fencing tokens."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from znoded.common.lock_queue import Contender
 from znoded.tree.acl import Identities
 from znoded.tree.znode import pzxid_of
 
-#: How many holders, and how many waiters, are listed, as long as their paths and znodes have no more than this.
+#: `lock_info` lists at most this many holders and this many waiters, within `MAX_LISTED_BYTES` of paths and znodes.
 WAITERS_TOLD = 1000
 TOLD_BYTES = 1024 * 1024
 
 
 class LockOperations:
-    """The operations on locks and elections, as `Operations` has the others."""
+    """The handlers for locks and elections. Each method is named after its operationId in openapi.json."""
 
     def __init__(self, backend: Backend, locks: Locks) -> None:
         self._backend = backend
@@ -29,7 +29,7 @@ class LockOperations:
         self._locks = locks
 
     async def lock_acquire(self, asked: Fields, identities: Identities, on_wait: OnWait) -> Fields:
-        """Wait for a lock."""
+        """Wait until the lock is acquired, and return its fencing token."""
         return await self._acquire(asked, asked["lock"], "token", identities, on_wait)
 
     async def election_campaign(self, asked: Fields, identities: Identities, on_wait: OnWait) -> Fields:
@@ -37,6 +37,7 @@ class LockOperations:
         return await self._acquire(asked, asked["election"], "epoch", identities, on_wait)
 
     async def _acquire(self, asked: Fields, lock: str, called: str, identities: Identities, on_wait: OnWait) -> Fields:
+        """Acquire `lock`, and return a response that has the token under the name `field`."""
         asked_at = asked["arrived_at"] if "contender" in asked else None
         session = await self._sessions.opened_by(asked["session"])
         contender = asked["contender"].encode() if "contender" in asked else new_contender()
@@ -47,7 +48,7 @@ class LockOperations:
         return {**told, **after_barrier(self._backend)}
 
     async def lock_release(self, asked: Fields, identities: Identities) -> Fields:
-        """Give a lock back, or withdraw a contender; it may be gone already."""
+        """Release a lock by its token, or withdraw a contender by its name. Succeeds even if it is already gone."""
         session = await self._sessions.opened_by(asked["session"])
         lock = asked["lock"].encode()
         if "token" in asked:
@@ -58,7 +59,7 @@ class LockOperations:
         return {"released": released, **after_barrier(self._backend)}
 
     async def lock_info(self, asked: Fields, identities: Identities, allowance: Allowance) -> Fields:
-        """Who has it, since when, and who waits."""
+        """Return a lock's holders, the time at which it was acquired, and its waiters."""
         if asked["consistency"] == LINEARIZABLE and allowance.is_first_run:
             await self._backend.fresh()
         lock = asked["lock"].encode()
@@ -82,7 +83,7 @@ class LockOperations:
         }
 
     def _listed(self, contenders: list[Contender], identities: Identities, allowance: Allowance) -> list[Fields]:
-        """The contenders that fit into a response, as the schema Contender."""
+        """Convert contenders to JSON objects, stopping at the response's size limit."""
         tree, listed_bytes = self._backend.tree, 0
         listed: list[Fields] = []
         for contender in contenders:
@@ -95,7 +96,7 @@ class LockOperations:
         return listed
 
     async def fence_check(self, asked: Fields, identities: Identities) -> Fields:
-        """Whether a holder has this token."""
+        """Check whether a fencing token belongs to a current holder of the lock."""
         await self._backend.fresh()
         lock = asked["lock"].encode()
         first = await self._locks.queues.holder(lock)
@@ -103,7 +104,8 @@ class LockOperations:
         if first and first.is_shared:
             holders = list((await self._locks.queues.of(lock)).holders())
         self._locks.require_readable(lock, identities)
-        sessionless = self._backend.tree.kept  # an import can leave such a znode under its own name until a sweep
+        # An import can leave ephemerals without a session, which keep their names until a sweep.
+        sessionless = self._backend.tree.kept
         return {
             "valid": any(each.token == asked["token"] and each.path not in sessionless for each in holders),
             "holder": holders[0].token if holders else None,

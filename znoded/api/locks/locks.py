@@ -1,8 +1,8 @@
-"""Locks and elections: contenders in line below a path, each waiting only for the one before it.
+"""Locks and elections. Contenders queue below the lock's path, and each waits only for its predecessor.
 
-A contender is an ephemeral sequential znode, as in the recipes of Kazoo and Curator. Its name has its number twice,
-`CONTENDER-REQUEST-lock-NNNNNNNNNN__lock__NNNNNNNNNN`: Curator orders by what follows `lock-`, Kazoo by what follows
-`__lock__`, or a reader's `__rlock__`. So either waits for a lock that was taken here. Its czxid is its fencing token.
+A contender is an ephemeral sequential znode, as in the recipes of Kazoo and Curator. Its czxid is its fencing token.
+Its name has the sequence number twice, `CONTENDER-REQUEST-lock-NNNNNNNNNN__lock__NNNNNNNNNN`, because Curator orders by
+the digits after `lock-` and Kazoo by those after `__lock__` (`__rlock__` for a reader). So both respect API locks.
 """
 
 from __future__ import annotations
@@ -30,33 +30,33 @@ from znoded.tree.sessions import Session
 from znoded.tree.txn_records import Compare, Kind, Relation, Target, TxnOp, TxnRequest
 from znoded.tree.znode import czxid_of, next_version, parsed_stat, pzxid_of, version_of
 
-#: How long until a contender that could not be withdrawn is tried again.
+#: The delay before a failed withdrawal of a contender is retried.
 WITHDRAW_RETRY_S = 1.0
-#: How long an answer waits for that. A member without a quorum withdraws it when there is one again.
+#: How long a response waits for the withdrawal. A member without a quorum completes it once the quorum is back.
 WITHDRAW_PATIENCE_S = 2.0
-#: So many contenders of one client are withdrawn at a time, so that others' writes do not queue behind thousands.
+#: The limit on one client's concurrent withdrawals, so that thousands of them do not delay other clients' writes.
 WITHDRAWALS = 256
-#: Of those who left the line since its holder came. Everybody waits while they are looked at, some milliseconds.
+#: How many deleted contenders `held_since_ms` examines. The scan blocks the reactor for a few milliseconds.
 DELETIONS_LOOKED_AT = 1_000
 
 
 class Locks:
-    """The locks of one member's tree."""
+    """Acquires, releases and inspects locks on behalf of one member's API clients."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self.queues = Queues(backend.state, backend.reads, backend.waiting)
-        #: How many wait for their turn.
+        #: The number of requests that are waiting for a lock.
         self.waiting_count = 0
         self._withdrawn_count = 0
 
-    # ---- taking one
+    # ---- acquiring
 
     async def acquire(self, wish: Wish, timeout_s: float) -> Held:
-        """Wait for a lock. Whatever ends the wait, the contender does not stay in line longer than it has to.
+        """Join a lock's queue and wait for the lock. On failure or cancellation, withdraw from the queue.
 
-        Raises lock_timeout, session_expired, lock_lost, superseded, and what a write is refused for; outcome_unknown,
-        if nothing came of it and the contender is in line still.
+        Raises lock_timeout, session_expired, lock_lost, superseded, or the error of a rejected write.
+        Raises outcome_unknown if the acquire failed and the withdrawal did not finish in time.
         """
         deadline_s = self._backend.reactor.seconds() + timeout_s
         attempt = Attempt(wish)
@@ -76,7 +76,7 @@ class Locks:
             raise
         except Exception as error:
             if not await self._leave(attempt):
-                raise errors.outcome_unknown() from error  # it goes on, but not if this member ends
+                raise errors.outcome_unknown() from error  # the withdrawal continues, unless this member stops
             if isinstance(error, errors.ApiError) and attempt.may_be_in_line and self._own(attempt):
                 action = "This contender is still queued: withdraw it with lock/release, or close the session."
                 error.body |= {"withdrawn": False, "action": action}
@@ -90,15 +90,16 @@ class Locks:
         self._require_current(attempt)
 
     def _require_current(self, attempt: Attempt) -> None:
-        """Raise superseded if the history tells of a contender of this name that went after the request had come.
+        """Raise superseded if the history shows that a contender of this name was deleted after the request arrived.
 
-        The client may have had the lock by another request, and given it back, while this one was held up.
+        While this request was delayed, the client may have acquired and released the lock through a retry.
         """
         wish = attempt.wish
         if wish.asked_at is not None and self._has_gone(attempt, wish.asked_at):
             raise errors.superseded(text_of(wish.lock))
 
     def _has_gone(self, attempt: Attempt, after: int) -> bool:
+        """Return whether the history shows a deletion of a contender of this name since the revision `after`."""
         history = self._backend.history
         with suppress(Unreadable):
             for block in map(
@@ -111,7 +112,7 @@ class Locks:
         return False
 
     async def _write(self, attempt: Attempt, request: TxnRequest) -> Committed:
-        """Write what puts a contender of the attempt in line, or makes it one of the attempt."""
+        """Write a transaction that creates or takes over a contender, and note in `attempt` if it may take effect."""
         before = attempt.may_be_in_line, attempt.may_be_written_yet
         attempt.may_be_in_line = attempt.may_be_written_yet = True
         try:
@@ -124,7 +125,7 @@ class Locks:
         return committed
 
     async def _take_over(self, attempt: Attempt) -> None:
-        """Make the contenders of other requests for the same wish those of this one. Raises superseded."""
+        """Take ownership of the znodes that other requests queued under the same contender name. Raises superseded."""
         for path in self._named(attempt):
             node = self._backend.tree.nodes.get(path)
             if node is None or attempt.has(path, node):
@@ -133,9 +134,11 @@ class Locks:
                 raise errors.superseded(text_of(attempt.wish.lock))
             if is_shared(path) != attempt.wish.is_shared:
                 raise errors.bad_request("this contender is already queued with another value of shared", "shared")
-            await shielded(self._take(attempt, path, node))  # or one that is cancelled would not know what it has
+            # Shielded, or a cancelled request would not know which znodes it owns.
+            await shielded(self._take(attempt, path, node))
 
     async def _take(self, attempt: Attempt, path: bytes, node: bytes) -> None:
+        """Take over one znode by incrementing its version, unless it has changed since `node` was read."""
         wish = attempt.wish
         version = version_of(node)
         as_it_was = (_created(path, czxid_of(node)), Compare(path, Target.VERSION, Relation.EQUAL, None, version))
@@ -166,7 +169,7 @@ class Locks:
                     self._require_current(attempt)
                 return Held(own.path, own.token)
             if ahead is None:
-                # So it is here; the newest may be that the session is over.
+                # The local tree may be stale: confirm with the leader that the session is still alive.
                 await self._backend.require_session(wish.session.id)
                 is_confirmed = True
                 continue
@@ -179,11 +182,11 @@ class Locks:
             finally:
                 self.waiting_count -= 1
             if not is_any_gone:
-                await self._take_over(attempt)  # it has not left the line if another request has its place
+                await self._take_over(attempt)  # raises superseded if another request now owns the znode
                 raise errors.lock_timeout(text_of(wish.lock))
 
     def _named(self, attempt: Attempt) -> list[bytes]:
-        """The contenders of this session and name, whichever request they belong to, in their order."""
+        """Return the paths queued with the attempt's session and contender name, by any request, oldest first."""
         nodes = self._backend.tree.nodes
         wish = attempt.wish
         found = self._ephemerals(wish.lock, wish.session.id, wish.contender)
@@ -191,7 +194,7 @@ class Locks:
         return sorted(named, key=lambda path: (czxid_of(nodes[path]), path))
 
     def _ephemerals(self, lock: bytes, session_id: int, key: bytes | int) -> list[bytes]:
-        """The children of the lock that go with this session; of many, at least those with this name or token."""
+        """Return the session's ephemerals below the lock. A long list may be narrowed to the name or token `key`."""
         session = self._backend.tree.sessions.get(session_id)
         ephemerals: Collection[bytes] = () if session is None else session.ephemerals or ()
         children = self._backend.tree.children.get(lock, ())
@@ -201,7 +204,7 @@ class Locks:
         return [path for path in paths if path in ephemerals and path in children]
 
     def _own(self, attempt: Attempt) -> list[bytes]:
-        """Those that belong to this request: several, after a write whose outcome was unknown."""
+        """Return the queued paths that `attempt` owns. There can be several after a write with an unknown outcome."""
         nodes = self._backend.tree.nodes
         return [path for path in self._named(attempt) if attempt.has(path, nodes[path])]
 
@@ -209,7 +212,7 @@ class Locks:
         return [path for path in self._own(attempt) if path not in attempt.maybe_held]
 
     def _first_own(self, attempt: Attempt) -> Contender:
-        """The place in line. Raises lock_lost."""
+        """Return the attempt's earliest contender in the queue. Raises lock_lost if it has none."""
         nodes = self._backend.tree.nodes
         contenders = (contender_of(path, nodes[path]) for path in self._own(attempt)[:1])
         own = next(contenders, None)
@@ -218,7 +221,10 @@ class Locks:
         return own
 
     async def _leave(self, attempt: Attempt) -> bool:
-        """Have it withdrawn, and wait: whether that has ended. Time behind others that make progress does not count."""
+        """Start withdrawing the attempt from the lock's queue, and return whether that finished within the timeout.
+
+        The timeout is extended while the withdrawal waits for other withdrawals that are making progress.
+        """
         withdrawing = self._backend.waiting.spawn(self._withdraw(attempt))
         while True:
             had_turn, count = attempt.had_turn, self._withdrawn_count
@@ -228,7 +234,7 @@ class Locks:
                 return False
 
     async def _withdraw(self, attempt: Attempt) -> None:
-        """Leave the line, whatever it takes; a session that ended has left it."""
+        """Delete the attempt's contenders, retrying for as long as the session lives and the member serves."""
         wish = attempt.wish
         while (
             attempt.may_be_in_line
@@ -245,21 +251,21 @@ class Locks:
                     return
             except errors.ApiError as error:
                 if error.code == "no_auth":
-                    return  # its client is told, and can withdraw it once it has the right
+                    return  # the response reports this; the client can withdraw once it has permission
             await self._backend.waiting.sleep(WITHDRAW_RETRY_S)
 
     async def _delete_withdrawable(self, attempt: Attempt) -> None:
         if attempt.may_be_written_yet:
-            # Behind this write, all that was written for this attempt before is applied.
+            # Once this empty write returns, all earlier writes of the attempt have been applied.
             await self._backend.write(TxnRequest(0, (), (), ()), ())
-        nodes = self._backend.tree.nodes  # not before the wait: a snapshot replaces them
+        nodes = self._backend.tree.nodes  # read after the await: a snapshot replaces this dict
         for path, node in [(path, nodes[path]) for path in self._withdrawable(attempt)]:
             await self._delete(path, czxid_of(node), attempt.wish.identities, version_of(node))
 
-    # ---- giving it back
+    # ---- releasing
 
     async def release(self, lock: bytes, session: Session, token: int, identities: Identities) -> bool:
-        """Take away the session's contender with this token: whether it was there."""
+        """Delete the session's contender that has `token`, and return whether it existed."""
         await self._backend.fresh()
         nodes = self._backend.tree.nodes
         paths = self._ephemerals(lock, session.id, token)
@@ -268,10 +274,10 @@ class Locks:
         return await self._delete(own[0].path, token, identities) if own else False
 
     async def withdraw(self, wish: Wish, may_record: bool) -> bool:
-        """Delete the session's contenders of this name, whichever request made them: whether there was one.
+        """Delete the session's contenders with the requested name, and return whether there were any.
 
-        An acquire that is queued later finds a deletion in the history, and gives up (`_require_current`).
-        With `may_record`, there is such a deletion even if nothing was queued.
+        A delayed acquire with that name then finds the deletion in the history, and gives up (`_require_current`).
+        With `may_record`, such a deletion is written even if nothing was queued.
         """
         attempt, was_queued = Attempt(wish), False
         await self._backend.fresh()
@@ -282,7 +288,7 @@ class Locks:
         return was_queued
 
     async def _record_withdrawal(self, attempt: Attempt) -> None:
-        """Create and delete a key with the contender's name, and its missing parents, in one transaction."""
+        """Leave a deletion in the history: atomically create and delete a contender key and its missing parents."""
         paths = [attempt.path]
         while (parent := parent_of(paths[-1])) not in self._backend.tree.nodes:
             paths.append(parent)
@@ -291,13 +297,16 @@ class Locks:
         try:
             await self._backend.write(TxnRequest(0, (), ops, ()), attempt.wish.identities)
         except errors.ApiError as error:
-            if error.code in ("key_exists", "no_such_key"):  # a parent came or went meanwhile
+            if error.code in ("key_exists", "no_such_key"):  # a parent was created or deleted meanwhile
                 await self._record_withdrawal(attempt)
             elif "op" not in error.body or error.code == "tenant_moving":
-                raise  # but a quota or an ACL refuses an acquire likewise
+                raise  # quota and ACL errors are ignored: they would reject a delayed acquire too
 
     async def _delete(self, path: bytes, token: int, identities: Identities, version: int = -1) -> bool:
-        """Whether it was there, in this version. Who may not read it may still delete it, though not compare."""
+        """Delete a contender if it still has `token` and `version`, and return whether it was deleted.
+
+        Comparing the token needs READ permission, so it is skipped for a caller that may only delete.
+        """
         may_compare = allowed(self._backend.tree.acls.get(path), READ, identities)
         compares = (_created(path, token),) if may_compare else ()
         delete = TxnOp(Kind.DELETE, path, None, None, 0, version, None, parents=False)
@@ -308,17 +317,17 @@ class Locks:
                 return False
             raise
 
-    # ---- looking
+    # ---- inspecting
 
     def held_since_ms(self, holder: Contender) -> int | None:
-        """When it got the lock, in ms since the epoch: when it came, or when the last one went that it waited for.
+        """Return when `holder` got the lock, in ms since the epoch, or None if the history does not show it.
 
-        None if the history does not tell.
+        That is when the last contender that blocked it was deleted, or else when its own znode was created.
         """
         tree, history = self._backend.tree, self._backend.history
         lock, came_ms = parent_of(holder.path), parsed_stat(tree.nodes[holder.path]).ctime
         if pzxid_of(tree.nodes[lock]) == holder.token:
-            return came_ms  # nobody came or went since
+            return came_ms  # the queue has not changed since
         try:
             deletions = history.deletions_below(lock, holder.token)
             if deletions is None:
@@ -333,11 +342,11 @@ class Locks:
         return came_ms if is_all_told else None
 
     def require_readable(self, lock: bytes, identities: Identities) -> None:
-        """Raise no_auth for who may not read the lock's own znode."""
+        """Raise no_auth unless `identities` may read the lock's own znode."""
         if not self._backend.tree.may_read(lock, self._backend.tree.acls.get(lock), identities):
             raise errors.no_auth(text_of(lock))
 
 
 def _created(path: bytes, token: int) -> Compare:
-    """That it is the one that was created at this revision."""
+    """Return a transaction condition that the znode at `path` was created at the revision `token`."""
     return Compare(path, Target.CREATE_REVISION, Relation.EQUAL, None, token)

@@ -1,7 +1,7 @@
-"""The queues of the locks in a member's tree.
+"""Builds and caches the sorted queue of contenders for each lock.
 
-A line of many is not looked through for each question: it is kept, and brought up to date by the changes that the
-history has since. What takes long, a first look at a line of many, is done in slices.
+A long queue is not rebuilt for each request: it is cached, and updated from the tree's history of changes.
+The first scan of a very long queue runs in slices, so that it does not block the reactor.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ from znoded.tree.history.segment import Unreadable
 from znoded.tree.paths import parent_of
 from znoded.tree.znode import czxid_of, pzxid_of
 
-#: A lock with so many children is looked through for each question.
+#: A lock with at most this many children is scanned for each request, and not cached.
 SHORT = 32
-#: One with so many is looked through at once, and one with more in slices.
+#: A lock with more children than this is scanned in slices.
 NARROW = 1_000
-#: So many lines are kept, and so many of them may be longer than NARROW.
+#: The limits on all cached queues, and on those longer than `MAX_SCAN_AT_ONCE`.
 QUEUES, WIDE_QUEUES = 256, 4
-#: Changes looked at in one turn.
+#: How many changes are read from the history in one step.
 CHANGES = 500
 
 
 class Queue(LockQueue):
-    """The line for a lock at a revision.
+    """The sorted contenders of one lock, as of `revision`.
 
-    Before the revision `whole_from` it may lack those that went, or got another name, while it was looked through.
+    Until `revision` reaches `complete_from`, contenders that were deleted or renamed during the scan may be missing.
     """
 
     def __init__(self, lock: bytes, revision: int, whole_from: int, contenders: list[Contender]) -> None:
@@ -43,11 +43,11 @@ class Queue(LockQueue):
         self.lock = lock
         self.revision = revision
         self.whole_from = whole_from
-        #: The paths by their tokens and by the first part of their names, from when they are first asked for.
+        #: An index of the paths by token and by contender name, built on the first `find`.
         self._paths: dict[bytes | int, dict[bytes, None]] | None = None
 
     def find(self, key: bytes | int) -> list[bytes]:
-        """The paths of those that have this token, or that the API has queued for this `contender`."""
+        """Return the paths of the contenders whose token (an int) or contender name (bytes) is `key`."""
         if self._paths is None:
             self._paths = {}
             for contender in self:
@@ -67,7 +67,7 @@ class Queue(LockQueue):
                 del self._paths[key]
 
     def apply(self, changes: Iterable[Change]) -> None:
-        """Bring it up to date with what has changed after its revision."""
+        """Update the queue with the tree's changes since its revision."""
         for change in changes:
             self.revision = change.revision
             if contender := self._changed(change):
@@ -75,14 +75,14 @@ class Queue(LockQueue):
                 self.change(contender, change.kind == ChangeKind.CREATED)
 
     def _changed(self, change: Change) -> Contender | None:
-        """Who came or went with this change."""
+        """Return the contender that `change` adds to this queue or removes from it, if any."""
         node = change.current if change.kind == ChangeKind.CREATED else change.previous
         is_here = change.kind in (ChangeKind.CREATED, ChangeKind.DELETED) and parent_of(change.path) == self.lock
         return contender_of(change.path, node) if is_here and node is not None else None
 
 
 class Queues:
-    """The lines of one member's locks."""
+    """Looks up the queue of any lock in the tree, with an LRU cache for long queues."""
 
     def __init__(self, state: ServerState, reads: Reads, waiting: Waiting) -> None:
         self._state = state
@@ -93,22 +93,22 @@ class Queues:
         self._divergences = state.divergences
 
     async def of(self, lock: bytes) -> Queue:
-        """The line as it is at the revision that is reached when this returns. Raises busy."""
+        """Return a lock's queue, up to date at the time of return. May wait for a long scan. Raises busy."""
         queue = self.now(lock)
         if queue is not None:
             return queue
-        async with self._reads.turns.of("lock queues"):  # one at a time, for the sake of everybody else
+        async with self._reads.turns.of("lock queues"):  # one scan at a time, to leave time for other requests
             await self._waiting.sleep(0)
             while (queue := self.now(lock)) is None:
                 await self._bring_up(lock)
             return queue
 
     async def holder(self, lock: bytes) -> Contender | None:
-        """The first holder at the revision that is reached when this returns. Raises busy."""
+        """Return a lock's first holder as of the time of return, or None if the lock is free. Raises busy."""
         return self.holder_now(lock) or next((await self.of(lock)).holders(), None)
 
     def now(self, lock: bytes) -> Queue | None:
-        """The line, if it is known without a long look."""
+        """Return a lock's current queue without waiting, or None if that would take a long scan."""
         tree = self._tree
         if self._divergences != self._state.divergences:  # a repair changes the tree without a revision
             self._divergences = self._state.divergences
@@ -126,7 +126,7 @@ class Queues:
         return queue
 
     def _catch_up(self, queue: Queue) -> bool:
-        """Bring a kept line up to date if it is only a little behind: whether it is up to date."""
+        """Update a cached queue if it lags by at most one batch of changes. Return whether it is now up to date."""
         tree = self._tree
         changed = pzxid_of(tree.nodes[queue.lock])
         if queue.revision < changed <= queue.revision + CHANGES:
@@ -135,7 +135,7 @@ class Queues:
         return queue.revision >= changed
 
     def _changes(self, queue: Queue) -> list[Change]:
-        """The next changes for a kept line; none if a new look is needed, or is less work. Raises Unreadable."""
+        """Return the next changes for a cached queue, or [] if a rescan is required or cheaper. Raises Unreadable."""
         tree = self._tree
         is_in_history = queue.revision >= tree.moves.oldest_revision(queue.lock)
         if not is_in_history or tree.zxid - queue.revision > len(tree.children.get(queue.lock, ())):
@@ -154,7 +154,10 @@ class Queues:
             self._kept.popitem(last=False)
 
     def holder_now(self, lock: bytes) -> Contender | None:
-        """The first holder, if that is known without a long look: a holder stays one until it is gone."""
+        """Return a lock's first holder without waiting, or None if there is none or finding it takes a long scan.
+
+        A stale cached queue is good enough, because a holder keeps the lock until its znode is deleted.
+        """
         queue = self.now(lock)
         if queue is None and (kept := self._kept.get(lock)) is not None and kept.revision >= kept.whole_from:
             queue = kept
@@ -163,7 +166,7 @@ class Queues:
         return first if first is not None and node is not None and czxid_of(node) == first.token else None
 
     async def _bring_up(self, lock: bytes) -> None:
-        """Go on with the kept line towards what there is now, or look anew if that is less to do."""
+        """Apply one batch of changes to a lock's cached queue, or rescan the lock if that is required or cheaper."""
         tree = self._tree
         queue = self._kept.get(lock)
         if queue is not None:
@@ -182,12 +185,12 @@ class Queues:
         self._keep(Queue(lock, revision, whole_from, found))
 
     def _contenders(self, paths: Iterable[bytes], revision: int) -> list[Contender]:
-        """Those of the paths that stand in line, but for what came after the revision."""
+        """Return the contenders among `paths`, except those created after `revision`."""
         nodes = self._tree.nodes
         found = [contender_of(path, node) for path in paths if (node := nodes.get(path)) is not None]
         return [contender for contender in found if contender is not None and contender.token <= revision]
 
 
 def contender_of(path: bytes, node: bytes) -> Contender | None:
-    """A znode as a contender, if its name has a number at its end."""
+    """Parse a znode as a lock contender. Return None if its name does not end in a sequence number."""
     return parse(path, czxid_of(node))

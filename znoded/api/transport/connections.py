@@ -1,4 +1,4 @@
-"""A connection to the API, which can be drained or multiplexed, and its requests."""
+"""The API's HTTP connection and request classes, with support for draining and the upgrade to multiplexing."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ class FrameReceiver(Protocol):
 
 
 class ApiChannel(LimitedChannel):
-    """One connection."""
+    """One client's HTTP connection to the API."""
 
-    #: How many of its calls wait for a turn.
+    #: The number of calls inside `delayed`. No new call is started until it is zero.
     delayed_count = 0
-    #: What those count for that wait for a tenant's rate.
+    #: The total `size_bytes` of the calls that are waiting for a tenant's rate limit.
     throttled_bytes = 0
     _drained: Deferred[None] | None = None
     _is_draining = False
@@ -50,7 +50,7 @@ class ApiChannel(LimitedChannel):
 
     @contextmanager
     def delayed(self) -> Iterator[None]:
-        """Start no further call of this connection during the block."""
+        """Keep this connection from starting new calls while the block runs."""
         self.delayed_count += 1
         try:
             yield
@@ -60,18 +60,17 @@ class ApiChannel(LimitedChannel):
                 self._multiplexer.advance()
 
     async def drained(self) -> None:
-        """Return when the client has read its earlier answers. Only one call may wait here."""
+        """Wait until the client has read the earlier responses. Only one call may wait at a time."""
         if self.is_blocked:
             self._drained = Deferred()
             await self._drained
 
     @property
     def is_closed(self) -> bool:
-        """Whether its socket is closed."""
         return self not in self.site.open_channels
 
     def close_when_answered(self) -> None:
-        """For a drain: close after the current request. A stream or a wait for a lock ends with `stopping`."""
+        """Close the connection after its current request. A stream or a lock wait is ended with `stopping`."""
         self._is_draining = True
         if self._multiplexer is not None:
             self._multiplexer.drain()
@@ -86,14 +85,14 @@ class ApiChannel(LimitedChannel):
                 interrupt()
 
     def checkPersistence(self, request: ApiRequest, version: bytes) -> bool:
-        """A request that was received before a drain, and is parsed after it, is the last one."""
+        """Return whether to keep the connection open after `request`. A draining connection is never kept open."""
         if self._is_draining:
             request.setHeader(b"connection", b"close")
             return False
         return bool(super().checkPersistence(request, version))  # type: ignore[no-untyped-call]
 
     def lineLengthExceeded(self, line: bytes) -> None:
-        """A long key in a query gets an error; Twisted alone would close the connection without one."""
+        """Respond with an error to an overlong line, such as a long key in a query. Twisted would just disconnect."""
         self.refuse(Refusal.LINE_TOO_LONG)
 
     def resumeProducing(self) -> None:
@@ -103,7 +102,7 @@ class ApiChannel(LimitedChannel):
 
 
 class ApiRequest(LimitedRequest):
-    """A `Call` that has its connection to itself."""
+    """An API `Call` that arrives as a plain HTTP request, not multiplexed."""
 
     channel: ApiChannel
     interrupt: Callable[[], None] | None = None
@@ -121,7 +120,7 @@ class ApiRequest(LimitedRequest):
         self.notifyFinish().addBoth(lambda _result: act())
 
     def park(self) -> None:
-        """No other call waits for it."""
+        """Do nothing: only multiplexed connections run several calls at a time."""
 
     def reply(self, status: int, body: bytes, form: Form | None = None) -> None:
         if self.is_gone:

@@ -1,6 +1,6 @@
-"""Which operation is asked for, by whom, and whether it may be; the answers and errors.
+"""Routes, authenticates and validates each API call, runs its handler, and sends the response or the error.
 
-Paths, methods and the fields of requests are those of the OpenAPI document: what is not in it is not answered.
+The OpenAPI document defines the paths, methods and request fields. Anything else is rejected.
 """
 
 from __future__ import annotations
@@ -43,14 +43,17 @@ from znoded.tree.acl import Identities
 
 log = Logger(namespace="znoded.api.dispatch")  # operators filter their logs by this name
 
-#: What is counted as the result of a request beside the names of the errors, and as its operation if it has none.
+#: Metric labels: two results in addition to the error codes, and the operation of a request that was not routed.
 SUCCESS, CLIENT_GONE, NO_OPERATION = "ok", "client_gone", "none"
-#: Ends the operationId of the GET form of a read, which is the same operation as its POST form.
+#: The operationId suffix of a read's GET variant, which shares the handler of the POST variant.
 BY_QUERY = "_by_query"
 
 
 class Api(Resource):
-    """All paths of the document. Raises LookupError if nothing carries out one of its operations."""
+    """The Twisted resource that dispatches every API call to its handler.
+
+    It counts finished calls in `requests`, and tracks running calls in `in_flight`.
+    """
 
     isLeaf = True
 
@@ -65,7 +68,7 @@ class Api(Resource):
         requests: Counter[tuple[str, str]],
         answering: dict[Deferred[Any], Channel | None],
     ) -> None:
-        """It counts finished calls in `requests`, and keeps those in flight in `answering`."""
+        """Build the routing table from the OpenAPI document. Raises LookupError if an operation has no handler."""
         super().__init__()  # type: ignore[no-untyped-call]
         self._backend = backend
         self._feed = feed
@@ -93,7 +96,7 @@ class Api(Resource):
                 self._acts[name] = act
 
     def render(self, request: ApiRequest) -> Any:
-        """Answer any request, whatever its method."""
+        """Check the Host header of an HTTP request of any method, and then serve the request."""
         names = self._backend.state.config.api.hosts
         if is_known(hosts_of(request, bool(names)), names, request.getHost()):
             self.serve(request)
@@ -102,7 +105,7 @@ class Api(Resource):
         return NOT_DONE_YET
 
     def serve(self, request: Call) -> None:
-        """Check a call, and begin to answer it."""
+        """Route, authenticate and validate a call, and start its handler."""
         operation = NO_OPERATION
         try:
             described = self._route(request)
@@ -136,7 +139,7 @@ class Api(Resource):
         site.bodies_bytes -= size_bytes
 
     def identities(self, request: Call) -> Identities:
-        """Who sent a request. Raises auth_failed."""
+        """Authenticate a request, and return the caller's identities. Raises auth_failed."""
         state, host = self._backend.state, request.channel.host
         certified = certificate_identities(request.transport, state.config.auth) if state.config.api.tls else ()
         try:
@@ -162,11 +165,11 @@ class Api(Resource):
         return methods[method]
 
     async def answer(self, request: Call, operation: str, asked: Fields, identities: Identities) -> None:
-        """Carry it out and answer. It is cancelled when its client is gone, or the member stops."""
+        """Run a call's handler and send the response. Cancelled if the client leaves or the member stops."""
         act, load, caller = self._acts[operation], self._backend.state.load, Caller(request.channel.host, identities)
         try:
             observe(load, caller, operation, asked)
-            asked["arrived_at"] = self._backend.revision  # before any wait for a rate
+            asked["arrived_at"] = self._backend.revision  # before any rate-limit delay
             if self._backend.tree.tenants is not None:
                 await self._backend.tenants.charge(request, operation, asked, identities)
             if operation in STREAMS:
@@ -177,7 +180,7 @@ class Api(Resource):
                 if operation == "range" and asked["prefix"] == "/" and self._backend.tree.tenants is not None:
                     paid = self._backend.tenants.charge_root_range(request, answer["items"], identities)
                     if not paid.called:
-                        answer.clear()  # too large to keep while it waits
+                        answer.clear()  # too large to keep during the rate-limit delay
                     await paid
                     answer = answer or await run()
                 if asked.get("with_text"):
@@ -198,7 +201,7 @@ class Api(Resource):
         self.refuse(request, operation, asked, error)
 
     def refuse(self, request: Call, operation: str, asked: Fields, error: errors.ApiError) -> None:
-        """Answer with an error."""
+        """Send an error response, and count it in the metrics."""
         self._count(operation, CLIENT_GONE if request.is_gone else error.code)
         if operation in STREAMS and _is_browser_to_retry(request, asked, error):
             form = form_of(request, asked)._replace(is_chunked=False)
@@ -207,20 +210,20 @@ class Api(Resource):
             _reply_error(request, error)
 
     def count_refusal(self, channel: Channel, error: errors.ApiError) -> None:
-        """A request reached no handler."""
+        """Count and log a request that was rejected before it reached a handler."""
         self._requests[NO_OPERATION, error.code] += 1
         channel.log_refusal(error.status, error.code)
 
     def _run(
         self, request: Call, operation: str, asked: Fields, act: Callable[..., Awaitable[Fields]]
     ) -> Awaitable[Fields]:
-        """Call the handler of an operation that is no stream, with the further argument that its kind takes."""
+        """Call a non-streaming handler, passing it the `Allowance` or the `on_wait` callback if it takes one."""
         if operation in MAY_BE_LARGE:
             return self._large_calls.run(request, operation, asked, act)
         return act(request.park) if operation in WAITS else act()
 
     def _multiplex(self, request: Call) -> None:
-        """Switch the connection to frames. A page in a browser cannot send this header."""
+        """Upgrade the connection to the multiplexed protocol. Web pages cannot send the required Upgrade header."""
         if not isinstance(request, ApiRequest) or request.getHeader(b"upgrade") != multiplex.PROTOCOL.encode():
             raise errors.bad_request(
                 f"the header Upgrade must be {multiplex.PROTOCOL}; a proxy has to pass it on", "Upgrade"
@@ -235,17 +238,17 @@ class Api(Resource):
         if ("key" in asked) == ("prefix" in asked):
             raise errors.bad_request("give either key or prefix", "key")
         path = (asked["prefix"] if "prefix" in asked else asked["key"]).encode()
-        # A browser goes on with the URL that it began with, so the header is what counts.
+        # A browser reconnects with its original URL, so Last-Event-ID overrides `after`.
         after = asked.get("after") if (last := last_event_id(request)) is None else last
         await self._backend.fresh()
         self._backend.require_role(path, identities)
         if after is not None and after > self._backend.revision:
             raise errors.future_revision(self._backend.revision)
         if after is not None and self._backend.state.tree.jumps.is_lost(after):
-            raise errors.compacted(self._backend.revision)  # no event takes back a write that is lost
+            raise errors.compacted(self._backend.revision)  # the client saw lost writes, which no event can undo
         if after is not None:
             after = await self._feed.past.start_of(path, "prefix" in asked, after)
-        identities = self.identities(request)  # a right may have been withdrawn during the wait
+        identities = self.identities(request)  # access may have been revoked during the wait
         form = form_of(request, asked)
         self._backend.tenants.count_stream(path, request.on_end)
         self._begin(
@@ -255,8 +258,8 @@ class Api(Resource):
     async def _observe(self, request: Call, asked: Fields, identities: Identities) -> None:
         election = asked["election"].encode()
         await self._backend.fresh()
-        await self._locks.queues.of(election)  # so that it is known when the stream begins
-        identities = self.identities(request)  # a right may have been withdrawn during the wait
+        await self._locks.queues.of(election)  # load the queue, so that the stream starts with a known leader
+        identities = self.identities(request)  # access may have been revoked during the wait
         self._locks.require_readable(election, identities)
         form = form_of(request, asked)
         self._backend.tenants.count_stream(election, request.on_end)
@@ -279,12 +282,15 @@ class Api(Resource):
 
 
 def _openapi(request: Call) -> None:
-    """The document, whoever asks for it."""
+    """Respond with the OpenAPI document, which needs no authentication."""
     request.reply(200, DOCUMENT_BYTES)
 
 
 def _is_browser_to_retry(request: Call, asked: Fields, error: errors.ApiError) -> bool:
-    """An EventSource gives up for good on any status but 200, so a temporary error must reach it as an event."""
+    """Return whether to send `error` as an event with status 200, so that a reconnecting browser keeps retrying.
+
+    This applies to temporary errors only. An EventSource gives up permanently on any other status.
+    """
     is_resuming = form_of(request, asked).is_sse and last_event_id(request) is not None
     return is_resuming and error.status in (429, 503)
 

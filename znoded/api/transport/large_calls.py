@@ -1,4 +1,4 @@
-"""Lets only a few large calls run at a time, and one of each connection, while small calls pass them."""
+"""Limits how many large API calls run at once: a few in total, and one per connection. Small calls do not wait."""
 
 from __future__ import annotations
 
@@ -24,17 +24,20 @@ from znoded.tree.txn import READ_BYTES
 MAY_BE_LARGE = frozenset(("get", "list", "range", "txn", "delete", "lock_info"))
 #: A call is large if it touches and returns more than this, beyond the size of its request.
 SMALL_BYTES = 64 * 1024
-#: What the calls of one kind may return together, with full buffers.
+#: The total response size allowed to concurrent calls of one kind. It is scaled down on members with little memory.
 RETURNED_BYTES = 32 * 1024 * 1024
-#: Escapes make a value up to so many times as long when it is returned as text too.
+#: The worst-case growth of a value that is also returned as JSON-escaped text.
 TEXT_FACTOR = 7
-#: Large calls give the readers so long to make room. Then they go on, and the slowest readers are cut off.
+#: How long large calls wait for unread output to drain. Then they proceed, and the slowest readers are disconnected.
 ROOM_TIMEOUT_S = 2.0
 LARGE_LANE = "API large calls"
 
 
 class LargeCalls:
-    """A turn lasts until the answer is complete. From then on, the answer counts as unread output."""
+    """Bounds the memory of large responses by making the calls that build them wait for semaphores.
+
+    A call holds its semaphores until its response is built. From then on, the response counts as unread output.
+    """
 
     def __init__(
         self, config: Config, reactor: Reactor, waiting: Waiting, turns: Turns, value_limit_bytes: int
@@ -49,14 +52,14 @@ class LargeCalls:
     async def run(
         self, call: Call, operation: str, asked: Fields, act: Callable[[Allowance], Awaitable[Fields]]
     ) -> Fields:
-        """The answer of `act`, which is run again in a turn if it turns out to be large. Raises busy."""
+        """Run `handler` with a small byte budget. If it exceeds that, queue it and rerun it unlimited. Raises busy."""
         channel = call.channel
         allowance = Allowance(lambda: call.size_bytes + (0 if channel.is_blocked else SMALL_BYTES))
         gets = max(sum(op["op"] == "get" for op in asked.get(branch, ())) for branch in ("then", "else"))
         with suppress(LargeCall):
             if not gets:
                 return await act(allowance)
-            async with AsyncExitStack() as turns:  # a small value may be large when the transaction is applied
+            async with AsyncExitStack() as turns:  # a small value may grow before the transaction is applied
                 turn = self._turns.of("gets", 2 * self._room_bytes, min(gets * self._value_bytes, READ_BYTES))
                 await self._wait(channel, turns.enter_async_context(turn))
                 return await act(allowance)
@@ -67,7 +70,7 @@ class LargeCalls:
             return await act(Allowance())
 
     async def _take(self, turns: AsyncExitStack, channel: Channel, kind: str, cost_bytes: int) -> None:
-        """Take the turns of a large call. A client that does not read holds none that others need."""
+        """Acquire a large call's semaphores. Waits for the client to read first, so a slow one cannot block others."""
         await turns.enter_async_context(self._turns.of(channel))
         await channel.drained()
         await turns.enter_async_context(self._turns.of(kind, self._room_bytes, cost_bytes))
@@ -79,7 +82,7 @@ class LargeCalls:
         self._room_deadline_s = self._reactor.seconds() + ROOM_TIMEOUT_S
 
     async def _wait(self, channel: Channel, taking: Coroutine[Any, Any, None]) -> None:
-        """Wait for a turn. The connection starts no other call meanwhile, so its writes keep their order."""
+        """Await `taking`, or raise busy on timeout. Holds back the connection's later calls to keep writes in order."""
         taken = Deferred.fromCoroutine(taking)
         if taken.called:
             return await taken

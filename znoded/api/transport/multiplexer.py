@@ -22,16 +22,16 @@ from znoded.net.http.channel import READ_AHEAD_BYTES, REQUEST_TIMEOUT_S, Refusal
 from znoded.net.reactor.scheduler import scheduler_of
 
 MIB = 1024 * 1024
-#: No call of a connection is started while its active ones count for so much.
+#: A connection starts no new call while its active calls total this size.
 ACTIVE_BYTES = 2 * MIB
-#: A connection is not read while its pending calls count for so much. Each has this overhead.
+#: Reading pauses while a connection's pending calls total `PENDING_BYTES`, with `PENDING_CALL_BYTES` of overhead each.
 PENDING_BYTES, PENDING_CALL_BYTES = 4 * MIB, 128
-#: After a stall this long, the client may have repeated elsewhere what is still unread here.
+#: If this process stalls for this long, the client may have retried its unread requests at another member.
 STALL_S = multiplex.SILENCE_S - multiplex.HEARTBEAT_S
-#: A drain keeps a connection so long after its last call. A busy client's next one is then refused, and can be repeated
-#: elsewhere. Had it crossed the close, its outcome would be unknown to the client.
+#: How long a draining connection stays open after its last call. A busy client's next call is then rejected, and is
+#: safe to retry elsewhere. If that call raced with the close, the client would not know its outcome.
 QUIET_S = 0.25
-#: The scheduler's lane for ending calls.
+#: The scheduler queue in which calls are cancelled and interrupted.
 CANCEL_LANE = "API cancels"
 
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n"
@@ -40,7 +40,7 @@ log = Logger(namespace="znoded.api.multiplexer")  # operators filter their logs 
 
 
 class Multiplexer:
-    """Takes over the connection of `request`, whose credentials hold for all calls."""
+    """Serves concurrent calls over the connection that `request` upgraded. All calls use that request's credentials."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class Multiplexer:
         self._calls: dict[int, MultiplexedCall] = {}
         self._active: dict[MultiplexedCall, None] = {}
         self._active_bytes = 0
-        #: The streams that found the connection blocked.
+        #: The sinks to resume when the connection is writable again.
         self.stalled: dict[MultiplexedSink, None] = {}
         self._is_scheduled = self._is_draining = self._is_closed = False
         self._ticked_s = self._used_s = self._now_s()
@@ -77,7 +77,7 @@ class Multiplexer:
     # ---- input
 
     def received(self, data: bytes) -> None:
-        """Queue requests. A cancel takes effect at once, so a call that is still pending is never started."""
+        """Decode incoming frames and queue their requests. A cancel acts at once, so its pending call never starts."""
         if self._is_closed or self._abort_if_stalled():
             return
         for call, kind, size_bytes, payload in self._decoder.feed(data):
@@ -115,7 +115,11 @@ class Multiplexer:
             self._abandon(self._calls[call])
 
     def _abandon(self, call: MultiplexedCall) -> None:
-        """An active call must not go on to take a lock. Parked ones may be thousands, so they take turns."""
+        """Cancel a running call.
+
+        An active call is cancelled at once, before it can take a lock. Parked calls are cancelled through the
+        scheduler, because there may be thousands.
+        """
         if call in self._active:
             call.abandon()
         elif not call.is_cancelled:
@@ -123,7 +127,7 @@ class Multiplexer:
             self._scheduler.run(call.abandon, CANCEL_LANE)
 
     def advance(self) -> None:
-        """Start the next call if there is room, and read only while input and output have room."""
+        """Apply flow control: pause or resume reading, resume stalled streams, and schedule the next pending call."""
         if self._is_closed:
             return
         held_bytes = self._pending_bytes + self._decoder.buffered_bytes
@@ -186,14 +190,14 @@ class Multiplexer:
         self.send(call, error.status, error.encoded)
 
     def deactivate(self, call: MultiplexedCall) -> None:
-        """A call is parked or has ended, which makes room for the next."""
+        """Stop counting a parked or finished call as active, so that the next pending call can start."""
         if call in self._active:
             del self._active[call]
             self._active_bytes -= call.size_bytes
             self._schedule()
 
     def ended(self, call: MultiplexedCall) -> None:
-        """A call has had its last frame."""
+        """Forget a call whose last frame has been sent."""
         del self._calls[call.number]
         self.deactivate(call)
         self._used_s = self._now_s()
@@ -204,6 +208,7 @@ class Multiplexer:
         return self._monotonic_ms() / 1000
 
     def _tick(self) -> None:
+        """Send a heartbeat while calls are open, and close the connection when it has been idle for too long."""
         if self._abort_if_stalled():
             return
         self._ticked_s = self._now_s()
@@ -214,14 +219,17 @@ class Multiplexer:
             self.send(0, multiplex.HEARTBEAT)
 
     def _abort_if_stalled(self) -> bool:
-        """An acquire that its client has completed elsewhere would take the lock again, for nobody."""
+        """Abort the connection if this process has stalled, and return whether it has.
+
+        The client may have completed a pending acquire at another member. Running it now would take an orphaned lock.
+        """
         is_stalled = self._now_s() - self._ticked_s >= STALL_S
         if is_stalled:
             self._abort()
         return is_stalled
 
     def drain(self) -> None:
-        """Refuse new calls, end waits and streams with `stopping`, and close when it has been quiet."""
+        """Reject new calls, end lock waits and streams with `stopping`, and close the connection if it is idle."""
         self._is_draining = True
         for call in list(self._calls.values()):
             interrupt, call.interrupt = call.interrupt, None
@@ -253,7 +261,7 @@ class Multiplexer:
 
 
 class MultiplexedCall:
-    """A `Call` from a REQUEST frame: a method, a space, a target, a line feed and the body."""
+    """An API `Call` parsed from a REQUEST frame, whose payload is `METHOD TARGET`, a line feed and the body."""
 
     clientproto = multiplex.PROTOCOL.encode()
 
@@ -276,7 +284,7 @@ class MultiplexedCall:
 
     @property
     def query(self) -> dict[bytes, list[bytes]]:
-        """Raises bad_request."""
+        """The parsed query string. Raises bad_request if the request line is too long."""
         if self._is_too_long:
             raise errors.line_too_long()
         # Latin-1 keeps the bytes as they are.
@@ -293,7 +301,7 @@ class MultiplexedCall:
         return b"application/json" if key == b"content-type" else None
 
     def setHeader(self, name: bytes, value: bytes) -> None:
-        """Frames have no headers."""
+        """Ignore the header: frames have no headers."""
 
     def on_gone(self, act: Callable[[], object]) -> None:
         self._on_gone.append(act)
@@ -321,7 +329,7 @@ class MultiplexedCall:
         stream.open(self.sink)
 
     def abandon(self) -> None:
-        """The client has cancelled it or left. It still gets its last frame."""
+        """Cancel the call because the client has cancelled it or disconnected. Its final frame is still sent."""
         if self.is_gone:
             return
         self.is_gone = True
@@ -332,7 +340,7 @@ class MultiplexedCall:
 
 
 class MultiplexedSink:
-    """The `Sink` of a stream. It has a window of its own, so one that is not read does not block the others."""
+    """Writes a stream as frames. Each stream has its own flow-control window, so an unread one blocks no others."""
 
     def __init__(self, multiplexer: Multiplexer, call: MultiplexedCall, stream: Source, unread: Unread) -> None:
         self._multiplexer = multiplexer
@@ -344,7 +352,7 @@ class MultiplexedSink:
 
     @property
     def blocked(self) -> bool:
-        """Whether it must wait. If so, its stream is resumed later."""
+        """Whether the stream's window or the connection's buffer is full. If so, the stream will be resumed later."""
         if self._unconfirmed_bytes >= multiplex.WINDOW_BYTES:
             return True
         if self._multiplexer.channel.is_blocked:
@@ -353,31 +361,31 @@ class MultiplexedSink:
         return False
 
     def send(self, data: bytes) -> None:
-        """Write lines."""
+        """Send a LINES frame, and count it against the flow-control window."""
         self._multiplexer.send(self._call.number, multiplex.LINES, data)
         self._unconfirmed_bytes += len(data)
         if self._unconfirmed_bytes >= multiplex.WINDOW_BYTES:
             self._unread.owe(self)
 
     def credit(self, size_bytes: int) -> None:
-        """The client has read so much."""
+        """Reopen the flow-control window by the `size_bytes` that the client has read."""
         self._unconfirmed_bytes = max(self._unconfirmed_bytes - size_bytes, 0)
         if self._unconfirmed_bytes < multiplex.WINDOW_BYTES:
             self._unread.paid(self)
             self.resume()
 
     def resume(self) -> None:
-        """Give the stream a turn."""
+        """Notify the stream that it can write again."""
         self._stream.resumed()
 
     def finish(self) -> None:
-        """End the call."""
+        """End the stream by sending the call's final frame."""
         self._call.reply(200, b"")
 
     abort = finish
 
     def cut(self) -> int:
-        """See `SlowConsumer`."""
+        """Abort the stream to free its unread output. Return how many streams were aborted, as for `SlowConsumer`."""
         return self._stream.cut()
 
     def _let_go(self) -> None:

@@ -1,6 +1,6 @@
-"""Reads a request: its fields as the OpenAPI document has them, its identities, and the kind of stream it wants.
+"""Parses an API request: its validated fields, the caller's identities, and the requested stream format.
 
-HTTP Basic is ZooKeeper's scheme digest, the address is its scheme ip, and a certificate is x509.
+HTTP Basic maps to ZooKeeper's auth scheme `digest`, the client's address to `ip`, and its certificate to `x509`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from znoded.tree.acl import Identities
 
 
 def identities_of(authorization: bytes | None, host: str, config: Config, certified: Identities = ()) -> Identities:
-    """The identities that a request shows: by its header, and `certified` by its certificate. Raises auth_failed."""
+    """Return a caller's identities from its address, header and certificate (`certified`). Raises auth_failed."""
     identities = auth.initial_identities(host, config.auth) + certified
     if authorization is not None:
         identities = _with_basic(identities, authorization, host, config)
@@ -51,17 +51,17 @@ def _with_basic(identities: Identities, authorization: bytes, host: str, config:
     return identities + gained
 
 
-#: A body of many parts takes long to read, and everybody waits; base64, of which there may be much, has no commas.
+#: Bounds the JSON elements of a body, since parsing many blocks the reactor. Large base64 values have no commas.
 COMMAS_MOST = 100_000
 
 
 def asked_of(request: Call, described: Schema) -> Fields:
-    """The fields of a request, checked. Raises bad_request."""
+    """Parse a request's JSON body or query string, and validate it against the OpenAPI `spec`. Raises bad_request."""
     if "requestBody" not in described:
         return _checked_query(request, described.get("parameters", ()))
     content_type = (request.getHeader(b"content-type") or b"").partition(b";")[0].strip().lower()
     if content_type != b"application/json":
-        # Which a page in a browser cannot send to a strange host without asking.
+        # A web page cannot send application/json to another origin without a CORS preflight.
         raise errors.bad_request("the Content-Type must be application/json", "Content-Type")
     body: bytes = request.body
     if body.count(b",") > COMMAS_MOST:
@@ -104,7 +104,7 @@ def _checked_query(request: Call, parameters: Any) -> Fields:
 
 
 def _typed(kind: str, text: str) -> object:
-    """A parameter as the type that it should have; unchanged if it is not of that type."""
+    """Convert a query parameter to the JSON Schema type `kind`. Return it unchanged if it does not parse."""
     if kind == "integer" and text.isascii() and text.isdigit() and len(text) < 20:
         return int(text)
     if kind == "boolean":
@@ -113,22 +113,22 @@ def _typed(kind: str, text: str) -> object:
 
 
 def last_event_id(request: Call) -> int | None:
-    """Where a browser goes on, by itself."""
+    """Return the revision in the Last-Event-ID header, which a browser sends when it resumes a stream."""
     text: bytes = request.getHeader(b"last-event-id") or b""
     return int(text) if text.isdigit() and len(text) < 20 else None
 
 
 def form_of(request: Call, asked: Fields) -> Form:
-    """NDJSON, or server-sent events if the Accept header asks for them."""
+    """Return the stream format for a request: NDJSON, or server-sent events if the Accept header asks for them."""
     accept: bytes = request.getHeader(b"accept") or b""
     return Form(SSE_TYPE in accept, asked["with_text"], request.clientproto == b"HTTP/1.1")
 
 
 def hosts_of(request: LimitedRequest, has_names: bool) -> list[bytes]:
-    """The Host headers to check against DNS rebinding. `has_names`: whether `api.hosts` is set.
+    """Return the Host headers to check against DNS rebinding. `has_names` is whether `api.hosts` is set.
 
-    By default nginx sends HTTP/1.0 with the name of its `upstream` block. No browser sends HTTP/1.0, and no public DNS
-    name is without a dot, so such a name is not checked.
+    Without `api.hosts`, dotless names over HTTP/1.0 are exempt, because by default nginx sends the name of its
+    `upstream` block that way. No browser sends HTTP/1.0, and every public DNS name has a dot.
     """
     hosts = request.hosts
     if request.clientproto == b"HTTP/1.0" and not has_names:

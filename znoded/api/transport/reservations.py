@@ -9,12 +9,12 @@ from znoded.api import errors
 from znoded.api.calls import Call
 
 MIB = 1024 * 1024
-#: For all of them, and for those from one address, however much memory there is.
+#: The caps for all open calls together and for those from one address, regardless of the available memory.
 RESERVED_BYTES, RESERVED_BYTES_PER_ADDRESS = 512 * MIB, 128 * MIB
 
 
 class Reservations:
-    """One address gets at most three quarters of `room_bytes`."""
+    """A memory budget for lock waits and streams. One address gets at most three quarters of `capacity_bytes`."""
 
     def __init__(self, room_bytes: int) -> None:
         self._left_bytes = min(RESERVED_BYTES, room_bytes)
@@ -22,7 +22,7 @@ class Reservations:
         self._by_host: Counter[str] = Counter()
 
     def take(self, call: Call) -> None:
-        """Count a call until it ends. Raises busy."""
+        """Reserve memory for a call until it ends. Raises busy if the total or its address's budget is used up."""
         host, size_bytes = call.channel.host, call.size_bytes
         if size_bytes > self._left_bytes or self._by_host[host] + size_bytes > self._host_limit_bytes:
             raise errors.busy()

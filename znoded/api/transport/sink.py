@@ -1,4 +1,4 @@
-"""The way out of a stream: past twisted.web, straight to the socket, when the head of the answer is sent."""
+"""Writes the body of a streaming HTTP response directly to the socket, bypassing twisted.web."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from znoded.net.http.backpressure import Unread
 from znoded.net.http.channel import LimitedRequest
 from znoded.net.sender import sender_for
 
-#: A stream that is ended gets so long to read what it is still owed.
+#: How long the client of an ended stream has to read the remaining output before it is disconnected.
 LINGER_S = 5.0
 
 
 class StreamSink:
-    """Sends bytes that it shares with other sinks: it keeps no copy of what its client has not read yet."""
+    """Writes a stream to a plain HTTP connection. Buffered output is shared with other sinks, not copied."""
 
     def __init__(self, request: LimitedRequest, stream: Source, unread: Unread) -> None:
         request.write(b"")
         self._stream = stream
         self._unread = unread
         self._waiting: deque[bytes] = deque()
-        self._sent = 0  # of the first of them
+        self._sent = 0  # bytes of `_waiting[0]` that are already sent
         self._is_finishing = False
         self._reactor = request.channel.site.reactor
         transport: Any = request.channel.transport
@@ -37,11 +37,11 @@ class StreamSink:
 
     @property
     def blocked(self) -> bool:
-        """Whether the client has not read what was sent before."""
+        """Whether earlier output is still waiting for the client to read it."""
         return self._sender.blocked or bool(self._waiting)
 
     def send(self, data: bytes) -> None:
-        """Write, at once if that is possible."""
+        """Send `data` to the client, and buffer any part that cannot be sent now."""
         if not self._waiting and not self._sender.blocked:
             self._sent = self._sender.send_part(data, 0)
             if self._sent == len(data):
@@ -52,7 +52,7 @@ class StreamSink:
         self._write()
 
     def finish(self) -> None:
-        """Close when all that was sent is read, or after a while."""
+        """Close the connection once all output is sent, or abort it after `LINGER_S`."""
         aborting = self._reactor.callLater(LINGER_S, self._transport.abortConnection)
         self._gone.addBoth(lambda _gone: aborting.cancel() if aborting.active() else None)
         self._is_finishing = True
@@ -60,12 +60,12 @@ class StreamSink:
             self._sender.finish()
 
     def abort(self) -> None:
-        """Close, whatever was not read."""
+        """Close the connection now, and discard unsent output."""
         self._let_go()
         self._transport.abortConnection()
 
     def cut(self) -> int:
-        """See `SlowConsumer`."""
+        """Abort the stream to free its unread output. Return how many streams were aborted, as for `SlowConsumer`."""
         return self._stream.cut()
 
     def _write(self) -> None:

@@ -1,4 +1,4 @@
-"""The HTTP site of the API: what all its connections share, from the start of the member to its end."""
+"""The API's Twisted site, which builds, starts and stops the components that all connections share."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from znoded.net.listen import Listener, listen
 
 #: Requests may be this many times as large as the command that they become: base64, escapes, names of fields.
 BODY_FACTOR = 3
-#: How long a member that stops waits for those in line to leave it.
+#: How long a stopping member waits for its lock waiters to be withdrawn from their queues.
 STOP_PATIENCE_S = 3.0
 
 
 class ApiSite(LimitedSite):
-    """The API of one member."""
+    """One member's HTTP API server: it owns the dispatcher, the watch feed, the locks and the connection limits."""
 
     name = "API"
     balancers_key = "api.proxy_protocol_from"
@@ -40,7 +40,7 @@ class ApiSite(LimitedSite):
     open_channels: set[ApiChannel]  # type: ignore[assignment]
 
     def __init__(self, backend: Backend, unread: Unread | None = None, large_calls: LargeCalls | None = None) -> None:
-        """`unread` and `large_calls` are those of the site that has the connections, if this one has none."""
+        """Create the site. If another site accepts its connections, pass that site's `unread` and `large_calls`."""
         self.backend = backend
         reactor = backend.reactor
         self.unread = unread or Unread(reactor, backend.state.limits.api_unread_bytes, self._were_cut)
@@ -57,14 +57,14 @@ class ApiSite(LimitedSite):
         self.value_limit_bytes = self.backend.value_limit_bytes
         self._connections: dict[str, int] = {}
         self.connections_count = 0
-        room_bytes = client_bytes(backend.state.config) // 2  # for calls that stay open, and as much for the others
+        room_bytes = client_bytes(backend.state.config) // 2  # half for lock waits and streams, half for the rest
         self.reservations = Reservations(room_bytes)
         self.large_calls = large_calls or LargeCalls(
             backend.state.config, reactor, backend.waiting, backend.reads.turns, self.value_limit_bytes
         )
-        #: How many were answered, by the operation (`none` if there is none for them) and what came of it.
+        #: The number of finished requests, by operation (`none` if not routed) and result.
         self.requests: Counter[tuple[str, str]] = Counter()
-        #: The requests under way, with the connection of each that waits for a lock or an election.
+        #: The running requests. One that waits for a lock or an election maps to its connection, any other to None.
         self.answering: dict[Deferred[Any], Channel | None] = {}
         self.locks = Locks(self.backend)
         self.api = Api(
@@ -83,12 +83,12 @@ class ApiSite(LimitedSite):
         self.backend.limiter.hit("api_unread_bytes", "API clients", "the slowest readers are cut off", count)
 
     def start(self) -> None:
-        """Begin to serve; the member serves."""
+        """Start the backend and the watch feed. Call this once the member is serving."""
         self.backend.start()
         self.feed.start()
 
     async def listen(self, endpoint: str) -> Listener:
-        """Open the API's port, with the TLS and the balancers of `[api]`. Raises CannotListenError or TlsFilesError."""
+        """Open the API's port with its TLS and PROXY protocol settings. Raises CannotListenError or TlsFilesError."""
         balancers = Balancers(
             self.reactor,
             self.balancers_key,
@@ -100,7 +100,7 @@ class ApiSite(LimitedSite):
         return await listen(self.reactor, endpoint, factory, balancers=balancers)
 
     async def stop(self) -> None:
-        """Send everybody elsewhere; who stood in line for a lock leaves it first."""
+        """End all streams and calls, wait for lock waiters to be withdrawn from their queues, and stop the backend."""
         self.feed.stop()
         for answering in list(self.answering):
             answering.cancel()
@@ -108,11 +108,11 @@ class ApiSite(LimitedSite):
         self.backend.stop()
 
     def movable(self) -> list[ApiChannel]:
-        """The connections that would lose no place in a queue if they were drained."""
+        """Return the connections that can be drained without costing a client its place in a lock's queue."""
         return list(self.open_channels.difference(self.answering.values()))
 
     def enter(self, channel: ApiChannel) -> bool:
-        """Count a connection in, if there is room for it."""
+        """Register a new connection. Return False if the total or per-address connection limit rejects it."""
         host = channel.host
         count = self._connections.get(host, 0)
         is_full = self.connections_count >= self.backend.state.api_connections
@@ -125,7 +125,7 @@ class ApiSite(LimitedSite):
         return True
 
     def leave(self, channel: ApiChannel) -> None:
-        """Count one out that was let in."""
+        """Unregister a connection that `enter` accepted."""
         host = channel.host
         self.connections_count -= 1
         self._connections[host] -= 1
@@ -145,24 +145,24 @@ class ApiSite(LimitedSite):
         return error.status, error.code, error.encoded
 
     def metrics(self) -> Iterator[Metric]:
-        """For /metrics. docs/reference/metrics.md names each with its unit."""
+        """Yield all the API's metrics. docs/reference/metrics.md lists each with its unit."""
         yield from self.request_metrics()
         yield from self.connection_metrics()
         yield from self.stream_metrics()
 
     def request_metrics(self) -> Iterator[Metric]:
-        """Of the requests that this site answered."""
+        """Yield the counts of finished requests, by operation and result."""
         for (operation, result), count in sorted(self.requests.items()):
             yield counter("api_requests", count, "requests", "Answered", PARENT, operation=operation, result=result)
 
     def connection_metrics(self) -> Iterator[Metric]:
-        """Of the port, which the cells of a proxy share."""
+        """Yield the metrics of connections and unread output. In a proxy, all cells share these."""
         yield counter("api_slow_readers_cut", self.unread.cut_count, "clients", "Cut off for unread output", PARENT)
         yield gauge("api_connections", self.connections_count, "connections", "Open connections", PARENT)
         yield gauge("api_unread_bytes", self.unread.total_bytes, "bytes", "Output that clients have not read", PARENT)
 
     def stream_metrics(self) -> Iterator[Metric]:
-        """Of the requests that stay open."""
+        """Yield the metrics of long-running calls: streams and lock waits."""
         yield gauge("api_streams", len(self.feed), "streams", "Open watches and observers", PARENT)
         yield gauge("api_stream_lag", self.feed.lag, "revisions", "Lag of the stream furthest behind", PARENT)
         yield gauge(

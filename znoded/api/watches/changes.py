@@ -16,12 +16,12 @@ from znoded.tree.acl import Identities
 
 
 class ChangeGroup(Group):
-    """Watches a key, or a key and all below it."""
+    """The streams that watch the same key or prefix, and share one queue of encoded events."""
 
     _feed: Feed
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Those that may be read become a line. If the group cannot judge one, each stream replays them."""
+        """Queue the readable changes as one line. If access must be checked per stream, switch to replay instead."""
         if any(change.needs_replay for change in changes):
             self.catch_up()
             return
@@ -31,14 +31,14 @@ class ChangeGroup(Group):
             self._feed.count_events(self, [change.path for change in changes if change.may_be_told(self.identities)])
 
     def catch_up(self) -> None:
-        """Each stream looks for itself what it missed; or hears that it is not known any more."""
+        """Switch every stream to replaying missed changes from the history. It fails if they have been compacted."""
         for stream in self.streams:
             stream.fall_behind()
         self._feed.time_events(self, 1)
 
 
 class WatchStream(Stream):
-    """Watches a key or a prefix."""
+    """Sends one client the changes of a key or a prefix: first from the history if needed, then live."""
 
     _feed: Feed
 
@@ -47,7 +47,7 @@ class WatchStream(Stream):
     ) -> None:
         super().__init__(feed, form, feed.explain)
         self._identities = identities
-        # With its address, each host would be a group of its own.
+        # Leave out the `ip` identity, or clients on different hosts could never share a group.
         shared = tuple(identity for identity in identities if identity[0] != IP.name)
         self._key = ("watch", path, is_prefix, form, shared)
         feed.advance()
@@ -60,14 +60,17 @@ class WatchStream(Stream):
         self._silent_ticks = 0
 
     def tick(self) -> None:
-        """Report progress during a long search of the history too, or the client would give up and start over."""
+        """Track stalls, and send progress lines during a long replay so that the client does not time out."""
         super().tick()
         self._silent_ticks = 0 if self.is_live or self.is_blocked else self._silent_ticks + 1
         if self._silent_ticks >= PROGRESS_TICKS:
             self._send_progress()
 
     def write(self) -> None:
-        """Send what there is. A portion that is begun is finished even for a blocked client: others wait for it."""
+        """Send pending output, or continue building a chunk of past events.
+
+        A build continues even if the client is blocked, because other streams wait for it to finish.
+        """
         if self._making is None:
             super().write()
         else:
@@ -80,7 +83,7 @@ class WatchStream(Stream):
         super().end(error)
 
     def _step(self, making: Generator[None, None, Portion]) -> None:
-        """Go on with a portion of the history, and send it if it is complete."""
+        """Run one step of building a chunk of past events, and send the chunk if it is complete."""
         self._making = None
         try:
             next(making)
@@ -90,18 +93,18 @@ class WatchStream(Stream):
             if data:
                 self._send(data)
             if self.position == self._feed.position:
-                super().write()  # join the group now: under load, the feed has moved on by the next turn
+                super().write()  # go live now: under load, the feed would be ahead again by the next write
         except errors.ApiError as error:
             self.end(error)
         self._feed.write_later(self)
 
     def _catch_up(self, group: Group) -> None:
-        """Read on in the history, up to where the feed is; there, go on with the others."""
+        """Replay the next chunk of the history, or switch to the group's live queue once the stream has caught up."""
         feed = self._feed
         if self.position < feed.position:
             self._step(feed.past.portion(group, self._identities, self.position, feed.position))
             return
-        if self.position > feed.position:  # which is on its way there
+        if self.position > feed.position:  # wait for the feed to reach the stream's revision
             feed.reactor.callLater(RETRY_S, feed.write_later, self)
             return
         self.is_live = True

@@ -1,12 +1,12 @@
-"""The feed: what is applied, once in order, to all who watch.
+"""Delivers each applied change, once and in order, to all streams that watch it.
 
-Streams that watch the same are a group. A change is looked up by its path and the paths above it, encoded once for each
-form in which somebody wants it, and the bytes are shared by the streams of a group: each has only a place in the
-group's queue. They are written to in turns, so that ten thousand of them do not stand before everybody else.
+Streams that watch the same path form a group. A change is matched by its path and its ancestors, and encoded once per
+output format. A group's streams share the encoded bytes: each has only a position in the group's queue. Streams are
+written in time slices, so that ten thousand of them do not delay other clients.
 
-However much is applied at a time, a client that reads is not cut: before the queue of a group is full, all its streams
-have a turn. A stream that asks for the past, or whose member took over another's state, first catches up from the
-history, up to where the feed is, and then joins its group: no change is told twice and none is left out.
+A burst of changes never disconnects a client that keeps reading: all streams get to write before a queue fills up.
+A stream that starts in the past, or whose member has installed a snapshot, first replays the history up to the feed's
+position, and then follows its group's queue. No change is sent twice or skipped.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from znoded.tree.history.segment import Unreadable
 
 log = Logger(namespace="znoded.api.feed")  # operators filter their logs by this name
 
-#: What one turn may take before everybody else has theirs.
+#: How long the feed runs before it yields to other work.
 TURN_S = 0.005
 #: Changes read from the history at a time.
 CHANGES = 500
@@ -51,7 +51,7 @@ PROGRESS_TICKS = 10
 
 
 class Feed:
-    """Drives the streams of one member."""
+    """Distributes the tree's changes to one member's watch and election streams, and schedules their writes."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class Feed:
         self.past = Past(state, reads, unread)
         #: Up to this revision, all changes are in the queues of the groups.
         self.position = 0
-        #: Up to this revision, the streams that a tenant's move concerns are ended.
+        #: The revision up to which `_follow_moves` has ended the streams of moved tenants.
         self._moves_seen = 0
         self._groups: dict[object, Group] = {}
         self._by_path: dict[Watched, dict[Group, None]] = {}
@@ -84,12 +84,12 @@ class Feed:
         #: The groups with lines in their queues.
         self.unwritten: dict[Group, None] = {}
         self._ready: deque[Stream] = deque()
-        #: How many turns streams have had.
+        #: The number of `Stream.write` calls so far.
         self._turns = 0
-        #: Events on their way: the number of turns after which they are sent, their timestamp, and how many they are.
+        #: Queued events, for the delay metric: (value of `_turns` once they are sent, timestamp, count).
         self._unsent: deque[tuple[int, int, int]] = deque()
         self._is_running = False
-        #: Whether the streams have their turn before more is put into the queues.
+        #: Whether queueing is paused until the ready streams have written.
         self._is_held_up = False
         self._is_advancing_later = False
         self._ticks = 0
@@ -98,7 +98,7 @@ class Feed:
         self._timer = Periodic(reactor, self._tick)
 
     def start(self) -> None:
-        """Begin with what is applied from now on."""
+        """Start following the tree's changes from the current revision."""
         self.position = self._tree.zxid
         self._waiting.woken.append(self.advance)
         self._timer.start(TICK_S, now=False)
@@ -113,14 +113,14 @@ class Feed:
 
     @property
     def lag(self) -> int:
-        """How many revisions the stream that is furthest behind has yet to be told of."""
+        """The number of revisions by which the slowest stream lags behind the tree."""
         positions = (stream.reached for group in self._groups.values() for stream in group.streams)
         return self._tree.zxid - min(positions, default=self._tree.zxid)
 
     # ---- streams and their groups
 
     def join(self, stream: Stream, key: object, make: Callable[[], Group]) -> Group:
-        """Add a stream to the group of this key, which `make` makes if there is none."""
+        """Add a stream to the group for `key`, and return the group. `make` creates the group if it does not exist."""
         group = self._groups.get(key)
         if group is None:
             self.advance()
@@ -132,7 +132,7 @@ class Feed:
         return group
 
     def leave(self, stream: Stream, key: object) -> None:
-        """A stream ended; a group without streams is forgotten."""
+        """Remove a stream from its group, and drop the group if it is now empty."""
         group = self._groups.get(key)
         if group is None or stream not in group.streams:
             return
@@ -148,33 +148,33 @@ class Feed:
                     self._prefixes.discard(group.path)
 
     def paths(self) -> list[bytes]:
-        """The keys, prefixes and elections that streams follow."""
+        """Return the keys, prefixes and elections that are being watched."""
         return [path for path, _ in self._by_path]
 
     def end_streams(self, path: bytes, error: errors.ApiError) -> None:
-        """End those that follow this path."""
+        """End all streams that watch `path`, sending them `error`."""
         groups = [*self._by_path.get((path, False), ()), *self._by_path.get((path, True), ())]
         for stream in [stream for group in groups for stream in group.streams]:
             stream.end(error)
 
     def write_later(self, stream: Stream) -> None:
-        """Give a stream its turn."""
+        """Schedule a call of `stream.write`, unless one is already scheduled."""
         if not stream.is_ready:
             stream.is_ready = True
             self._ready.append(stream)
             self._run_later()
 
     def count_events(self, group: Group, paths: list[bytes]) -> None:
-        """Count events that each stream of a group is sent, for the delay metric and `znoded top`."""
+        """Record the events queued for a group's streams, for the delay metric and `znoded top`."""
         self.time_events(group, len(paths))
         load = self._state.load
         if load.recording.slices:
             load.events(paths, [stream.caller for stream in group.streams])
 
     def time_events(self, group: Group, count: int) -> None:
-        """Measure the delay of a group's new events, until the streams that wait for a turn now have had it.
+        """Measure the delivery delay of a group's new events, up to when all currently scheduled writes have run.
 
-        So neither a replay nor a client that does not read adds to it.
+        Replays and clients that do not read therefore do not inflate the metric.
         """
         if self._ready and group.changed_ms is not None:
             self._unsent.append((self._turns + len(self._ready), group.changed_ms, count * len(group.streams)))
@@ -189,7 +189,7 @@ class Feed:
         reactor.callLater(delay_s, scheduler_of(reactor).run, step, self)
 
     def _run(self) -> None:
-        """One turn: write to the streams that stand in front."""
+        """Let the scheduled streams write, in order, for one time slice."""
         self._is_running = False
         end_s = time.monotonic() + TURN_S
         while self._ready:
@@ -217,7 +217,7 @@ class Feed:
     # ---- changes
 
     def advance(self) -> None:
-        """Put what was applied into the queues; the rest in the next turn, if it is much."""
+        """Put newly applied changes into the groups' queues. Work beyond one time slice is rescheduled."""
         if self._access_changes != self._state.access_changes:
             self._access_changes = self._state.access_changes
             self._end_all(errors.access_changed())
@@ -236,7 +236,7 @@ class Feed:
             except Compacted:
                 # A snapshot has replaced the state, or a revision was larger than the history.
                 self.position = self._tree.zxid
-                for group in list(self._groups.values()):  # some of whose streams may end
+                for group in list(self._groups.values()):  # a copy, since ending streams can remove groups
                     group.changed_ms = None
                     group.catch_up()
                 break
@@ -252,7 +252,7 @@ class Feed:
             self._schedule(wait_s, self._go_on)
 
     def _follow_moves(self) -> None:
-        """A tenant's znodes go and come without changes in the history, so their streams cannot go on."""
+        """End the streams affected by a tenant's move, which adds or removes znodes without recording any history."""
         tree = self._tree
         seen, self._moves_seen = self._moves_seen, tree.zxid
         if tree.tenants is None or tree.tenants.changed_zxid <= seen or not tree.moves.by_name:
@@ -270,7 +270,7 @@ class Feed:
         self.advance()
 
     def _queue_next(self, touched: dict[Group, None], end_s: float) -> int:
-        """Queue the next revisions, as long as there is time. Returns the last one. Raises Compacted, Unreadable."""
+        """Queue a batch of revisions until the deadline `end_s`, and return the last. Raises Compacted, Unreadable."""
         history, revision = self._tree.history, self._tree.zxid
         try:
             changes = history.changes(self.position, revision, CHANGES)
@@ -289,7 +289,7 @@ class Feed:
         return revision
 
     def _queue(self, revision: int, hits: Hits, touched: dict[Group, None]) -> None:
-        """Give each group its changes of one revision, or leave them to its streams if that takes too much."""
+        """Queue one revision's changes for each group. Groups beyond the memory budget replay them from the history."""
         encoded, spent_bytes = EncodedRevision(revision), 0
         for watched, last_first in hits.changes.items():
             changes = last_first[::-1]
@@ -303,11 +303,11 @@ class Feed:
                 else:
                     group.catch_up()
 
-    # ---- the clock
+    # ---- periodic work
 
     def _tick(self) -> None:
         state = self._state
-        if self._divergences != state.divergences:  # the one error after which a client lists again
+        if self._divergences != state.divergences:  # the tree was repaired; only `compacted` makes clients reload
             self._divergences = state.divergences
             self._end_all(errors.compacted(self._tree.zxid))
         if self._availability.turns_clients_away:

@@ -1,4 +1,4 @@
-"""Sorts the changes of one revision by the watched keys and prefixes, within bounded memory."""
+"""Matches the changes of one revision to the watched keys and prefixes, within bounded memory."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ from znoded.common.path_index import PathIndex
 from znoded.tree.history.history import Change
 from znoded.tree.tree import Tree
 
-#: The watched changes of one revision may take so much, and its lines as much again. The streams of further groups
-#: read it from the history, each in its own turn, unless what they watch of it is only `SMALL_BYTES`.
+#: The memory budget for one revision's watched changes, and again for its encoded lines. Beyond it, streams replay the
+#: revision from the history, unless their part of it is at most `SMALL_BYTES`.
 REVISION_BYTES, SMALL_BYTES = 8 * 1024 * 1024, 1024
-#: What a watched change counts for beyond its size, and what it counts for at each group.
+#: The estimated overhead of a watched change, and of each group's reference to it.
 CHANGE_BYTES, HIT_BYTES = 512, 64
 
-#: A path, and whether all below it is watched too.
+#: A watched path, and whether it is a prefix (its descendants are watched too).
 Watched = tuple[bytes, bool]
 
 
 class Hits:
-    """The watched changes of one revision. `prefixes` has those of `watched` that are prefixes."""
+    """Collects one revision's changes by watched key or prefix. `prefixes` indexes the prefixes in `watched`."""
 
     def __init__(self, tree: Tree, watched: Container[Watched], prefixes: PathIndex) -> None:
         self._tree = tree
         self._watched = watched
         self._prefixes = prefixes
-        #: A list is empty if there was no room for all of it.
+        #: The changes for each watched path. An empty list means that they exceeded the budget and were dropped.
         self.changes: dict[Watched, list[EncodedChange]] = {}
         #: The timestamp of the revision.
         self.time_ms = 0
@@ -35,15 +35,15 @@ class Hits:
         self._dropped_prefixes: set[bytes] = set()
 
     def wants(self, path: bytes) -> bool:
-        """Whether a change of this path is worth decoding."""
+        """Return whether a change of `path` must be decoded: it matches a watched key or a prefix still in budget."""
         return (path, False) in self._watched or not self._dropped_prefixes.issuperset(self._prefixes.at_or_above(path))
 
     def has_room(self, watched: Watched, used_bytes: int) -> bool:
-        """Whether its changes are taken when so much is used for the revision."""
+        """Return whether the changes for `watched` may stay in memory when the revision already uses `used_bytes`."""
         return used_bytes <= REVISION_BYTES or self._sizes_bytes[watched] <= SMALL_BYTES
 
     def add(self, changes: Iterable[Change]) -> None:
-        """Append each change to the lists that it belongs to."""
+        """Add each change to the list of every watched key or prefix that it matches."""
         for change in changes:
             self.time_ms = change.time_ms
             encoded, key = None, (change.path, False)

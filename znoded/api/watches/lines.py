@@ -1,4 +1,4 @@
-"""The lines of streams: as newline-delimited JSON or as server-sent events, each in one chunk over HTTP/1.1."""
+"""Encodes stream messages ("lines") as NDJSON or server-sent events. Over HTTP/1.1, each line is one HTTP chunk."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from znoded.tree.history.history import Change
 from znoded.tree.tree import Tree
 from znoded.tree.znode import czxid_of, parsed_stat
 
-#: The kinds of changes that are told; a change of an ACL is none.
+#: The event name for each kind of change. ACL changes produce no event.
 EVENTS: dict[int, str] = {
     ChangeKind.CREATED: "created",
     ChangeKind.DATA_CHANGED: "changed",
@@ -25,12 +25,12 @@ EVENTS: dict[int, str] = {
 
 @lru_cache(maxsize=8)
 def _names_address(acl: Acls | None) -> bool:
-    """Whether an ACL has an `ip` entry. Cached, because thousands of changes in a row can have the same long one."""
+    """Return whether an ACL has an `ip` entry. Cached: thousands of changes in a row can have the same long ACL."""
     return any(entry.scheme == IP.name for entry in acl or ())
 
 
 def _may_have_new_acl(tree: Tree, change: Change) -> bool:
-    """Whether the value of a change may have been protected in the moment since it was applied."""
+    """Return whether the changed znode may have been given a stricter ACL since `change` was applied."""
     live, acl = tree.nodes.get(change.path), tree.acls.get(change.path)
     is_gone = live is None or czxid_of(live) > change.revision
     return change.current is not None and (
@@ -39,14 +39,14 @@ def _may_have_new_acl(tree: Tree, change: Change) -> bool:
 
 
 class EncodedChange:
-    """A change, and its JSON, which is made once for all who are told of it."""
+    """A change with its JSON encoding and its access checks, which are cached for all its watchers."""
 
     def __init__(self, tree: Tree, change: Change) -> None:
         self._tree = tree
         self.path = change.path
-        #: Whether all may read it, by the ACL that it had.
+        #: Whether anyone may read the change, going by the znode's ACL at the time.
         self.is_open = change.acl is None and tree.roles_let_read(change.path, ())
-        #: Whether each stream has to judge it by itself: by its address, or by an ACL that the path has got since.
+        #: Whether access must be checked per stream, because it depends on the client's address or on a newer ACL.
         self.needs_replay = (
             _names_address(change.acl)
             or (tree.tenants is not None and tree.tenants.may_name_addresses(change.path))
@@ -57,7 +57,7 @@ class EncodedChange:
         self._json: dict[bool, bytes] = {}
 
     def may_be_told(self, identities: Identities) -> bool:
-        """Whether it is an event, and its own ACL lets these identities read it."""
+        """Return whether the change produces an event that `identities` may read, going by its ACL at the time."""
         change = self._change
         if self.is_open:
             return change.kind in EVENTS
@@ -68,7 +68,7 @@ class EncodedChange:
         return self._verdicts[identities]
 
     def json(self, has_text: bool) -> bytes:
-        """The schema Event."""
+        """Return the change encoded as the JSON object `Event` of the OpenAPI document."""
         if has_text not in self._json:
             event = with_text(self._event()) if has_text else self._event()
             self._json[has_text] = json.dumps(event, separators=(",", ":")).encode()
@@ -90,16 +90,16 @@ class EncodedChange:
 
 
 class EncodedRevision:
-    """The lines of one revision: each is made once for all who are told the same of it."""
+    """Caches one revision's encoded lines, so that groups with the same events and format share the bytes."""
 
     def __init__(self, revision: int) -> None:
         self.revision = revision
-        #: The size of the lines that were made.
+        #: The total size of the cached lines.
         self.size_bytes = 0
         self._lines: dict[tuple[Form, tuple[EncodedChange, ...]], bytes] = {}
 
     def line(self, form: Form, changes: Iterable[EncodedChange], identities: Identities) -> bytes | None:
-        """What of these changes who has these identities may be told; None if that is nothing."""
+        """Encode the changes that `identities` may read as one stream line. Return None if there are none."""
         told = tuple(change for change in changes if change.may_be_told(identities))
         if not told:
             return None
@@ -111,13 +111,13 @@ class EncodedRevision:
 
 
 def events_line(form: Form, revision: int, events: Sequence[bytes]) -> bytes:
-    """The line of a revision's events, which are JSON already."""
+    """Combine a revision's JSON-encoded events into one stream line."""
     parts = [part for event in events for part in (b",", event)]
     return _line(form, "events", [b'{"type":"events","revision":%d,"events":[' % revision, *parts[1:], b"]}"], revision)
 
 
 def line(form: Form, kind: str, fields: Fields) -> bytes:
-    """A line of another kind. Its revision, if it has one, is where a client goes on after it."""
+    """Encode a progress, leader or error line. A `revision` in `fields` is the point from which a client resumes."""
     if form.with_text:
         fields = with_text(fields)
     content = json.dumps({"type": kind, **fields}, separators=(",", ":")).encode()
@@ -125,7 +125,7 @@ def line(form: Form, kind: str, fields: Fields) -> bytes:
 
 
 def _line(form: Form, kind: str, content: list[bytes], revision: int | None) -> bytes:
-    """Frame the parts of a line. They are copied only once."""
+    """Join `content` into one line with its SSE or NDJSON framing and any chunk header, copying it only once."""
     if form.is_sse:
         head = b"" if revision is None else b"id: %d\n" % revision
         parts = [b"%sevent: %s\ndata: " % (head, kind.encode()), *content, b"\n\n"]

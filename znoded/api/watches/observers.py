@@ -1,4 +1,4 @@
-"""Observers: streams that are told who leads an election."""
+"""Streams that report the current leader of an election."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from znoded.tree.tree import Tree
 
 
 class LeaderGroup(Group):
-    """Watches who leads an election."""
+    """Tracks the leader of one election for the streams that observe it."""
 
     _feed: Feed
 
@@ -30,7 +30,7 @@ class LeaderGroup(Group):
         self._locks = locks
         self._tree = tree
         self._waiting = waiting
-        #: The leader and whether its value may be read, its znode, and since when. The tree has the same bytes.
+        #: The last announced (leader, whether its value is readable), its znode (shared with the tree) and revision.
         self._leader: tuple[Contender, bool] | None = None
         self._node = b""
         self._revision = feed.position
@@ -38,10 +38,10 @@ class LeaderGroup(Group):
         self._tell(locks.queues.holder_now(path), feed.position)
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """What has changed is seen when all is applied."""
+        """Ignore individual changes: `changed` reads the leader from the tree after each batch."""
 
     def changed(self, position: int) -> None:
-        """Tell of another leader, or another value of the same; where the line is long, when it is known."""
+        """Announce a new leader or leader value, if any. A long queue of candidates is scanned in the background."""
         try:
             self._locks.require_readable(self.path, self.identities)
         except errors.ApiError as refusal:
@@ -67,11 +67,11 @@ class LeaderGroup(Group):
         self._is_looking = False
 
     def catch_up(self) -> None:
-        """Only the present counts."""
+        """Recheck the current leader. Missed changes are not replayed, because observers need only the latest state."""
         self.changed(self._feed.position)
 
     def _tell(self, first: Contender | None, position: int) -> None:
-        """Queue a line if the leader has changed. A long one is left to the streams, each in its own turn."""
+        """Queue a line if the leader or its value has changed. A large line is instead fetched by each stream later."""
         tree, leader, node = self._tree, None, b""
         if first is not None:
             leader = first, tree.may_read(first.path, tree.acls.get(first.path), self.identities)
@@ -90,7 +90,7 @@ class LeaderGroup(Group):
             self._feed.count_events(self, [self.path])
 
     def current(self) -> bytes:
-        """The line that names the present leader. Groups that are told the same share it."""
+        """Return the encoded line that names the current leader. Groups with an identical line share the bytes."""
         return self._feed.past.shared((self.form, self._revision, self._leader, self._node), self._line).data
 
     def _line(self) -> Portion:
@@ -99,7 +99,7 @@ class LeaderGroup(Group):
 
 
 class LeaderStream(Stream):
-    """Watches who leads an election."""
+    """Sends one client an election's current leader, and then each change of leader."""
 
     def __init__(
         self, *, feed: Feed, locks: Locks, tree: Tree, waiting: Waiting, form: Form, path: bytes, identities: Identities
@@ -116,7 +116,7 @@ class LeaderStream(Stream):
         self.is_live = False
 
     def _catch_up(self, group: Group) -> None:
-        """Send the present leader, and go on with the others."""
+        """Send the current leader, and switch to the group's live queue."""
         assert isinstance(group, LeaderGroup)
         self.is_live, self.next_line, self.position = True, group.end, self._feed.position
         self._sink.send(group.current())

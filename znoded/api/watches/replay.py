@@ -1,4 +1,4 @@
-"""The past for streams that catch up: portions of the history, encoded once for all that go on from the same place."""
+"""Replays the history to lagging watch streams, in encoded chunks that streams at the same revision share."""
 
 from __future__ import annotations
 
@@ -22,47 +22,46 @@ from znoded.tree.history.rights import PastRights
 from znoded.tree.znode import last_zxid_of, mzxid_of, pzxid_of
 from znoded.watches.catch_up import nearest_ancestors
 
-#: Changes looked at for one portion, and the bytes after which it is complete earlier.
+#: A chunk ends after this many changes were examined, or earlier once it exceeds `CHUNK_BYTES`.
 CHANGES = 500
 PORTION_BYTES = 1024 * 1024
-#: For one portion, so many blocks of the history are searched for a watched change. So many changes are read there.
+#: How many history blocks are searched per chunk to skip unwatched changes, and how many changes are read after a skip.
 SEARCHED_BLOCKS, SPARSE_CHANGES = 16, 16
-#: Portions that are kept for the next stream.
 PORTIONS = 8
-#: The events of one large revision, at most, and the kept portions together. It shrinks with the memory.
+#: The size limit for one revision's events, and for the chunk cache. It is scaled down on members with little memory.
 LINE_BYTES = 64 * 1024 * 1024
 
 
 class Portion(NamedTuple):
-    """Lines, none if nothing of it was watched, and the revision up to which all is told with them."""
+    """Encoded lines that bring a stream up to the revision `reached`. `data` is empty if there were no events."""
 
     data: bytes
     reached: int
 
 
-#: A portion, and whether all identities are told the same in it.
+#: A chunk, and whether it is the same for all identities.
 Made = tuple[Portion, bool]
 
 
 class Past:
-    """What has happened, as those watch it who were not there."""
+    """Builds and caches chunks of past events for the watch streams that are catching up."""
 
     def __init__(self, state: ServerState, reads: Reads, unread: Unread) -> None:
         self._tree = state.tree
         self._reads = reads
         self._line_limit_bytes = buffer_bytes(state.config, LINE_BYTES)
-        #: Whether a portion is being made in steps. There is memory for one at a time.
+        #: Whether a chunk is being built in several steps. There is memory for only one such build at a time.
         self._is_busy = False
         self._unread = unread
         self._portions: OrderedDict[object, Portion] = OrderedDict()
-        #: For those of `portion`, the last revision at which their events were known to be readable.
+        #: For each chunk cached by `next_chunk`, the last revision at which its events were known to be readable.
         self._checked: dict[object, int] = {}
         self._is_used = False
 
     async def start_of(self, path: bytes, is_prefix: bool, after: int) -> int:
-        """Where a watch after a revision begins: at the history's start, if it has missed nothing until there.
+        """Return the revision from which to replay a watch that wants the changes since `after`.
 
-        Raises compacted.
+        If `after` is older than the history, that is the history's start. Raises compacted if events may be missed.
         """
         history, moved = self._tree.history, self._tree.moves.oldest_revision(path, is_prefix)
         oldest = max(history.oldest, moved)
@@ -72,7 +71,7 @@ class Past:
         return max(after, oldest)
 
     async def _may_have_changed(self, path: bytes, is_prefix: bool, after: int, revision: int) -> bool:
-        """Whether the Stats at `revision` leave room for an event after the revision `after`."""
+        """Return whether the key or subtree may have changed between `after` and `revision`, judging by its Stats."""
         history = self._tree.history
         found = history.node_at(path, revision)
         if found is None:
@@ -92,9 +91,9 @@ class Past:
         return False
 
     def portion(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, Portion]:
-        """What one of the group with these identities is told of the first changes after a revision.
+        """Return the next chunk of the group's events since the revision `after` that `identities` may read.
 
-        It yields between the steps of a large revision, or of a search for ACLs. Raises as `named_errors`.
+        The generator yields between the steps of a large revision or of a search for ACLs. Raises ApiError.
         """
         self._is_used = True
         tenants, checked = self._tree.tenants, self._tree.zxid
@@ -106,7 +105,7 @@ class Past:
                 return found
             made = yield from self._one_at_a_time(self._made(group, identities, after, up_to))
         if made is None:
-            return Portion(b"", after)  # another stream may have made the same portion
+            return Portion(b"", after)  # retry: another stream may have cached this chunk meanwhile
         portion, may_all_read = made
         key = for_all if may_all_read else for_these
         self._keep(key, portion)
@@ -114,7 +113,7 @@ class Past:
         return portion
 
     def _still_readable(self, group: Group, key: object) -> Portion | None:
-        """The portion that is kept under this key, unless a watched path may have got an ACL since."""
+        """Return the chunk cached under `key`, if any. Evict it instead if a watched path may have a new ACL."""
         checked = self._checked.get(key, self._tree.zxid)
         if checked < self._tree.zxid:
             if self._tree.history.may_have_protected(checked, group.watches):
@@ -124,7 +123,7 @@ class Past:
         return self._portions.get(key)
 
     def _one_at_a_time(self, making: Generator[None, None, Made]) -> Generator[None, None, Made | None]:
-        """Make a portion. If it takes steps while another one does, give it up and wait for that one."""
+        """Run `builder`. If it needs several steps while another build runs, drop it, wait, and return None."""
         try:
             next(making)
         except StopIteration as done:
@@ -142,7 +141,7 @@ class Past:
             self._is_busy = False
 
     def shared(self, key: object, make: Callable[[], Portion]) -> Portion:
-        """The portion that is kept under this key, or else a new one."""
+        """Return the chunk cached under `key`, calling `make` to create it on a miss."""
         self._is_used = True
         return self._portions.get(key) or self._keep(key, make())
 
@@ -155,7 +154,7 @@ class Past:
         return portion
 
     def forget_unused(self) -> None:
-        """Keep nothing that nobody has asked for since the last call."""
+        """Clear the chunk cache if it has not been used since the previous call."""
         while self._portions and not self._is_used:
             self._forget(next(iter(self._portions)))
         self._is_used = False
@@ -165,7 +164,7 @@ class Past:
         self._unread.release(self._portions.pop(key).data)
 
     def _skip_unwatched(self, group: Group, after: int, up_to: int) -> int:
-        """A revision up to which nothing that is watched has changed.
+        """Skip ahead from `after`, and return a revision up to which none of the group's watched paths has changed.
 
         After a failover thousands of streams catch up, each on a key of its own, and cannot all decode every change.
         """
@@ -178,7 +177,7 @@ class Past:
                     if group.watches(path):
                         return block.revisions[place] - 1
             if paths:
-                skipped = block.revisions[start + len(paths) - 1] - 1  # it may go on in the next block
+                skipped = block.revisions[start + len(paths) - 1] - 1  # that revision may continue in the next block
         return skipped
 
     def _made(self, group: Group, identities: Identities, after: int, up_to: int) -> Generator[None, None, Made]:
@@ -190,13 +189,13 @@ class Past:
         else:
             return (yield from self._made_of(changes, group, identities, up_to))
         if after < revision - 1:
-            return Portion(b"", revision - 1), True  # from there, streams share the portion
+            return Portion(b"", revision - 1), True  # stop before the large revision, so streams share its chunk
         return (yield from self._made_in_steps(group, identities, revision))
 
     def _made_of(
         self, changes: list[Change], group: Group, identities: Identities, up_to: int
     ) -> Generator[None, None, Made]:
-        """The portion of these changes, or of the first ones."""
+        """Build a chunk from the watched, readable `changes`, stopping early once it exceeds `CHUNK_BYTES`."""
         told, may_all_read = yield from self._readable(
             [each for each in changes if group.watches(each.path)], identities
         )
@@ -210,7 +209,7 @@ class Past:
         return Portion(b"".join(lines), changes[-1].revision if changes else up_to), may_all_read
 
     def _made_in_steps(self, group: Group, identities: Identities, revision: int) -> Generator[None, None, Made]:
-        """The portion of one large revision."""
+        """Build the chunk for one large revision, yielding after each batch of its changes."""
         parts: list[bytes] = []
         line_bytes, may_all_read = 0, True
         for changes in self._tree.history.changes_of(revision, group.path, group.watches):
@@ -225,14 +224,17 @@ class Past:
     def _readable(
         self, changes: list[Change], identities: Identities
     ) -> Generator[None, None, tuple[list[Change], bool]]:
-        """The events among the changes that these identities may read, and whether anybody may read them all."""
+        """Return the events that `identities` may read, and whether all events in `changes` are world-readable."""
         events = [each for each in changes if each.kind in EVENTS]
         if all(each.acl is None for each in events) and len((yield from self._allowed(events, ()))) == len(events):
             return events, True
         return (yield from self._allowed(events, identities)), False
 
     def _allowed(self, events: list[Change], identities: Identities) -> Generator[None, None, list[Change]]:
-        """Those that may be read. A deletion shows no value and needs only its own ACL, or caches would keep it."""
+        """Return the events that `identities` may read.
+
+        A deletion shows no value, so only its ACL at the time applies. Hiding it would leave the key in client caches.
+        """
         tree, rights = self._tree, PastRights(self._tree, identities)
         yield from rights.look_up((each.path, each.revision) for each in events if each.current)
         if events:
@@ -248,7 +250,7 @@ class Past:
         ]
 
     def _events(self, group: Group, changes: Iterable[Change], line_bytes: int = 0) -> list[bytes]:
-        """Encode the changes. `line_bytes` is what their line has already. Raises compacted if it gets too long."""
+        """Encode changes as JSON events. Raises compacted if their line, already `line_bytes` long, gets too large."""
         events = []
         for change in changes:
             if line_bytes > self._line_limit_bytes:

@@ -1,4 +1,4 @@
-"""Streams, and groups of those that watch the same: one queue of encoded lines, and a place in it for each stream."""
+"""The base classes for streams and their groups. A group has one queue of encoded lines, which its streams share."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from znoded.server.limiter import Limiter
 from znoded.server.state import ServerState
 from znoded.tree.acl import Identities
 
-#: What is written to a stream at a time, but for a longer line, which is sent alone: so it is not copied.
+#: The most bytes written to a stream at a time. A longer line is sent alone, which avoids copying it.
 SLICE_BYTES = 128 * 1024
-#: A stream that reads nothing for so many ticks of the feed is cut; there is something to read every ten of them.
+#: A stream is ended if its client reads nothing for this many feed ticks. A progress line is sent every ten ticks.
 STALLED_TICKS = 60
 _NOTHING = (0, 0, 0, 0, b"")
 
-#: Adds what the tenant rules know to an error, given the operation and the caller's identities.
+#: Adds any tenant-related cause to an error, given the operation and the caller's identities.
 Explain = Callable[[errors.ApiError, str, Identities], errors.ApiError]
 
 
 class StreamScheduler(Protocol):
-    """The part of the feed that gives streams their turns to write."""
+    """The part of `Feed` that streams and groups use to schedule writes and to unregister."""
 
     #: All changes up to this revision are queued.
     position: int
@@ -40,7 +40,7 @@ class StreamScheduler(Protocol):
 
 
 class QueueLimits(NamedTuple):
-    """Bounds the groups' queues: `state` has the limit for one, `limiter` counts its hits, and `unread` bounds all."""
+    """The limits on groups' queues: `state` has the size limit, `limiter` counts hits, and `unread` caps the total."""
 
     state: ServerState
     limiter: Limiter
@@ -48,7 +48,7 @@ class QueueLimits(NamedTuple):
 
 
 class Stream:
-    """Tells one client of the changes after a revision."""
+    """The base class of one client's streaming response. It catches up first, and then follows its group's queue."""
 
     def __init__(self, feed: StreamScheduler, form: Form, explain: Explain) -> None:
         self._feed = feed
@@ -59,20 +59,20 @@ class Stream:
         self._key: object = None
         self.caller = Caller("", ())
         self.is_ready = False
-        #: Where the client is: it has all lines of its group before this one, ..
+        #: The number of the next line to send from the group's queue.
         self.next_line = 0
-        #: .. and all changes up to this revision, while it catches up.
+        #: The revision up to which all changes have been sent.
         self.position = 0
-        #: .. of which the client had read everything up to this one, when it had last read everything.
+        #: The value of `position` when the client last had no unread output.
         self._read = 0
-        #: Whether it follows the queue of its group; if not, it reads the history.
+        #: True while the stream follows its group's queue, and False while it catches up.
         self.is_live = True
         self.stalled_ticks = 0
         self._has_ended = False
 
     @property
     def reached(self) -> int:
-        """The revision up to which its client has been told everything, as far as can be known."""
+        """The revision up to which the client has received all changes, as far as the server can tell."""
         if self.is_blocked:
             return self._read
         is_up_to_date = self.is_live and self._group is not None and self.next_line == self._group.end
@@ -80,24 +80,24 @@ class Stream:
 
     @property
     def is_blocked(self) -> bool:
-        """Whether there is no use in a turn now: `resumed` asks for one."""
+        """Whether the sink cannot take output now. `resumed` schedules a write once it can."""
         return self._sink is None or self._sink.blocked
 
     def open(self, sink: Sink) -> None:
-        """Begin to write."""
+        """Start writing to `sink`."""
         self._sink = sink
         self._feed.write_later(self)
 
     def resumed(self) -> None:
-        """The client has read what was sent."""
+        """Schedule a write, now that the client has read the earlier output."""
         self._feed.write_later(self)
 
     def tick(self) -> None:
-        """Count for how long the client has not read."""
+        """Count the consecutive ticks during which the client has not read its output."""
         self.stalled_ticks = self.stalled_ticks + 1 if self.is_blocked else 0
 
     def write(self) -> None:
-        """Send what there is for this client."""
+        """Send the client its next batch of queued lines, or take one step of catching up."""
         if self._has_ended or self.is_blocked or self._group is None:
             return
         self._read = self.position
@@ -118,7 +118,7 @@ class Stream:
             self.position = self._feed.position
 
     def end(self, error: errors.ApiError | None = None) -> None:
-        """Tell why, if the client can be told, and close."""
+        """Leave the group. If there is an `error` and the stream is open, send it as the last line and close."""
         if self._has_ended:
             return
         self._has_ended = True
@@ -129,7 +129,7 @@ class Stream:
             self._sink.finish()
 
     def cut(self) -> int:
-        """Break off, in the midst of a line, and with it those that keep the same lines waiting: how many those are."""
+        """Abort this stream, even mid-line, and its group's blocked streams that lag as far. Return their number."""
         cut = {self: None}
         if self._group is not None and self.is_live and not self._has_ended:
             cut |= dict.fromkeys(self._group.waiting(self.next_line))
@@ -141,7 +141,7 @@ class Stream:
         return len(cut)
 
     def fall_behind(self) -> None:
-        """What comes next is not in the group's queue: look for it in the history, or in the tree."""
+        """Switch to catching up from the history or the tree, because the next changes are not in the group's queue."""
         self.is_live = False
         self._feed.write_later(self)
 
@@ -150,7 +150,10 @@ class Stream:
 
 
 class Group:
-    """A queue, bounded in bytes: a stream that is so far behind that its next line is gone is cut."""
+    """Streams that watch the same path, with their shared queue of encoded lines.
+
+    The queue is bounded in bytes. A stream is ended if it lags so far that its next line has been dropped.
+    """
 
     def __init__(
         self,
@@ -173,7 +176,7 @@ class Group:
         self._unread = limits.unread
         self._limiter = limits.limiter
         self._limit_bytes = limits.state.limits.queued_bytes_per_connection
-        #: Each with the revision up to which all is told with it.
+        #: The queue of (revision that the line brings a stream up to, encoded line).
         self._lines: deque[tuple[int, bytes]] = deque()
         self._lines_bytes = 0
         self._first = 0  # the number of the first line in the queue
@@ -181,27 +184,27 @@ class Group:
 
     @property
     def watched(self) -> tuple[bytes, bool, Form]:
-        """What its streams watch, and how they want it told: without who they are."""
+        """The group's path, prefix flag and output format: a cache key that leaves out the identities."""
         return self.path, self.is_prefix, self.form
 
     def watches(self, path: bytes) -> bool:
-        """Whether a change of this path is one of those that are watched."""
+        """Return whether `path` is the group's key, or lies below its prefix."""
         return path == self.path or (self.is_prefix and path.startswith(self._below))
 
     @property
     def is_half_full(self) -> bool:
-        """Whether streams that have not had their turn should have it before more is queued."""
+        """Whether the queue is over half its limit, so that streams should write before more is queued."""
         return self._lines_bytes > self._limit_bytes // 2
 
     @property
     def end(self) -> int:
-        """The number of the line that comes next."""
+        """The number that the next appended line will get."""
         return self._first + len(self._lines)
 
     def lines_from(self, number: int) -> tuple[bytes, int, int] | None:
-        """The lines from this one on, at most a slice of them, the number of the next and the revision of the last.
+        """Return up to `SLICE_BYTES` of lines from line `number` on, as (data, next line number, last revision).
 
-        None if they are gone. Streams are mostly at the same place, and share the bytes.
+        Return None if that line has been dropped. The result is cached, since most streams are at the same line.
         """
         if number < self._first:
             return None
@@ -220,9 +223,9 @@ class Group:
         return joined, following, revision
 
     def append(self, revision: int, encoded: bytes) -> None:
-        """Queue a line, with which all is told up to this revision, and have it written to all."""
+        """Queue a line that brings streams up to `revision`, and schedule the streams to write it."""
         if not any(stream.is_live for stream in self.streams):
-            return  # they read it in the history
+            return  # all streams are catching up, and do not read the queue
         self._unread.hold(encoded)
         self._lines.append((revision, encoded))
         self._lines_bytes += len(encoded)
@@ -241,7 +244,7 @@ class Group:
         self._first += 1
 
     def forget_written(self) -> bool:
-        """Drop the lines that all streams have: whether none is left."""
+        """Drop the lines that every live stream has sent, and return whether the queue is now empty."""
         least = min((stream.next_line for stream in self.streams if stream.is_live), default=self.end)
         while self._lines and self._first < least:
             self._drop_first()
@@ -249,12 +252,12 @@ class Group:
         return not self._lines
 
     def waiting(self, number: int) -> list[Stream]:
-        """The streams whose clients do not read, and that keep the lines from this one on, or earlier ones, waiting."""
+        """Return the blocked live streams that have not yet sent line `number`, and so keep it in the queue."""
         blocked = [stream for stream in self.streams if stream.is_live and stream.is_blocked]
         return [stream for stream in blocked if stream.next_line <= number]
 
     def tick(self) -> None:
-        """End the streams whose next line is gone, and those that have not read anything for long."""
+        """End the streams whose next line has been dropped, or whose client has not read for `STALLED_TICKS`."""
         for stream in list(self.streams):
             stream.tick()
             is_behind = stream.is_live and stream.next_line < self._first
@@ -262,23 +265,23 @@ class Group:
                 stream.end(self.too_slow(stream))
 
     def too_slow(self, stream: Stream) -> errors.ApiError:
-        """Why such a stream ends. The hit of the limit is counted."""
+        """Record that a stream hit the queue's limit, and return the slow_reader error to end it with."""
         self._limiter.hit("queued_bytes_per_connection", "an API client", "its stream is ended")
         return errors.slow_reader(stream.position, self._limit_bytes)
 
     def progress(self, revision: int) -> None:
-        """Say that all up to this revision was told."""
+        """Queue a progress line, which tells clients that they have all changes up to `revision`."""
         self.append(revision, line(self.form, "progress", {"revision": revision}))
 
-    # ---- what is different between them
+    # ---- hooks for subclasses
 
     def queue(self, revision: EncodedRevision, changes: list[EncodedChange]) -> None:
-        """Those of the changes of one revision that are on paths that the group watches."""
+        """Handle one revision's changes to the paths that the group watches."""
         raise NotImplementedError
 
     def changed(self, position: int) -> None:
-        """All changes up to this one were queued, and there were some."""
+        """Handle the end of a batch of `queue` calls, which covered all changes up to the revision `position`."""
 
     def catch_up(self) -> None:
-        """Changes were left out."""
+        """Recover after the feed has skipped changes without passing them to `queue`."""
         raise NotImplementedError
