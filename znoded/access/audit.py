@@ -1,4 +1,4 @@
-"""The audit log in ZooKeeper's format: a line of tab-separated fields for each write, with who asked for it."""
+"""The audit log in ZooKeeper's format: one line of tab-separated fields for each write, naming its client."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from znoded.tree.txn_records import NONE_FAILED, Kind, TxnReply, TxnRequest
 
 ROTATE_BYTES = 100 << 20
 FILE_MODE = 0o640
-#: A longer field is cut, and says how long it was.
+#: A longer field is truncated, and its original length is appended.
 MAX_FIELD_BYTES = 64 << 10
-#: One request gets a line for each operation up to the first size. Up to the second, which holds the paths of any multi
-#: within the default frame size, further znodes share lines. The rest is only counted.
+#: Limits on one request's output. Up to FULL_LINES_BYTES, each operation gets a line. Further znodes share lines up to
+#: MAX_REQUEST_BYTES, which fits the paths of any multi of the default frame size. The rest is only counted.
 FULL_LINES_BYTES = 512 << 10
 MAX_REQUEST_BYTES = 2 << 20
-#: Allowed for the time and the level in front of a line.
+#: The bytes reserved for the timestamp and log level that prefix a line.
 _HEAD_BYTES = 64
 EPHEMERAL_DELETION = "ephemeralZNodeDeletionOnSessionCloseOrExpire"
 
@@ -55,7 +55,7 @@ _EVENT_OPERATIONS: dict[int, str] = {
 }
 _ZNODE_TYPES = {flag.value: flag.name.lower() for flag in CreateFlags}
 _PERMISSIONS = {Perm.CREATE: "c", Perm.DELETE: "d", Perm.READ: "r", Perm.WRITE: "w", Perm.ADMIN: "a"}
-#: What would end a field or a line, or act on a terminal.
+#: Characters that could end a field or a line, or control a terminal.
 _UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _HASHED = re.compile(rb"[^:]*:[A-Za-z0-9+/]{27}=")
 _SESSION_MASK = (1 << 64) - 1
@@ -63,14 +63,14 @@ _SESSION_MASK = (1 << 64) - 1
 #: The ops of the commands that are audited.
 AUDITED = frozenset((*_OPERATIONS, Op.MULTI, TXN, Command.DECIDED_RECONFIG))
 
-#: What a command changed: the type of each event, and its path.
+#: The changes that a command made, as (event type, path).
 Changes = Iterable[tuple[int, bytes]]
 
 log = Logger(namespace="audit")
 
 
 class Entry(NamedTuple):
-    """What was done, or refused."""
+    """One audited operation, successful or failed."""
 
     operation: str
     succeeded: bool
@@ -80,10 +80,10 @@ class Entry(NamedTuple):
 
 
 class AuditLog:
-    """Collects lines, and writes them at `flush`."""
+    """Buffers audit lines until `flush` writes them to the audit file, or to the server's log if no file is set."""
 
     def __init__(self, config: AuditConfig) -> None:
-        """Raises OSError if the file cannot be opened."""
+        """Open the audit file, if one is configured. Raises OSError."""
         self._file = LogFile(config.file, ROTATE_BYTES, FILE_MODE) if config.file else None
         self._lines: list[tuple[str, bool]] = []
         self._own_user = str(os.getuid())
@@ -91,18 +91,18 @@ class AuditLog:
             self._own_user = getpass.getuser()
 
     def server(self, operation: str, result: str) -> None:
-        """serverStart or serverStop."""
+        """Log a serverStart or serverStop event, and flush."""
         self._add(user=self._own_user, operation=operation, result=result)
         self.flush()
 
     def ephemeral_deleted(self, session_id: int, path: bytes) -> None:
-        """The end of a session took one of its znodes."""
+        """Log that an ephemeral znode was deleted because its session ended."""
         self._add(
             session=_hex(session_id), user=self._own_user, operation=EPHEMERAL_DELETION, znode=path, result="success"
         )
 
     def applied(self, command: bytes, error: int, reply: bytes, changes: Changes) -> None:
-        """A command with one of the ops `AUDITED` was applied."""
+        """Log an applied command and its result. The command's op must be in `AUDITED`."""
         _, session_id, _, _, op, identities_bytes = HEAD.unpack_from(command)
         record = Reader(command[HEAD_BYTES + identities_bytes :])
         if op == Command.DECIDED_RECONFIG:
@@ -123,7 +123,7 @@ class AuditLog:
         self._lines.append((_fields(**fields), fields["result"] == "failure"))
 
     def flush(self) -> None:
-        """Write what was collected. The head of a line in the file is that of ZooKeeper's logback.xml."""
+        """Write the buffered lines. In the audit file, each gets the prefix that ZooKeeper's logback.xml defines."""
         lines, self._lines = self._lines, []
         if self._file is None:
             for line, _ in lines:
@@ -135,7 +135,10 @@ class AuditLog:
 
 
 def _request_lines(who: str, entries: list[Entry]) -> Iterator[tuple[str, bool]]:
-    """Each line, and whether it is of a failure. Filling a request does not hide a write at its end."""
+    """Yield (audit line, whether it reports a failure) for the entries of one request.
+
+    Entries beyond `FULL_LINES_BYTES` share lines, so that a client cannot hide a write at the end of a padded multi.
+    """
     size_bytes = 0
     shared: dict[tuple[str, bool], list[str]] = {}
     for number, (operation, succeeded, znode, znode_type, acl) in enumerate(entries):
@@ -187,7 +190,7 @@ def _of_request(op: int, request: Any, succeeded: bool, created: bytes | None) -
 
 
 def _of_transaction(request: TxnRequest, reply: TxnReply | None, changes: Changes) -> Iterator[Entry]:
-    """A write of the HTTP API, as the ZooKeeper operations that it came to. It may create parents too."""
+    """Yield the audit entries of an HTTP API transaction as ZooKeeper operations, including created parents."""
     ops = (request.then if reply is None or reply.holds else request.otherwise) or ()
     if reply is None or reply.failed != NONE_FAILED:
         refused = ops if reply is None else (ops[reply.failed],)
@@ -204,7 +207,7 @@ def _of_transaction(request: TxnRequest, reply: TxnReply | None, changes: Change
 def _acl_text(entry: Acl) -> bytes:
     letters = "".join(letter for permission, letter in _PERMISSIONS.items() if entry.perms & permission)
     acl_id = entry.id or b""
-    if scheme_of(entry.scheme).has_hash and not _HASHED.fullmatch(acl_id):  # a common mistake: a password
+    if scheme_of(entry.scheme).has_hash and not _HASHED.fullmatch(acl_id):  # users often put a plain password here
         user, colon, _ = acl_id.partition(b":")
         acl_id = user + b":x" if colon else b"x"
     return b":".join((entry.scheme or b"", acl_id, letters.encode()))
@@ -215,7 +218,7 @@ def _hex(session_id: int) -> str:
 
 
 def _escaped(value: str | bytes) -> str:
-    """Clients choose names and paths, and must not be able to write a field or a line of their own."""
+    """Truncate a value and escape its control characters, so that a client cannot forge audit fields or lines."""
     text = value if isinstance(value, str) else value[:MAX_FIELD_BYTES].decode(errors="backslashreplace")
     if len(value) > MAX_FIELD_BYTES:
         text += f"...({len(value)} bytes)"

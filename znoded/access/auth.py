@@ -1,4 +1,4 @@
-"""Who a connection is: the `auth` request and the identities that come of it (protocol facts 6)."""
+"""Authenticates client connections: turns `auth` and SASL requests into identities (protocol facts 6)."""
 
 from __future__ import annotations
 
@@ -38,13 +38,16 @@ class SaslClient(Protocol):
 
 
 def initial_identities(host: str, config: AuthConfig) -> Identities:
-    """What a client is before it authenticates. Commands carry identities, so all members agree on `skip_acl`."""
+    """Return a connection's identities before any login: its IP address, plus SUPER if `skip_acl` is set.
+
+    Commands carry these identities, so all members agree on whether to skip the ACL checks.
+    """
     address = (IP.name, host.encode())
     return (address, SUPER) if config.skip_acl else (address,)
 
 
 class _Login(NamedTuple):
-    """An auth request's credentials, the client's address, and what the server has to check them against."""
+    """The inputs of a login check: the client's credentials and address, and the server's settings."""
 
     credentials: bytes | None
     host: str
@@ -72,7 +75,7 @@ def _read_mode(login: _Login) -> Identities:
     return ()
 
 
-#: What an auth request gives, by its scheme. Two give no identity: see `check_ensemble` and `reads_serializable`.
+#: The handler of each auth scheme. ENSEMBLE and READS grant no identity: see `check_ensemble` and `reads_serializable`.
 _LOGINS: dict[bytes, Callable[[_Login], Identities]] = {
     DIGEST.name: _by_digest,
     IP.name: lambda login: ((IP.name, login.host.encode()),),
@@ -83,7 +86,7 @@ _LOGINS: dict[bytes, Callable[[_Login], Identities]] = {
 
 
 def authenticate(request: AuthRequest, host: str, config: AuthConfig, data_dir: str | None = None) -> Identities:
-    """The identities that an auth request gives. `data_dir` has the operator token. Raises AuthFailed."""
+    """Return the identities that an auth request proves, or raise AuthFailed. `data_dir` holds the operator token."""
     if request.scheme not in _LOGINS:
         *others, last = map(bytes.decode, _LOGINS)
         raise AuthFailed(f"its scheme must be {', '.join(others)} or {last}")
@@ -91,7 +94,7 @@ def authenticate(request: AuthRequest, host: str, config: AuthConfig, data_dir: 
 
 
 def withdrawable_superusers(identities: Identities, config: AuthConfig) -> list[str]:
-    """The superusers among these that are in `auth.sasl_users`, and so can be removed without a restart."""
+    """Return the superusers in `identities` that come from `auth.sasl_users`, and can be revoked without a restart."""
     names = (
         name for scheme, name in identities if scheme == SASL.name and SUPER in with_superuser((scheme, name), config)
     )
@@ -99,19 +102,19 @@ def withdrawable_superusers(identities: Identities, config: AuthConfig) -> list[
 
 
 def check_ensemble(request: AuthRequest, config: AuthConfig) -> Literal["success", "skip", "fail"]:
-    """Whether a client has reached the ensemble that it names. It is skipped unless both sides have a name."""
+    """Check the ensemble name in an auth request against ours. Return "skip" if either side has no name."""
     if not request.auth or not config.ensemble_names:
         return "skip"
     return "success" if request.auth.decode(errors="replace") in config.ensemble_names else "fail"
 
 
 def reads_serializable(request: AuthRequest) -> bool | None:
-    """What an auth request says on how fresh the connection's reads must be; None if it is about something else."""
+    """Return whether a `reads` auth request selects serializable reads; None for any other scheme."""
     return request.auth == b"serializable" if request.scheme == READS else None
 
 
 def require_room(held: Identities, gained: Identities, limit_bytes: int) -> None:
-    """Every command of a connection carries its identities: raise AuthFailed if these become more than may be."""
+    """Raise AuthFailed if `held` and `gained` together exceed `limit_bytes`: every command must carry them."""
     size_bytes = sum(len(scheme) + len(name) for scheme, name in {*held, *gained})
     if size_bytes > limit_bytes:
         raise AuthFailed(
@@ -121,19 +124,19 @@ def require_room(held: Identities, gained: Identities, limit_bytes: int) -> None
 
 
 def with_identities(held: Identities, gained: Identities) -> tuple[Identities, bytes]:
-    """The identities after `gained` came to `held`, and their record as commands carry it."""
+    """Merge `gained` into `held`. Return the merged identities and their encoding for commands."""
     return _shared(encode_identities(held + tuple(identity for identity in gained if identity not in held)))
 
 
 @cached_by_identities
 def _shared(record: bytes) -> tuple[Identities, bytes]:
-    """The same objects for all clients that are alike, as most are."""
+    """Return the cached (identities, record) pair, so that clients with equal identities share the same objects."""
     return cached_identities(record), record
 
 
 @lru_cache(maxsize=1)
 def _warn_of_no_sasl_users() -> None:
-    """Once for the process. The client gets ZooKeeper's empty answer, after which Kazoo waits for ever."""
+    """Warn once per process that SASL is not configured. The client gets ZooKeeper's empty reply, and Kazoo hangs."""
     Logger().warn(
         "a client tried a SASL login, but no SASL users are configured (auth.sasl_users, or the JAAS file of a "
         "zoo.cfg); such a client stays anonymous or hangs. This is logged once"
@@ -141,7 +144,7 @@ def _warn_of_no_sasl_users() -> None:
 
 
 def _sasl_server(first_token: bytes, config: AuthConfig) -> DigestMd5Server | GssapiServer:
-    """The protocol does not name the mechanism. GSSAPI begins with a ticket, DIGEST-MD5 with an empty token."""
+    """Pick the SASL mechanism, which clients do not name: GSSAPI starts with a ticket, DIGEST-MD5 with no data."""
     if first_token and config.kerberos:
         return GssapiServer(config.kerberos)
     if not config.sasl_users:
@@ -150,9 +153,9 @@ def _sasl_server(first_token: bytes, config: AuthConfig) -> DigestMd5Server | Gs
 
 
 def sasl_step(connection: SaslClient, token: bytes, config: AuthConfig) -> bytes | None:
-    """One step of SASL (protocol facts 13): the server's token; None if it has none, or SASL is not configured.
+    """Process a client's SASL token and return the reply token (protocol facts 13). Raises SaslFailure.
 
-    Raises SaslFailure. After the last step the connection has the user's identity.
+    Return None if there is no reply token or SASL is off. The last step adds the user's identity to the connection.
     """
     if not config.has_sasl:
         _warn_of_no_sasl_users()

@@ -1,4 +1,4 @@
-"""Finds certificates with which a server starts, and which its clients or peers will refuse."""
+"""Warns of certificate problems that do not stop a server from starting, but make clients or peers reject it."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ _ROLES = {AS_SERVER: "server authentication", AS_CLIENT: "client authentication"
 
 
 def certificate_warnings(config: Config) -> list[str]:
-    """One line for each fault, with its keys. Files that cannot be loaded at all are left to `make_contexts`."""
+    """Return one warning per certificate problem, with its config keys. `make_contexts` reports unloadable files."""
     keys: dict[str, list[str]] = {}
     for key, faults in _checks(config):
-        with suppress(Exception):  # OpenSSL takes certificates that `cryptography` refuses, with errors of many classes
+        with suppress(Exception):  # `cryptography` raises many error classes for certificates that OpenSSL accepts
             for fault in faults:
                 keys.setdefault(fault, []).append(key)
     return [f"{', '.join(dict.fromkeys(keys[fault]))}: {fault}" for fault in keys]
@@ -82,13 +82,16 @@ def _hosts_at(endpoint: str) -> list[str]:
 
 
 def _peer_faults(table: CellTlsConfig, accepts: bool, dials: bool, hosts: list[str]) -> Iterator[str]:
-    """`hosts` has the peer host of a member. The other members have the same `ca` and `client_auth`."""
+    """Yield the problems of the peer certificate, assuming that all members share our `ca` and `client_auth`.
+
+    `hosts` holds this member's peer host, and is empty at a proxy.
+    """
     settings = settings_of(table)
     yield from _faults(settings, [AS_SERVER] * accepts + [AS_CLIENT] * (dials and table.asks_for != "none"))
     if table.verify_hosts is not False:
         yield from _name_faults(settings, hosts)
-    if hosts and not table.crl_distribution_points:  # nothing is downloaded here
-        context = make_contexts(settings).server  # it owns the store of `trust`, and must outlive its use
+    if hosts and not table.crl_distribution_points:  # this check must not download CRLs
+        context = make_contexts(settings).server  # owns the store of `trust`, so keep it alive
         trust = context.get_app_data()
         for chain in _chains(settings, AS_SERVER):
             own, *others = map(X509.from_cryptography, chain)
@@ -125,7 +128,7 @@ def _revocation_faults(settings: TlsSettings, lists: Callable[[], list[Revocatio
 
 
 def _name_faults(settings: TlsSettings, hosts: Sequence[str]) -> Iterator[str]:
-    """The certificate must be for one of `hosts`."""
+    """Yield a problem for each server certificate that matches none of `hosts`."""
     hosts = [host for host in hosts if host not in ALL_INTERFACES]
     for own, *_ in _chains(settings, AS_SERVER) if hosts else ():
         if not any(names_host(own, host) for host in hosts):
@@ -134,7 +137,7 @@ def _name_faults(settings: TlsSettings, hosts: Sequence[str]) -> Iterator[str]:
 
 
 def _chains(settings: TlsSettings, role: x509.ObjectIdentifier) -> list[Sequence[x509.Certificate]]:
-    """The chains that are shown in a role, each with the own certificate first."""
+    """Return the certificate chains that we present in `role` (TLS server or client), each with its leaf first."""
     if not is_binary_store(settings.certificate):
         return [chain] if (chain := _pem(settings.certificate)) else []
     keys = load_keys(settings.certificate, settings.password.read())

@@ -1,7 +1,7 @@
 """Kerberos logins through the `gssapi` library: SASL GSSAPI (RFC 4752) and HTTP Negotiate (RFC 4559).
 
-Accepting a ticket reads the keytab and never asks the KDC, so it runs on the reactor, and a renewed keytab counts at
-once.
+Accepting a ticket reads the keytab and never contacts the KDC. It can therefore run on the reactor, and a renewed
+keytab takes effect at once.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from znoded.access.sasl import SaslFailure
 from znoded.config.kerberos import KerberosConfig
 from znoded.net.rate_limited_log import printable
 
-#: Active Directory's tickets have up to 64 KiB.
+#: The largest token accepted. Active Directory's tickets reach 64 KiB.
 TOKEN_BYTES_LIMIT = 1 << 17
-#: The security layers that are offered, as a bit mask, and the size of their buffers. ZooKeeper wraps nothing either.
+#: Our SASL offer: a bit mask of security layers, then their buffer size. Like ZooKeeper, we offer no layer.
 NO_LAYER = 1
 OFFER = bytes((NO_LAYER, 0, 0, 0))
-#: The number under which Windows offers Kerberos first.
+#: Microsoft's OID for Kerberos, which Windows offers first.
 WINDOWS_KERBEROS = "1.2.840.48018.1.2.2"
 
 
@@ -31,25 +31,25 @@ class KerberosFailure(SaslFailure):
 
 
 def prepare(config: KerberosConfig) -> None:
-    """For the start of a member. Raises KerberosFailure if the keytab has no key for the principal."""
+    """Set up Kerberos at startup. Raises KerberosFailure if the keytab has no key for the principal."""
     if config.krb5_conf:
-        os.environ["KRB5_CONFIG"] = config.krb5_conf  # the library takes it in no other way
+        os.environ["KRB5_CONFIG"] = config.krb5_conf  # the only way to pass the path to the library
     with _library(f"the Kerberos keytab {config.keytab} cannot be used") as gssapi:
         _acceptor(gssapi, config, config.principal, for_http=False)
 
 
 class GssapiServer:
-    """One SASL exchange with one client: the ticket, our offer of no security layer, and its choice of that."""
+    """The server side of one SASL GSSAPI exchange: accepts a ticket, then negotiates "no security layer"."""
 
     def __init__(self, config: KerberosConfig) -> None:
         self._config = config
         self._context: Any = None
         self._has_offered = False
-        #: The name of the client's identity, in UTF-8; None until it is proven.
+        #: The client's name in UTF-8; None until it has authenticated.
         self.authorization_id: bytes | None = None
 
     def step(self, token: bytes) -> bytes | None:
-        """Take the client's next token and give ours, which is None at the end. Raises KerberosFailure."""
+        """Process the client's next token and return the reply, or None after the last step. Raises KerberosFailure."""
         if len(token) > TOKEN_BYTES_LIMIT:
             raise KerberosFailure(f"a Kerberos token of {len(token)} bytes; the limit is {TOKEN_BYTES_LIMIT}")
         with _library("its Kerberos ticket was refused") as gssapi:
@@ -63,15 +63,15 @@ class GssapiServer:
             choice = self._context.unwrap(token).message
             if len(choice) < len(OFFER) or choice[0] != NO_LAYER:
                 raise KerberosFailure("it asks for a SASL security layer; use TLS for that")
-            # The rest of `choice` is whom it wants to act for. That is ignored: a client is who its ticket says.
+            # The rest of `choice` names a user to act for. Ignore it: the identity comes from the ticket alone.
             self.authorization_id = _client_name(gssapi, self._context, self._config)
         return None
 
 
 def accept_negotiate(credentials: bytes, config: KerberosConfig) -> tuple[bytes, bytes]:
-    """The name of the client that sent `Negotiate CREDENTIALS`, and our token for it. Raises KerberosFailure.
+    """Verify HTTP Negotiate credentials, and return (client name, base64 reply token). Raises KerberosFailure.
 
-    The ticket must be for an HTTP principal of the keytab. The library's replay cache refuses a token that comes again.
+    The ticket must be for an HTTP principal of the keytab. The library's replay cache rejects a reused token.
     """
     try:
         token = base64.b64decode(credentials, validate=True)
@@ -89,7 +89,7 @@ def accept_negotiate(credentials: bytes, config: KerberosConfig) -> tuple[bytes,
 
 
 def negotiate_header(host: str) -> str:
-    """The Authorization header of one request to `host`, from the user's ticket cache. Raises KerberosFailure."""
+    """Build the Authorization header for one request to `host` from the ticket cache. Raises KerberosFailure."""
     with _library(f"no Kerberos ticket for HTTP/{host}") as gssapi:
         service = gssapi.Name(f"HTTP@{host}", gssapi.NameType.hostbased_service)
         token = gssapi.SecurityContext(name=service, mech=gssapi.MechType.kerberos, usage="initiate").step()
@@ -98,14 +98,14 @@ def negotiate_header(host: str) -> str:
 
 @contextmanager
 def _library(what_failed: str) -> Iterator[Any]:
-    """The optional module; its errors leave the block as KerberosFailure."""
+    """Yield the optional `gssapi` module, and convert its errors inside the block to KerberosFailure."""
     gssapi = import_module("gssapi")
     try:
         yield gssapi
     except gssapi.exceptions.GSSError as error:
         is_minor = bool(error.min_code)
         why = "; ".join(error.get_all_statuses(error.min_code if is_minor else error.maj_code, not is_minor))
-        if why == os.strerror(0):  # MIT's library says "Success" of a token that none of its mechanisms knows
+        if why == os.strerror(0):  # MIT's library reports "Success" for a token of an unknown mechanism
             why = "not a Kerberos token"
         raise KerberosFailure(f"{what_failed}: {printable(why)}") from error
     except (gssapi.exceptions.GeneralError, ValueError) as error:
@@ -113,14 +113,14 @@ def _library(what_failed: str) -> Iterator[Any]:
 
 
 def _acceptor(gssapi: Any, config: KerberosConfig, principal: str | None, *, for_http: bool) -> Any:
-    """SASL needs no replay cache: whoever replays a ticket lacks the session key for the last step."""
+    """Create a server-side GSSAPI context. SASL needs no replay cache: its last step requires the session key."""
     name = principal and gssapi.Name(principal, gssapi.NameType.kerberos_principal)
     store = {"keytab": f"FILE:{config.keytab}"} | ({} if for_http else {"rcache": "none:"})
     mechanisms = None if for_http else [gssapi.MechType.kerberos]  # browsers wrap Kerberos in SPNEGO
     context = gssapi.SecurityContext(
         creds=gssapi.Credentials(name=name, usage="accept", mechs=mechanisms, store=store), usage="accept"
     )
-    context.__DEFER_STEP_ERRORS__ = False  # or it would give an error token, and raise at the next call
+    context.__DEFER_STEP_ERRORS__ = False  # otherwise a failed step returns an error token and raises later
     return context
 
 
@@ -140,7 +140,7 @@ def _client_name(gssapi: Any, context: Any, config: KerberosConfig) -> bytes:
 
 
 def _default_realm(gssapi: Any) -> str:
-    """The library adds it to a name without one. Empty if the krb5.conf has none."""
+    """Return the default realm of krb5.conf, or "" if it has none, by letting the library qualify a bare name."""
     with suppress(gssapi.exceptions.GSSError):
         name = gssapi.Name("any", gssapi.NameType.kerberos_principal).canonicalize(gssapi.MechType.kerberos)
         return str(name).partition("@")[2]

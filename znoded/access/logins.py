@@ -1,4 +1,4 @@
-"""Who may log in, on every listener: the SASL users, the superusers, and the login that `auth.require` demands."""
+"""The login rules that all listeners share: SASL users, superusers and `auth.require`."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from znoded.tree.acl import SUPER, Identity
 
 
 def with_superuser(identity: Identity, config: AuthConfig) -> tuple[Identity, ...]:
-    """A verified identity, with SUPER if the configuration makes it a superuser.
+    """Return a verified identity, plus SUPER if the configuration makes it a superuser.
 
-    The name `super` counts only if the operator has made that user: Kerberos principals are named by somebody else.
+    The SASL name `super` counts only if `auth.sasl_users` has it, since operators do not control Kerberos names.
     """
     is_named = b":".join(identity).decode(errors="replace") in config.superusers
     is_super = is_named or (identity == (SASL.name, SASL.wildcard) and SASL.wildcard.decode() in config.sasl_users)
@@ -23,7 +23,7 @@ def with_superuser(identity: Identity, config: AuthConfig) -> tuple[Identity, ..
 
 
 def sasl_identities(user_password: bytes, config: AuthConfig) -> tuple[Identity, ...]:
-    """What USER:PASSWORD proves over HTTP, if those are a SASL user's; else nothing."""
+    """Check USER:PASSWORD from an HTTP request against the SASL users. Return the user's identities, or ()."""
     user, _, password = user_password.partition(b":")
     known = config.sasl_users.get(user.decode(errors="replace"))
     if known is None or not hmac.compare_digest(known.encode(), password):
@@ -32,24 +32,24 @@ def sasl_identities(user_password: bytes, config: AuthConfig) -> tuple[Identity,
 
 
 def has_removed_user(identities: Iterable[Identity], config: AuthConfig) -> bool:
-    """Whether a user that `sasl_identities` gave has been removed since."""
+    """Return whether `identities`, from `sasl_identities`, include a SASL user that is no longer configured."""
     return any(
         scheme == SASL.name and name.decode(errors="replace") not in config.sasl_users for scheme, name in identities
     )
 
 
 def has_required(identities: Iterable[Identity], config: AuthConfig) -> bool:
-    """Whether a client with these identities may be served. As in ZooKeeper, being a superuser is not enough."""
+    """Return whether `identities` satisfy `auth.require`. As in ZooKeeper, being a superuser is not enough."""
     return not config.require or any(scheme.decode() in config.require for scheme, _ in identities)
 
 
 def what_is_required(config: AuthConfig) -> str:
-    """For the message of a refusal."""
+    """Return the error message for a client that does not satisfy `auth.require`."""
     return f"a login with {' or '.join(config.require)} is required (auth.require)"
 
 
 def with_reloaded_users(config: Config, paths: Sequence[str], load: Callable[[], Config]) -> Config:
-    """`config`, whose SASL users follow the files that `load` reads. Nothing else is taken from them again."""
+    """Return a copy of `config` that reloads its SASL users, and nothing else, when the files in `paths` change."""
     if not config.auth.sasl_users:
         return config
 
@@ -58,7 +58,7 @@ def with_reloaded_users(config: Config, paths: Sequence[str], load: Callable[[],
             found = load().auth.sasl_users
         except ConfigError as error:
             raise ValueError(" ".join(str(error).split())) from error
-        if not found:  # whether there are any decides which ACLs are valid
+        if not found:  # switching SASL off would change which ACLs are valid
             raise ValueError(f"{paths[-1]} has no SASL users; switching SASL off takes a restart")
         return found
 
@@ -67,6 +67,8 @@ def with_reloaded_users(config: Config, paths: Sequence[str], load: Callable[[],
 
 
 class _Users(Mapping[str, str]):
+    """A live view of the SASL passwords by user name, which follows reloads."""
+
     def __init__(self, users: Reloaded[Mapping[str, str]]) -> None:
         self._users = users
 

@@ -1,6 +1,6 @@
-"""Who may export the data or change the cluster: the superuser, or whoever can read the operator token.
+"""Authenticates operators, who may export data or change the cluster: superusers and holders of the operator token.
 
-The token is a file in the data directory that only its owner reads. It is read for each request, so that replacing the
+The token is a file in the data directory that only its owner can read. It is read for each request, so replacing the
 file revokes the old token at once. A proxy has no data directory and so no token.
 """
 
@@ -29,7 +29,7 @@ from znoded.tree.acl import SUPER, Identity, digest_id
 TOKEN_FILE = "operator-token"
 TOKEN_MODE = 0o600
 TOKEN_BYTES = 32
-#: A shorter token, such as a file that was emptied, opens nothing.
+#: A shorter token, as from an emptied file, is never accepted.
 TOKEN_CHARACTERS_LEAST = 16
 TOKEN_CHARACTERS_MOST = 1024
 
@@ -37,7 +37,7 @@ log = Logger()
 
 
 def read_token(data_dir: str) -> bytes:
-    """The operator token of a data directory; empty if its file holds none. Raises OSError."""
+    """Read the operator token from a data directory; b"" if the file holds no valid token. Raises OSError."""
     with open(os.path.join(data_dir, TOKEN_FILE), "rb") as file:
         token = secret_text(file.read(TOKEN_CHARACTERS_MOST)).strip()
     is_printable = all(ord("!") <= byte <= ord("~") for byte in token)
@@ -45,7 +45,7 @@ def read_token(data_dir: str) -> bytes:
 
 
 def is_operator_token(data_dir: str | None, given: bytes) -> bool:
-    """Whether `given` is the token of a data directory. A proxy has neither."""
+    """Return whether `candidate` is the operator token. Always False at a proxy, whose `data_dir` is None."""
     try:
         return data_dir is not None and bool(given) and hmac.compare_digest(read_token(data_dir), given)
     except OSError:
@@ -53,7 +53,7 @@ def is_operator_token(data_dir: str | None, given: bytes) -> bool:
 
 
 def is_still_operator_token(data_dir: str, accepted: bytes) -> bool:
-    """Whether no other token has replaced it. A file that cannot be read, or is being written, withdraws nothing."""
+    """Return whether a token accepted earlier is still current. An unreadable or empty file does not revoke it."""
     try:
         return hmac.compare_digest(read_token(data_dir) or accepted, accepted)
     except OSError:
@@ -61,7 +61,7 @@ def is_still_operator_token(data_dir: str, accepted: bytes) -> bool:
 
 
 def password_credentials(authorization: bytes) -> bytes:
-    """The USER:PASSWORD of `Basic ...` or, as ZooKeeper takes it, of `digest user:password`; else empty."""
+    """Extract USER:PASSWORD from an Authorization header of scheme Basic or ZooKeeper's `digest`; else b""."""
     scheme, _, value = authorization.strip().partition(b" ")
     if scheme.lower() == b"basic":
         with suppress(ValueError):
@@ -73,7 +73,7 @@ class OperatorAccess:
     """Checks the credentials of an operator at one member, or at a proxy, whose `data_dir` is None."""
 
     def __init__(self, data_dir: str | None, auth: AuthConfig | Callable[[], AuthConfig]) -> None:
-        """A proxy gives a function for `auth`, because it inherits the superusers from its cluster after the start."""
+        """Create the checker. A proxy passes a callable `auth`, since it inherits its superusers after it starts."""
         self.has_token = data_dir is not None
         self._data_dir = data_dir
         self._auth = auth
@@ -81,7 +81,7 @@ class OperatorAccess:
 
     @property
     def auth(self) -> AuthConfig:
-        """The settings in force."""
+        """The current authentication settings."""
         return self._auth() if callable(self._auth) else self._auth
 
     def log_refusal(self, request: LimitedRequest, why: str) -> None:
@@ -89,11 +89,11 @@ class OperatorAccess:
         self._complaints.add(*request.peer, f"admin login: {why}", "refused")
 
     def create_token(self) -> None:
-        """Make the token file unless there is one. A failure, as on a full disk, is only logged."""
+        """Create the token file unless a valid one exists. A failure, as on a full disk, is only logged."""
         assert self._data_dir is not None
         path = os.path.join(self._data_dir, TOKEN_FILE)
         if self._token():
-            with suppress(OSError):  # it may be a read-only secret that was mounted there
+            with suppress(OSError):  # the file may be a read-only mounted secret
                 os.chmod(path, TOKEN_MODE)  # Kubernetes' fsGroup opens every file of a volume to the group
             return
         try:
@@ -105,22 +105,25 @@ class OperatorAccess:
             log.warn("cannot create the operator token {path}: {error}; the next start retries", path=path, error=error)
 
     def allows(self, authorization: bytes) -> bool:
-        """Whether an Authorization header has the token or a superuser's password."""
+        """Return whether an Authorization header holds the operator token or a superuser's password."""
         return self.is_token(authorization) or self._is_superuser(password_credentials(authorization))
 
     def is_token(self, authorization: bytes) -> bool:
-        """Whether it is `Bearer TOKEN` or, for a browser's login prompt, the token as the password of no user."""
+        """Return whether an Authorization header holds the operator token.
+
+        It may be `Bearer TOKEN` or, for a browser's login prompt, a password with an empty user name.
+        """
         scheme, _, value = authorization.strip().partition(b" ")
         user, _, password = password_credentials(authorization).partition(b":")
         given = value.strip() if scheme.lower() == b"bearer" else b"" if user else password
         return is_operator_token(self._data_dir, given)
 
     def certificate_identities(self, request: LimitedRequest) -> tuple[Identity, ...]:
-        """What the client's certificate proves."""
+        """Return the identities from the request's TLS client certificate."""
         return certificate_identities(request.transport, self.auth)
 
     def ticket_identities(self, request: LimitedRequest) -> tuple[Identity, ...]:
-        """What `Authorization: Negotiate` proves; nothing without that or without Kerberos. Raises KerberosFailure."""
+        """Return the identities from the request's Kerberos ticket, if any and if enabled. Raises KerberosFailure."""
         scheme, _, value = (request.getHeader(b"authorization") or b"").strip().partition(b" ")
         if scheme.lower() != b"negotiate" or self.auth.kerberos is None:
             return ()
@@ -131,7 +134,7 @@ class OperatorAccess:
         return with_superuser((SASL.name, request.kerberos_name), self.auth)
 
     def is_operator(self, request: LimitedRequest) -> bool:
-        """Whether a request has the token, or a superuser's password, certificate or Kerberos ticket."""
+        """Return whether a request has the operator token, or a superuser's password, certificate or ticket."""
         if self.allows(request.getHeader(b"authorization") or b""):
             return True
         with suppress(KerberosFailure):

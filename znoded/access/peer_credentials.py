@@ -16,7 +16,7 @@ from znoded.zab_raft.peers.proxies import Proxies, ProxyDoor
 
 
 def is_unprotected(config: Config, endpoint: str) -> bool:
-    """Whether other machines can reach an endpoint for members or proxies with neither a secret nor a certificate."""
+    """Return whether other machines can connect to a peer or proxy endpoint without a secret or a certificate."""
     cell = config.cell
     if cell.secret_file or cell.secret or (cell.tls and cell.tls.authenticates):
         return False
@@ -25,7 +25,7 @@ def is_unprotected(config: Config, endpoint: str) -> bool:
 
 
 def peer_tls(table: CellTlsConfig) -> Tls:
-    """Raises TlsFilesError."""
+    """Build the TLS contexts and options for peer connections. Raises TlsFilesError."""
     context = ReloadingContext(settings_of(table))
     return Tls(
         server=context,
@@ -37,13 +37,13 @@ def peer_tls(table: CellTlsConfig) -> Tls:
 
 
 def proxy_door(config: Config, proxies: Proxies) -> ProxyDoor:
-    """What a proxy has to show here."""
+    """Bundle `proxies` with the credentials required of a connecting proxy: the secret and the allowed hosts."""
     asks_for_certificates = config.cell.tls is not None and config.cell.tls.asks_for != "none"
     return ProxyDoor(proxies, proxy_secret(config), config.proxy.hosts if asks_for_certificates else ())
 
 
 def proxy_secret(config: Config) -> SupportsBytes:
-    """What a proxy and its upstream prove to each other; empty if there is nothing."""
+    """Return the secret that a proxy and its upstream share. It defaults to the cluster's, and may be empty."""
     path = config.proxy.secret_file
     return _secret(path, "proxy.secret_file") if path else cluster_secret(config)
 

@@ -1,8 +1,8 @@
-"""A token bucket that can go into debt, which is how members share one rate, and the queue of those who wait for it.
+"""A token bucket with a fair queue, through which the members enforce one cluster-wide rate.
 
-Every member refills its own bucket at the full rate, and takes from it what it serves and what the others report.
-Debt does not stop a member's queue, which would leave the whole rate to the others: each bucketful of debt halves its
-speed. So the debt settles where the queues of all members together move at the rate.
+Each member refills its own bucket at the full rate, and deducts both its own usage and the usage that the others
+report, so a bucket can go into debt. Stopping the queue then would leave the whole rate to the others. Instead, each
+bucketful of debt halves the queue's speed, so the debt settles where all queues together drain at the rate.
 """
 
 from __future__ import annotations
@@ -11,16 +11,16 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 
-#: A bucket holds the tokens of this time, and at least one.
+#: A bucket's capacity, in seconds of its rate. It always holds at least one token.
 BURST_S = 0.5
 
-#: Whose a request is, from the widest group to the narrowest: its protocol, its client and its connection.
+#: A request's fair-queueing key, from the widest group to the narrowest: (protocol, client, connection).
 Flow = tuple[Hashable, ...]
 
 
 @dataclass(slots=True, eq=False)
 class Claim:
-    """A request's claim to tokens, of which `count` are still unpaid. `on_granted` must not use the bucket."""
+    """A request's demand for tokens. `count` is the number still unpaid. `on_granted` must not use the bucket."""
 
     bucket: Bucket
     flow: Flow
@@ -30,7 +30,7 @@ class Claim:
     on_granted: Callable[[], object] = lambda: None
 
     def grant(self) -> None:
-        """Let the request go on."""
+        """Mark the claim as granted and call `on_granted`, at most once."""
         if not self.is_granted:
             self.is_granted = True
             self.on_granted()
@@ -38,7 +38,10 @@ class Claim:
 
 @dataclass(slots=True)
 class _Queue:
-    """Either groups that get equal shares, or the claims of one connection in their order. `count` is all unpaid."""
+    """A node of the fair queue: subgroups with equal shares, or one connection's claims in FIFO order.
+
+    `count` is the total of unpaid tokens below this node.
+    """
 
     count: int = 0
     groups: OrderedDict[Hashable, _Queue] = field(default_factory=OrderedDict)
@@ -46,7 +49,10 @@ class _Queue:
 
 
 class Bucket:
-    """`level` is the tokens left: negative in debt, and below 1 while a claim waits. The counters are this member's."""
+    """A token bucket that queues the claims it cannot pay yet.
+
+    `level` is the tokens left: negative in debt, and below 1 while a claim waits. The counters cover this member only.
+    """
 
     __slots__ = ("_credit", "_overdrafts", "_queue", "level", "rate", "reported", "served", "throttled")
 
@@ -55,35 +61,34 @@ class Bucket:
         self.level = self.capacity
         self.reported = self.served = self.throttled = 0
         self._queue = _Queue()
-        #: What the queue may take, even in debt.
+        #: The tokens that the queue may spend even while the bucket is in debt.
         self._credit = 0.0
-        #: One claim of each protocol is granted at its first token, and keeps its place until it has paid the rest.
+        #: One claim per protocol is granted at its first token, and stays queued until it has paid the rest.
         self._overdrafts: dict[Hashable, Claim] = {}
 
     @property
     def capacity(self) -> float:
-        """The tokens of a full bucket."""
+        """The number of tokens in a full bucket."""
         return max(1.0, self.rate * BURST_S)
 
     @property
     def is_full(self) -> bool:
-        """Whether refilling would change nothing."""
         return self.level >= self.capacity
 
     def wait_s(self, flow: Flow) -> float:
-        """The least time until there is a token beyond the claims of the flows that begin with `flow`."""
+        """Return the minimum wait for one more token, after the queued claims whose flow starts with `flow`."""
         queue = self._queue
         for key in flow:
             queue = queue.groups.get(key) or _Queue()
         return max(0.0, queue.count + 1 - max(self.level, self._credit)) / self.rate
 
     def take(self, count: int) -> None:
-        """Take tokens for this member's requests, whether they are there or not."""
+        """Deduct tokens for this member's requests, going into debt if necessary."""
         self.level -= count
         self.served += count
 
     def claim(self, flow: Flow, count: int) -> Claim:
-        """Ask for tokens. The claim is granted at once if there is any."""
+        """Request `count` tokens. The claim is granted at once if the bucket has a token, and queued otherwise."""
         if self.level >= count:
             self.take(count)
             return Claim(self, flow, 0, is_granted=True)
@@ -93,13 +98,13 @@ class Bucket:
         return claim
 
     def withdraw(self, claim: Claim) -> None:
-        """Take a claim out of the queue, unless it was granted. What it has paid goes to the others of its protocol."""
+        """Cancel a claim unless it was granted, and pass the tokens it has collected to its protocol's other claims."""
         if not claim.is_granted:
             self._change(claim, -claim.count)
             self._share(self._queue.groups.get(claim.flow[0], self._queue), claim.paid)
 
     def refill(self, elapsed_s: float) -> None:
-        """Add the tokens of this time, and share them among the claims."""
+        """Add the tokens earned in `elapsed_s`, and distribute them among the queued claims."""
         added, speed = elapsed_s * self.rate, 2 ** min(0, self.level / self.capacity)
         self.level = min(self.capacity, self.level + added)
         credit = min(self.capacity, max(self.level, self._credit + added * speed)) if self._queue.count else 0.0
@@ -115,7 +120,7 @@ class Bucket:
         self._share(self._queue, count)
 
     def _share(self, queue: _Queue, count: int) -> None:
-        """Give up to `count` tokens to the claims in a queue."""
+        """Distribute up to `count` tokens among the claims in `queue`, in equal shares per group."""
         unpaid = max(0, queue.count - count)
         while (left := queue.count - unpaid) > 0:
             if queue.claims:
@@ -136,7 +141,7 @@ class Bucket:
             claim.grant()
 
     def _change(self, claim: Claim, added: int) -> None:
-        """Change what a claim has to pay. It and its groups are in the queue while that is anything."""
+        """Add `added` to a claim's unpaid tokens. A claim or group stays queued only while it has unpaid tokens."""
         queue = self._queue
         claim.count += added
         queue.count += added

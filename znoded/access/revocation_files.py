@@ -17,19 +17,19 @@ from znoded.net.tls.shared_lists import revocations_of
 
 
 def start_revocations(config: Config, reactor: Reactor) -> None:
-    """Put the lists in force at the first start of a member or proxy in this process. Raises TlsFilesError."""
+    """Load and enforce the revocation lists, unless this process already has. Raises TlsFilesError."""
     if not revocations_of(reactor).by_file():
         follow_lists(config, reactor, read_list_files(config))
 
 
 def follow_lists(config: Config, reactor: Reactor, files: Mapping[str, list[RevocationList]]) -> None:
-    """Put these lists in force, and reload their files from now on."""
+    """Enforce the revocation lists in `files`, and reload each file when it changes."""
     downloads = any(table.crl_distribution_points for table in config.all_tls_tables)
     revocations_of(reactor).follow(files, downloads, time.monotonic)
 
 
 def read_list_files(config: Config) -> dict[str, list[RevocationList]]:
-    """The lists by their files, which need not all exist. Raises TlsFilesError."""
+    """Read the revocation lists, keyed by file path. A missing ca.crl has no lists. Raises TlsFilesError."""
     files = {path: read_lists(path) for path in {table.crl for table in config.all_tls_tables} if path}
     for table in config.all_tls_tables:
         if table.trusted and not files.get(path := os.path.join(os.path.dirname(table.trusted), LIST_FILE)):
@@ -38,7 +38,7 @@ def read_list_files(config: Config) -> dict[str, list[RevocationList]]:
 
 
 def _beside_ca(path: str, table: TlsTable) -> list[RevocationList]:
-    """Beside a CA that znoded did not make, an unusable file may be another program's, and stops no start."""
+    """Read the ca.crl beside a CA file. Ignore a bad one unless znoded made the CA: it may be another program's."""
     try:
         return read_lists(path) if os.path.exists(path) else []
     except TlsFilesError as error:

@@ -1,8 +1,8 @@
-"""SASL DIGEST-MD5 (RFC 2831): the server's side for clients (protocol facts 13), the client's for a quorum port.
+"""SASL DIGEST-MD5 (RFC 2831): a server for our clients (protocol facts 13), and a client for ZooKeeper's quorum port.
 
-The old mechanism is kept for the clients that know no other. Only its quality `auth` is offered: no layer of its own
-over the connection. One exchange: an empty token, our challenge, the client's response, our proof that we know the
-password too.
+This obsolete mechanism is kept for clients that support no other. Only qop `auth` is offered, so there is no security
+layer. An exchange is: an empty token, the server's challenge, the client's response, and the server's proof that it
+knows the password too.
 """
 
 from __future__ import annotations
@@ -32,24 +32,24 @@ _ESCAPE = re.compile(rb"\\(.)", re.DOTALL)
 
 
 class SaslFailure(Exception):
-    """The exchange failed. The text says why, for the log; the client is not told."""
+    """A SASL exchange failed. The message is for the log, and is not sent to the client."""
 
 
 class DigestMd5Server:
-    """One exchange with one client.
+    """The server side of one DIGEST-MD5 exchange.
 
-    `users` are names and passwords. `nonce` are bytes that never come twice, from a source that nobody can guess.
+    `users` maps names to passwords. `nonce` must be unique and unpredictable.
     """
 
     def __init__(self, users: Mapping[str, str], nonce: bytes) -> None:
         self._users = users
         self._nonce = base64.b64encode(nonce)
         self._challenged = False
-        #: The user that the client proved to be, in UTF-8; None until then.
+        #: The user's name in UTF-8; None until the client has authenticated.
         self.authorization_id: bytes | None = None
 
     def step(self, token: bytes) -> bytes:
-        """Take the client's next token and give ours. Raises SaslFailure, after which the exchange is over."""
+        """Process the client's next token and return the reply. Raises SaslFailure, which ends the exchange."""
         if self.authorization_id is not None:
             raise SaslFailure("unexpected token after the end of the exchange")
         if not self._challenged:
@@ -76,7 +76,7 @@ class DigestMd5Server:
         return b"rspauth=" + proof
 
     def _check(self, said: dict[bytes, bytes]) -> None:
-        """Whether the response belongs to our challenge and asks for what we offer."""
+        """Raise SaslFailure unless the client's response matches our challenge and uses only options that we offer."""
         for name in REQUIRED:
             if not said.get(name):
                 raise SaslFailure(f"directive {name.decode()} is missing or empty")
@@ -88,14 +88,14 @@ class DigestMd5Server:
         if b"charset" in said:
             expected[b"charset"] = b"utf-8"
         if b"authzid" in said:
-            expected[b"authzid"] = said[b"username"]  # nobody may act for somebody else
+            expected[b"authzid"] = said[b"username"]  # acting as another user is not allowed
         for name, value in expected.items():
             if said[name] != value:
                 raise SaslFailure(f"directive {name.decode()} is {said[name]!r}; it must be {value!r}")
 
 
 class DigestMd5Client:
-    """One exchange with a server, whose `uri` is SERVICE/HOST. `nonce` is as for the server."""
+    """The client side of one DIGEST-MD5 exchange. `uri` is SERVICE/HOST; `nonce` must be unique and unpredictable."""
 
     def __init__(self, user: str, password: str, uri: bytes, nonce: bytes) -> None:
         self._user, self._password = user, password
@@ -103,7 +103,7 @@ class DigestMd5Client:
         self._proof: bytes | None = None
 
     def respond(self, challenge: bytes) -> bytes:
-        """The response to the server's challenge. Raises SaslFailure."""
+        """Return the response to the server's challenge. Raises SaslFailure."""
         offered = parse_directives(challenge)
         if self._proof is not None or not offered.get(b"nonce"):
             raise SaslFailure("a challenge without a nonce, or a second one")
@@ -121,9 +121,9 @@ class DigestMd5Client:
 
 
 def parse_directives(token: bytes) -> dict[bytes, bytes]:
-    """A list of directives by their names in lower case, quotes and escapes taken off (RFC 2831, 7.1).
+    """Parse a token into its directives, with lower-case names and unquoted values (RFC 2831, 7.1).
 
-    Raises SaslFailure. No directive may come twice: those that RFC 2831 lets come again go from server to client.
+    Raises SaslFailure, also for a duplicate: RFC 2831 allows repeated directives only from server to client.
     """
     if len(token) >= RESPONSE_BYTES_LIMIT:
         raise SaslFailure(f"a response of {len(token)} bytes; it must be below {RESPONSE_BYTES_LIMIT}")
@@ -153,12 +153,12 @@ def _directives(token: bytes) -> Iterator[re.Match[bytes]]:
 
 
 def md5(data: bytes) -> bytes:
-    """The hash that the mechanism is built on. It is weak: DIGEST-MD5 wants TLS around it."""
+    """Return the MD5 digest of `data`. MD5 is weak, so DIGEST-MD5 should run over TLS."""
     return hashlib.md5(data, usedforsecurity=False).digest()
 
 
 def _hash(secret: bytes, said: dict[bytes, bytes], purpose: bytes) -> bytes:
-    """The response-value of RFC 2831, 2.1.2.1. Its purpose is `AUTHENTICATE:` for the client's, `:` for ours."""
+    """Compute RFC 2831's response-value (2.1.2.1). `purpose` is `AUTHENTICATE:` for a client, `:` for a server."""
     session = b":".join((secret, said[b"nonce"], said[b"cnonce"]))
     if b"authzid" in said:
         session += b":" + said[b"authzid"]
@@ -169,7 +169,7 @@ def _hash(secret: bytes, said: dict[bytes, bytes], purpose: bytes) -> bytes:
 
 
 def _encodings(*texts: str) -> tuple[tuple[bytes, ...], ...]:
-    """The bytes that clients hash for these: all in UTF-8, or each in ISO 8859-1 if it can be, as RFC 2831 has it."""
+    """Encode `texts` in both ways that clients hash them: UTF-8, and ISO 8859-1 where possible (RFC 2831)."""
     return tuple(text.encode() for text in texts), tuple(_latin_1_or_utf_8(text) for text in texts)
 
 
@@ -181,7 +181,7 @@ def _latin_1_or_utf_8(text: str) -> bytes:
 
 
 def _text(name: bytes) -> str:
-    """A user's name. Clients send UTF-8 also where they do not say so, and otherwise ISO 8859-1."""
+    """Decode a user name as UTF-8, which clients may send undeclared, and fall back to ISO 8859-1."""
     try:
         return name.decode()
     except UnicodeDecodeError:

@@ -1,4 +1,4 @@
-"""From the TLS tables of the configuration to listeners, and from a client's certificate to its identities."""
+"""Applies the configuration's TLS tables to listeners, and derives identities from client certificates."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from znoded.tree.acl import SUPER, Identity
 
 
 def settings_of(table: TlsTable) -> TlsSettings:
-    """What the context of a table is made of."""
+    """Convert a TLS table of the configuration to the settings for a TLS context."""
     listed = table.cipher_suites or ()
     return TlsSettings(
         table.certificate,
@@ -36,14 +36,14 @@ def settings_of(table: TlsTable) -> TlsSettings:
 
 
 def secured(table: TlsTable | None, factory: Any, reactor: Reactor) -> Any:
-    """The factory of an HTTP listener, behind the TLS of its table if it has one. Raises TlsFilesError."""
+    """Wrap an HTTP listener's factory in TLS, unless `table` is None. Raises TlsFilesError."""
     if table is None:
         return factory
     return TlsFactory(ReloadingContext(settings_of(table)), factory, reactor, accepts_plain=table.port_unification)
 
 
 def certificate_identities(transport: Any, config: AuthConfig) -> tuple[Identity, ...]:
-    """The identities of the certificate that a client showed and the handshake accepted; none without one."""
+    """Return the identities of the client certificate that the TLS handshake verified, or () if there is none."""
     certificate = transport.getPeerCertificate() if hasattr(transport, "getPeerCertificate") else None
     if certificate is None:
         return ()

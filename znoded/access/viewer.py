@@ -1,4 +1,4 @@
-"""What a request to the admin listener may see of the tree. All its access checks are here.
+"""Authenticates requests to the admin listener, and decides which znodes their sender, the viewer, may see.
 
 The client's address gives no identity, so `ip:` ACL entries never apply. The listener is usually reached through a
 tunnel or a reverse proxy, and every viewer would get the rights of the address that it connects from.
@@ -36,16 +36,16 @@ NEEDS_CERTIFICATE = (
 
 @dataclass(frozen=True, slots=True)
 class Viewer:
-    """Whoever sent a request, with the identities that its Authorization header and its certificate prove."""
+    """The sender of an admin request, with the identities from its Authorization header and its certificate."""
 
     identities: Identities
 
     def may_read(self, tree: Tree, path: bytes) -> bool:
-        """Whether the value, the Stat and the children's names of a znode may be shown."""
+        """Return whether the viewer may see a znode's value, Stat and children's names."""
         return tree.may_read(path, tree.acls.get(path), self.identities)
 
     def may_find(self, tree: Tree, path: bytes) -> bool:
-        """Whether a path that was not asked for may be named: only if listing from the root would reach it."""
+        """Return whether the viewer may read all ancestors of `path`. Only then may a response reveal the path."""
         while path != b"/":
             path = parent_of(path)
             if not self.may_read(tree, path):
@@ -54,16 +54,16 @@ class Viewer:
 
 
 class Viewers:
-    """Admits whom the client ports would serve, and operators. `config()` is the configuration in force."""
+    """Authenticates admin requests, admitting operators and any client that the client ports would serve."""
 
     def __init__(self, config: Callable[[], Config], operators: OperatorAccess) -> None:
         self._config = config
         self._operators = operators
 
     def of(self, request: LimitedRequest) -> Viewer:
-        """No header is anonymous, an operator is the superuser, and Basic is a digest or SASL user.
+        """Authenticate a request and return its viewer. Raises AuthFailed.
 
-        Raises AuthFailed.
+        No credentials mean anonymous, an operator is the superuser, and Basic credentials are a digest or SASL user.
         """
         if self._operators.is_operator(request):
             return Viewer((SUPER,))
@@ -76,14 +76,14 @@ class Viewers:
         return Viewer((SUPER,) if self._config().auth.skip_acl else identities)
 
     def writer(self, request: LimitedRequest) -> Identities:
-        """Give the identities of a write. An operator too has only those of the client ports. Raises AuthFailed."""
+        """Return the identities for a write. Even operators get only their client-port rights. Raises AuthFailed."""
         identities = self.as_client(request) + ((SUPER,) if self._config().auth.skip_acl else ())
         auth.require_room((), identities, self._config().limits.identity_bytes_per_connection)
         # The address is for the audit log and the history. With the suffix it matches no `ip:` entry.
         return ((IP.name, request.channel.host.encode() + (b"" if SUPER in identities else b" (page)")), *identities)
 
     def as_client(self, request: LimitedRequest) -> Identities:
-        """Give what the header and the certificate would prove at the client ports. Raises AuthFailed."""
+        """Return the identities that the request's credentials would have on the client ports. Raises AuthFailed."""
         config, is_token = self._config(), self._operators.is_token(request.getHeader(b"authorization") or b"")
         identities = ((SUPER,) if is_token else self._by_header(request, config.auth)) + self._by_certificate(request)
         if needs_certificate(config.client, request.getHost()) and X509.name not in dict(identities):
@@ -93,7 +93,7 @@ class Viewers:
         return identities
 
     def _by_certificate(self, request: LimitedRequest) -> Identities:
-        """The admin listener may trust other CAs than the client ports do, or have no revocation list."""
+        """Return the certificate's identities if the client ports, whose CAs and CRLs may differ, would accept it."""
         identities = self._operators.certificate_identities(request)
         if not identities or not self._config().knows_x509:
             return identities
@@ -133,7 +133,7 @@ class Viewers:
 
 
 def needs_certificate(client: ClientConfig, local_address: object) -> bool:
-    """Whether a caller who came in at `local_address` could reach a client port only with a certificate."""
+    """Return whether a caller that connected to `local_address` would need a certificate to use a client port."""
     if client.tls is None or not client.tls.listen or client.tls.asks_for != "need":
         return False
     host = getattr(local_address, "host", None)

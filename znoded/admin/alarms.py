@@ -1,4 +1,4 @@
-"""GET /alarms lists who was found with a diverged state. POST /alarms/clear clears the list, for operators only."""
+"""GET /alarms lists the servers whose state has diverged. POST /alarms/clear clears the list, for operators only."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from znoded.tree.alarms import Alarm
 
 
 class AlarmRoutes:
-    """The alarms are those of the whole cluster."""
+    """The handlers that list and clear the cluster's divergence alarms."""
 
     def __init__(self, reads: Reads, alarms: Alarms) -> None:
         self._reads = reads
         self._alarms = alarms
 
     async def show(self, call: Call) -> Answer:
-        """What this process knows. It needs no quorum, which a repair may have taken away."""
+        """List the alarms from local state. This needs no quorum, since the cluster may have none during a repair."""
         return {"alarms": list(map(_fields, self._alarms.raised))}
 
     async def clear(self, call: Call) -> Answer:
-        """Answers when the cluster has cleared them."""
+        """Clear the current alarms, and respond once that change is applied."""
         await self._reads.barrier()
         seen = self._alarms.raised
         if not self._alarms.clear(seen):

@@ -1,4 +1,4 @@
-"""GET /znode/history and /znode/revision: what changed and when, as ACLs allow the viewer."""
+"""GET /znode/history lists a znode's changes, subject to ACLs. GET /znode/revision maps a time to a revision."""
 
 from __future__ import annotations
 
@@ -18,16 +18,19 @@ from znoded.tree.history.segment import OF_CHILDREN, first_revision
 
 PAGE_CHANGES = 100
 PAGE_CHANGES_MOST = 1_000
-#: One multi can change a znode tens of thousands of times. Beyond so many on a page, only its first change is added.
+#: The hard limit on a page, as one multi can change a znode tens of thousands of times. Its first change is kept.
 MAX_LISTED = 5_000
-#: A page of changes ends when its values are this long together.
+#: A page ends once its values total this many bytes.
 PAGE_BYTES = 4 * 1024 * 1024
-#: A time that is so little ahead of this server's clock means the present: the caller's clock may differ.
+#: A time at most this far ahead of this server's clock means "now", since the caller's clock may differ.
 CLOCK_SKEW_MS = 5_000
 
 
 class Changes:
-    """Reads the history one block per turn of the reactor, newest first: only the newest block changes meanwhile."""
+    """The handlers of GET /znode/history and /znode/revision.
+
+    They read one history block per reactor iteration, newest first, since only the newest block can change meanwhile.
+    """
 
     def __init__(self, reads: Reads, is_proxy: bool = False) -> None:
         self._reads = reads
@@ -35,9 +38,9 @@ class Changes:
         self._tree = reads.tree
 
     async def revision(self, call: Call) -> Answer:
-        """The revision at a time or an age, null if that is not known; and how far back the history reaches.
+        """Return the revision at `time_ms` or `age_ms` ago (null if unknown), and how far back the history reaches.
 
-        `until_ms` is when the tree first changed after the revision `until`: now if it has not, null if it is unknown.
+        `until_ms` is when the tree first changed after the revision `until`: now if it has not, null if unknown.
         """
         now_ms, history, revision = wall_ms(), self._tree.history, None
         time_ms, age_ms = call.number("time_ms"), call.number("age_ms") or 0
@@ -64,7 +67,7 @@ class Changes:
         return self._tree.history.next_change_ms(revision) or now_ms
 
     async def history(self, call: Call) -> Answer:
-        """A page of changes, newest first."""
+        """Return one page of a znode's changes, newest first."""
         path = call.znode_path()
         limit = call.number("limit", 1, PAGE_CHANGES_MOST) or PAGE_CHANGES
         before = call.number("before", 1)
@@ -100,7 +103,7 @@ class Changes:
 
 
 class _Page:
-    """One page of a znode's changes, newest first. It ends between two revisions."""
+    """Collects one page of a znode's changes, newest first. A revision is never split across pages."""
 
     def __init__(self, path: bytes, rights: PastRights, before: int, limit: int, is_operator: bool) -> None:
         self._path = path
@@ -109,14 +112,14 @@ class _Page:
         self._limit = limit
         self._size_bytes = 0
         self._before = before
-        #: The revision of the change that was taken last. Older blocks may have more of it.
+        #: The revision of the change added last. Older blocks may hold more changes of that revision.
         self.last_revision = before
         self.changes: list[Answer] = []
         self.hidden = self.omitted = 0
         self.is_full = False
 
     def add(self, block: Block, oldest: int) -> None:
-        """Take the changes of the next older block."""
+        """Add the znode's changes after revision `oldest` from the next older history block, until the page is full."""
         places = []
         place = block.own(self._path, block.first_after(oldest))
         while place is not None and block.revisions[place] < self._before:
@@ -139,18 +142,18 @@ class _Page:
 
 
 def version_of(block: Block, place: int) -> Version:
-    """The older of the versions that a change shows."""
+    """Return the (path, revision) of the znode just before the change at `index`, or just after it for a create."""
     revision = block.revisions[place]
     return block.paths[place], revision if block.kinds[place] == CREATED else revision - 1
 
 
 def may_see(rights: PastRights, block: Block, place: int) -> bool:
-    """Whether a znode may be read as it was before a change, and after it."""
+    """Return whether `rights` allow reading a znode both before and after the change at `index`."""
     return rights.allow(*version_of(block, place), block.acl(place))
 
 
 def change_fields(block: Block, place: int, is_operator: bool) -> Answer:
-    """A change in JSON."""
+    """Return the JSON fields of the change at `index` of a history block."""
     previous, current = block.before(place), block.after(place)
     return {
         "revision": block.revisions[place],
@@ -163,7 +166,10 @@ def change_fields(block: Block, place: int, is_operator: bool) -> Answer:
 
 
 def author_fields(stored: bytes, is_operator: bool) -> Answer | None:
-    """None if the author is unknown. Only operators learn more than the cause: nothing else tells who wrote a znode."""
+    """Decode a change's author to JSON, or return None if the author is unknown.
+
+    Only operators get the session, logins and address, since no other route reveals who wrote a znode.
+    """
     author = decode_author(stored)
     if author is None:
         return None

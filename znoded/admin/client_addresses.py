@@ -1,4 +1,4 @@
-"""Finds the addresses of sessions' clients, which only the process with the connection knows."""
+"""Looks up the client address of a session, which is known only to the process that holds its connection."""
 
 from __future__ import annotations
 
@@ -12,26 +12,26 @@ from znoded.status.cluster_survey import ClusterSurvey
 from znoded.tree.sessions import AT_A_PROXY, Session, attach_member
 
 TOPIC = "addresses"
-#: So many ids fit into one question, and their IPv6 addresses into one answer.
+#: The most sessions per lookup: their ids fit one survey query, and their IPv6 addresses one response.
 MAX_SESSIONS = 1_000
 _ID = struct.Struct(">q")
 
 
 class Found(NamedTuple):
-    """The addresses by session id, and why each process that did not answer did not, by its name."""
+    """The result of a lookup: client addresses by session id, and the error of each process that did not respond."""
 
     addresses: dict[int, str]
     unanswered: dict[str, str]
 
 
 def member_of(session: Session) -> int | None:
-    """The number of the member that a session is at; None at a proxy."""
+    """Return the number of the member that serves a session, or None if a proxy serves it."""
     number = attach_member(session.attach)
     return None if number == AT_A_PROXY else number
 
 
 class ClientAddresses:
-    """Asks the other processes for their clients' addresses, and answers for this one."""
+    """Queries the other processes for their clients' addresses, and answers the same query for this process."""
 
     def __init__(self, live: SessionTracker, survey: ClusterSurvey) -> None:
         self._live = live
@@ -39,7 +39,7 @@ class ClientAddresses:
         survey.on(TOPIC, self._answer)
 
     async def find(self, sessions: Iterable[Session]) -> Found:
-        """Look up at most `MAX_SESSIONS`. A member that a client has left may still have its old connection."""
+        """Look up the client addresses of up to `MAX_SESSIONS` sessions, ignoring other members' stale connections."""
         members = {session.id: member_of(session) for session in sessions}
         found = Found({each: address for each in members if (address := self._own(each))}, {})
         asked = {str(index): each for index, each in enumerate(sorted(members.keys() - found.addresses.keys()))}
@@ -55,7 +55,7 @@ class ClientAddresses:
         return found
 
     def _answer(self, question: str) -> dict[int, str]:
-        """Give the addresses that are known here, by the position of their id in the question."""
+        """Return the local client addresses for a query of hex-encoded session ids, keyed by each id's index."""
         packed = bytes.fromhex(question)
         if len(packed) % _ID.size:
             raise ValueError("not a list of session ids")

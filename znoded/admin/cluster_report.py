@@ -1,4 +1,4 @@
-"""GET /cluster: every member and proxy as it reports itself, the leader's view of the lag, and the warnings."""
+"""GET /cluster: the status of every member and proxy, their replication lag, and health warnings."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ _STATES = {TOO_OLD: "older", NOT_CONNECTED: "disconnected"}
 
 
 class ClusterReport:
-    """Asks all servers for their status, and answers for this one. It needs no quorum."""
+    """Collects the status of all servers, and reports this server's status to the others. It needs no quorum."""
 
     def __init__(self, server: ServerStatus, survey: ClusterSurvey, is_worker: bool) -> None:
-        """A worker's clients are in its parent's metrics, so it has nothing to add."""
+        """Register the status query. A worker reports nothing, since its parent's metrics include its clients."""
         self._server = server
         self._survey = survey
         survey.on(TOPIC, lambda _question: None if is_worker else self._own_status())
 
     async def show(self, call: Call) -> Answer:
-        """The servers and the warnings; at a member of a cluster also all that `/members` has."""
+        """Return all servers' status and the warnings. A cluster member adds the fields of `/members`."""
         replies = await self._survey.ask(TOPIC, None)
         servers = [_server(reply) for reply in replies if reply.error or reply.answer is not None]
         membership = self._membership()
@@ -68,14 +68,14 @@ class ClusterReport:
         }
 
     def _is_reported(self, metric: Metric) -> bool:
-        """Keep the answers small: there may be hundreds of proxies, and of namespaces."""
+        """Return whether to report a metric. The status must stay small with hundreds of proxies or namespaces."""
         if metric.name.startswith(("certificate_", "memory_", "unstored_revocation_")):
             return True
         return not (self._server.backend.is_proxy or metric.labels or metric.zookeeper_name)
 
 
 def _server(reply: Reply) -> dict[str, Any]:
-    """Turn a reply into a row of `servers`."""
+    """Convert one server's survey reply to a row of the report's `servers` list."""
     row = {"name": reply.name, "member": reply.member}
     match reply.answer:
         case {
@@ -91,14 +91,14 @@ def _server(reply: Reply) -> dict[str, Any]:
 
 
 def _add_addresses(member: dict[str, Any], server: dict[str, Any]) -> None:
-    """Add where a member listens. A port on all interfaces is reached at the host of its peer address."""
+    """Add a server's listen addresses to its `member` row, replacing a wildcard host with the member's peer host."""
     member["admin_url"] = server.get("admin_url", "")
     for key in ("client_addresses", "secure_client_addresses"):
         member[key] = [dialled(str(each), member["peer"]) for each in server.get(key, ())]
 
 
 def _add_progress(membership: dict[str, Any], leaders_answer: object) -> None:
-    """Add what only the leader knows, unless it answered in another term."""
+    """Copy each member's replication progress from the leader's response, unless that is from another term."""
     members = {each["raft_id"]: each for each in membership["members"]}
     match leaders_answer:
         case {"membership": {"term": term, "members": list(rows)}} if term == membership["term"]:

@@ -1,4 +1,4 @@
-"""The routes by which a command learns whom it talks to, and who it is there."""
+"""The routes by which the CLI discovers a server's cluster, its listeners, and the caller's own identities."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from znoded.tree.acl import shown_id
 
 
 class DiscoveryRoutes:
-    """Of one member or proxy. No route needs a quorum."""
+    """The discovery handlers of one member or proxy. None needs a quorum."""
 
     def __init__(self, directory: Directory) -> None:
         self._directory = directory
 
     async def identity(self, call: Call) -> Answer:
-        """The cluster's id, which a command checks before it sends a credential."""
+        """Return the cluster id and this server's basic state. The CLI checks the id before it sends credentials."""
         return self._directory.identity()
 
     async def listeners(self, call: Call) -> Answer:
-        """Where this server and the other members listen."""
+        """Return the listen addresses of this server and of the other members."""
         return await self._directory.describe(with_members=True)
 
     async def caller(self, call: Call) -> Answer:
-        """The caller's identities at this listener, and whether it may change the cluster."""
+        """Return the caller's identities at this listener, and whether the caller is an operator."""
         shown = (scheme + b":" + shown_id(scheme, name) for scheme, name in call.viewer.identities)
         return {"identities": [each.decode(errors="replace") for each in shown], "operator": call.is_operator}

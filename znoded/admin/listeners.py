@@ -32,12 +32,12 @@ from znoded.status.server_status import ServerStatus
 
 log = Logger()
 
-#: Every Prometheus and every agent reads this version, and the metrics need nothing of a later one.
+#: Every Prometheus and agent reads this version of the text format, and the metrics need no later one.
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class Metrics:
-    """GET /metrics: what the collectors have, and the metrics of the process, in Prometheus' text format."""
+    """GET /metrics: serves the collectors' metrics and the standard process metrics in Prometheus' text format."""
 
     def __init__(self, *collectors: Collector) -> None:
         self._registry = CollectorRegistry()
@@ -46,7 +46,6 @@ class Metrics:
         ProcessCollector(registry=self._registry)
 
     async def scrape(self, call: Call) -> Reply:
-        """All of them."""
         return Reply(generate_latest(self._registry), CONTENT_TYPE)
 
 
@@ -54,17 +53,17 @@ METRICS_PORT_ROUTES = (Route("GET", "/metrics", Metrics.scrape, Access.STATUS, R
 
 
 def server_sources(server: ServerStatus) -> tuple[MetricSource, ...]:
-    """The metrics of one member or proxy, without those of its process."""
+    """Return the metric sources of one member or proxy, excluding process-wide metrics."""
     return partial(server_metrics, server), CertificateExpiry(server.config).metrics
 
 
 def zookeeper_collector(server: ServerStatus, reactor: Reactor) -> Collector:
-    """Its metrics under ZooKeeper's names; none while it does not serve."""
+    """Return a collector of the server's metrics under ZooKeeper's names. It is empty unless the server is serving."""
     return ZooKeeperCollector(lambda: server.metrics() if server.serving else (), reactor.seconds)
 
 
 class OperatorListeners:
-    """Opens those that are configured. `sources` add their metrics to the member's in the metrics of both."""
+    """Runs the admin listener and the metrics port, if configured. Both export the extra metrics of `sources`."""
 
     def __init__(self, server: ServerStatus, reactor: Reactor, *sources: MetricSource) -> None:
         self._server = server
@@ -78,18 +77,18 @@ class OperatorListeners:
         self.collector = self._own_collector(self._stalls.metrics, self._metrics, *sources)
 
     def _own_collector(self, *sources: MetricSource) -> Collector:
-        """Under znoded's names. `sources` have the metrics of the process."""
+        """Return a collector of the server's metrics and the process-wide `sources`, under znoded's names."""
         return MetricCollector(*server_sources(self._server), *sources)
 
     def _zookeeper_collector(self) -> Collector:
         return zookeeper_collector(self._server, self._reactor)
 
     def _publish(self, admin_url: str) -> None:
-        """`envi` names the listener, so that a command that knows only a client port finds the history."""
+        """Advertise the admin URL in `envi`, so that a CLI command that knows only a client port can find it."""
         self._server.admin_url = admin_url
 
     async def open(self, router: Router) -> None:
-        """Listen. Raises CannotListenError."""
+        """Open the configured listeners. Raises CannotListenError."""
         config = self._server.config
         self._stalls.start()
         if config.admin.listen:
@@ -109,7 +108,7 @@ class OperatorListeners:
             await self.resume()
 
     async def withhold(self) -> None:
-        """Leave the metrics port to another process until `resume`, also if `open` is called meanwhile."""
+        """Close the metrics port so that another process can bind it. Only `resume` reopens it; `open` does not."""
         self._is_withheld = True
         if listener := self._metrics_port:
             self._metrics_port = None
@@ -137,7 +136,7 @@ class OperatorListeners:
             await self._listeners.pop().stopListening()
 
     def announce(self) -> Iterator[str]:
-        """Where the web page is."""
+        """Yield the startup message with the web page's URL, if the admin listener is open."""
         if self._admin:
             yield f"The web page is at {self._admin.url(has_tls=self._server.config.admin.tls is not None)}"
 

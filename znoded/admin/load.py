@@ -1,6 +1,6 @@
-"""GET /load measures for an interval, and names the busiest paths and clients of the whole cluster.
+"""GET /load measures the load for an interval, and lists the busiest paths and clients of the whole cluster.
 
-Paths that belong together are folded, so that load which is spread over many names shows as one row.
+Similar paths are folded (merged under a `*`), so that load which is spread over many names shows as one row.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from znoded.tree.paths import nearest
 from znoded.tree.tree import Tree
 
 _SEQUENTIAL = re.compile(rb"[0-9]{10}\Z")
-#: What recipes put into a sequential name, to find it again: a UUID, or another long number, decimal or hexadecimal.
+#: The unique part that recipes add to a sequential name: a UUID, or another long decimal or hexadecimal number.
 _UNIQUE = re.compile(rb"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}|(?<=-)[0-9a-f]{8,}(?=[-_])")
-#: Of more children than this, those with less than this share of every measure are one row.
+#: If a parent has more than MAX_SIBLINGS children, those below SMALL_SHARE of every measure are merged into one row.
 CROWD = 20
 SMALL_SHARE = 0.05
 #: Deeper names are folded into their ancestor.
@@ -38,7 +38,7 @@ Names = tuple[bytes, ...]
 
 
 def folded(rows: Mapping[bytes, Counts], top: bytes, depth: int | None) -> dict[bytes, Counts]:
-    """The rows at and below `top`. With a `depth`, a row has its subtree from that many levels below `top` on."""
+    """Merge the counts of similar paths under `top`. With `depth`, sum each subtree that many levels below `top`."""
     top = top.rstrip(b"/")
     by_names: dict[Names, Counts] = {}
     for path, counts in rows.items():
@@ -53,7 +53,7 @@ def _without_sequence(name: bytes) -> bytes:
 
 
 def _without_crowds(rows: Mapping[Names, Counts]) -> Iterator[tuple[Names, Counts]]:
-    """What is below the small children of a crowded parent is merged too: `/users/*/profile`."""
+    """Merge the low-traffic children of a parent with many children into `*`, subtrees included: `/users/*/profile`."""
     if len(rows) <= CROWD:
         yield from rows.items()
         return
@@ -85,14 +85,14 @@ K = TypeVar("K")
 
 
 class LoadReports:
-    """Shows each caller its part of a measurement."""
+    """The handler of GET /load. It filters a shared measurement down to the rows that the caller may see."""
 
     def __init__(self, reads: Reads, survey: ClusterSurvey) -> None:
         self._reads = reads
         self._measurements = Measurements(survey, reads.clock)
 
     async def report(self, call: Call) -> Answer:
-        """Counts are for the interval. Each list has the first `limit` rows in the order of `sort`."""
+        """Measure for `interval_ms`, and return the top `limit` paths and clients by `sort`, as counts, not rates."""
         interval_ms = call.number("interval_ms", MIN_INTERVAL_MS, MAX_INTERVAL_S * 1000) or INTERVAL_MS
         limit, depth = call.number("limit", 1, MAX_ROWS) or ROWS, call.number("depth", 0, 64)
         top = call.znode_path() if call.texts("path") else b"/"
@@ -105,12 +105,12 @@ class LoadReports:
         rows, processes = await self._measurements.join(interval_ms / 1000, top)
         sees_all = SUPER in viewer.identities
         if not sees_all:
-            await self._reads.barrier(is_serializable=call.is_serializable)  # the ACLs must be the present ones
-        await self._reads.pause()  # all viewers get here together, and clients must be served between their reports
+            await self._reads.barrier(is_serializable=call.is_serializable)  # check against current ACLs
+        await self._reads.pause()  # all viewers resume together, so serve clients between their reports
         shown = (lambda path: path) if sees_all else _Sight(self._reads.tree, viewer).shown
         is_top_hidden = top != b"/" and shown(top) != top
         if is_top_hidden:
-            rows = {}  # even a sum would tell what exists there
+            rows = {}  # even a sum would reveal what exists there
         by_process: dict[str, Counts] = {}
         paths: dict[bytes, Counts] = {}
         clients: dict[NamedClient, Counts] = {}
@@ -119,7 +119,7 @@ class LoadReports:
         for (client, path), counts in rows.items():
             if (seen := shown(path)) is None:
                 reads, writes, _, events = counts
-                hidden.append((reads, writes, 0, events))  # bytes per request would tell the size of a hidden znode
+                hidden.append((reads, writes, 0, events))  # bytes per request would reveal a hidden znode's size
                 add_to(by_process, client.process, hidden[-1])
                 continue
             add_to(by_process, client.process, counts)
@@ -127,7 +127,7 @@ class LoadReports:
                 add_to(paths, seen, counts)
             if is_operator:
                 add_to(clients, client, counts)
-            elif top == b"/":  # the clients of one path are its authors
+            elif top == b"/":  # the clients of a single path would reveal who writes it
                 add_to(clients, _for_others(client), counts)
         return {
             "interval_ms": interval_ms,
@@ -150,7 +150,7 @@ class LoadReports:
 
 
 class _Sight:
-    """What one who is no operator may see of the paths that were requested."""
+    """Decides which paths of a load report a viewer who is not a superuser may see."""
 
     def __init__(self, tree: Tree, viewer: Viewer) -> None:
         self._tree = tree
@@ -158,9 +158,10 @@ class _Sight:
         self._is_open = cache(lambda path: viewer.may_read(tree, path) and viewer.may_find(tree, path))
 
     def shown(self, path: bytes) -> bytes | None:
-        """None if it is hidden. The bytes tell a znode's size, so the viewer must be able to find it and to read it.
+        """Return `path` as the viewer may see it, or None if it is hidden. A part that does not exist becomes `*`.
 
-        No listing shows a name that does not exist, so of such a path only the part that does is named.
+        Byte counts reveal a znode's size, so the viewer must be able to read both the znode and its ancestors.
+        Names that do not exist are masked because no listing would reveal them.
         """
         if not path:
             return path
@@ -171,9 +172,9 @@ class _Sight:
 
 
 def _for_others(client: NamedClient) -> NamedClient:
-    """`/sessions` shows anybody the address of a session, and nothing shows a login or who calls the API.
+    """Redact a client for non-operators: drop the login, and an API caller's address. `/sessions` shows the rest.
 
-    That includes the viewer's own login: with another password, anybody can be a digest user of any name.
+    Even the viewer's own login is dropped: with another password, anybody can be a digest user of any name.
     """
     return client._replace(login="", host=client.host if client.session_id else "")
 

@@ -1,4 +1,4 @@
-"""Has every process of the cluster record its load for an interval, and merges what they answer."""
+"""Measures the cluster's load: asks every process to record for an interval, and merges the results."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from znoded.status.load.recording import MIN_SLICE_S, TOPIC
 from znoded.status.load.rows import MEASURES, Counts, Key, add_to, thinned
 from znoded.tree.paths import check_path
 
-#: The rows of all processes together that a measurement keeps.
+#: The most rows that a measurement keeps, over all processes.
 MERGED_ROWS = 4000
-#: A caller joins a measurement that began this recently, if that is in its first half. Live viewers then stay in step.
+#: A caller joins a measurement at most this old and less than half done. This keeps polling viewers in step.
 JOIN_S = 0.5
-#: A process that has measured this much longer, as when another was slow to answer, has its counts scaled down.
+#: Counts are scaled down if a process recorded beyond this multiple of the interval, as when another was slow.
 TOLERANCE = 1.1
 
 
 class NamedClient(NamedTuple):
-    """One of the HTTP API has neither session nor port."""
+    """A client and the process that serves it. An HTTP API client has no session id and no port."""
 
     process: str
     session_id: int
@@ -36,31 +36,31 @@ class NamedClient(NamedTuple):
 
 
 class Process(NamedTuple):
-    """`error` is empty if it has answered."""
+    """A process that was asked for its load. `error` is empty if it responded."""
 
     name: str
     error: str
 
 
 class Measured(NamedTuple):
-    """The rows are by `NamedClient` and path. Callers share them, so nobody may change them."""
+    """The result of a measurement, with rows keyed by (`NamedClient`, path). Callers share it: do not modify it."""
 
     rows: dict[Key, Counts]
     processes: list[Process]
 
 
 class Measurements:
-    """Callers that ask for the same at about the same time share one."""
+    """Runs load measurements. Callers with the same interval and path at about the same time share one run."""
 
     def __init__(self, survey: ClusterSurvey, reactor: Reactor) -> None:
         self._survey = survey
         self._reactor = reactor
         self._random = Random()
-        #: The latest one under way for an interval and a path: when it began, and who waits for it.
+        #: The newest running measurement for each (interval, path): its start time and its waiting callers.
         self._latest: dict[tuple[float, bytes], tuple[float, list[Deferred[Measured]]]] = {}
 
     def join(self, interval_s: float, top: bytes) -> Deferred[Measured]:
-        """The load at and below `top`."""
+        """Measure the load in the subtree `top`, joining an identical measurement if one has just started."""
         key, now_s = (interval_s, top), self._reactor.seconds()
         done: Deferred[Measured] = Deferred()
         if key in self._latest and 0 <= now_s - self._latest[key][0] < min(JOIN_S, interval_s / 2):
@@ -98,7 +98,7 @@ class Measurements:
 
 
 def _rows_of(reply: Reply, interval_s: float, top: bytes) -> dict[Key, Counts]:
-    """A path that no znode can have counts as none. Raises whatever a malformed answer causes."""
+    """Parse one process' reply into rows, with b"" for an invalid path. A malformed reply raises various errors."""
     seconds = float(reply.answer["seconds"])
     scale = interval_s / seconds if seconds > interval_s * TOLERANCE + MIN_SLICE_S else 1
     clients = [

@@ -19,21 +19,21 @@ from znoded.tree.proposals import expire_session
 from znoded.tree.sessions import Session, as_long
 
 ID_MOST = (1 << 64) - 1
-#: Paths shown of each session in a list, and of a session that is asked for by its id.
+#: The most ephemeral paths shown per session: in a list, and when one session is requested by id.
 LISTED_PATHS = 10
 SINGLE_PATHS = 10_000
 LOGINS_TOPIC = "logins"
-#: So many sessions fit into one answer of the survey, each with logins of this length, which JSON may make six times.
+#: Limits that keep the logins within one survey response, even if JSON escaping makes them six times as long.
 MAX_LOGIN_SESSIONS, LOGINS_BYTES = 50, 200
 
 
 def session_text(session_id: int) -> str:
-    """A session id as ZooKeeper's logs show it."""
+    """Format a session id as ZooKeeper's logs do."""
     return f"0x{session_id & ID_MOST:x}"
 
 
 def logins_of(tracker: SessionTracker, session_id: int) -> Answer | None:
-    """Tell the survey who is logged in on a session; None if its connection is not in this process."""
+    """Return a session's logins and whether it is internal, or None if this process does not hold its connection."""
     if (live := tracker.get(session_id)) is None or live.connection is None:
         return None
     logins = "; ".join(login_texts(live.connection.identities)).encode()
@@ -52,7 +52,7 @@ class Sessions:
         member: int | None,
         propose: Callable[[bytes], bool],
     ) -> None:
-        """`member` is None at a proxy."""
+        """Create the handlers. `member` is this member's number, or None at a proxy."""
         self._reads = reads
         self._tree = reads.tree
         self._addresses = addresses
@@ -61,7 +61,7 @@ class Sessions:
         self._propose = propose
 
     async def page(self, call: Call) -> Answer:
-        """The sessions behind `after`, or the one of `id`."""
+        """Return a page of the sessions whose ids follow `after`, or the single session `id`."""
         only, after = call.number("id", most=ID_MOST), call.number("after", most=ID_MOST)
         with_logins, is_operator = call.number("identities", 0, 1), call.is_operator
         most = MAX_LOGIN_SESSIONS if with_logins else MAX_SESSIONS
@@ -111,7 +111,7 @@ class Sessions:
         return session
 
     async def expire(self, call: Call) -> Answer:
-        """End the session `id`."""
+        """Expire the session that the parameter `id` names, and wait until it has ended."""
         tree, number = self._tree, call.number("id", most=ID_MOST)
         if number is None:
             raise bad_request("id is required: POST /sessions/expire?id=0x100...")
@@ -130,7 +130,7 @@ class Sessions:
 
 
 def _shown(session: Session) -> Answer:
-    """A session without its address and paths."""
+    """Return a session's JSON fields, except for its client address and ephemeral paths."""
     member = member_of(session)
     return {
         "id": session_text(session.id),
@@ -142,6 +142,6 @@ def _shown(session: Session) -> Answer:
 
 
 def expire_error(error: RouteError) -> RouteError:
-    """A proxy has `/sessions`, so its refusal names what it lacks."""
+    """Reword a proxy's `not_a_member` error to say that it cannot expire sessions, since it does list them."""
     message = "this is a proxy, which may not expire sessions; use the admin listener of a member"
     return RouteError(error.status, error.code, message) if error.code == "not_a_member" else error

@@ -19,7 +19,7 @@ from znoded.tree.sizes import DEPTH_MOST, ORDERS, ROWS_MOST, Sizes
 from znoded.tree.tree import Tree
 from znoded.tree.znode import NO_OWNER_BYTES, OWNER_SLICE, data_bytes_of
 
-#: Walks under way at one time. Each holds a pointer to every child of the znodes that it is in.
+#: The most concurrent walks. Each holds a reference to every child of the znodes on its current path.
 WALKS_MOST = 4
 SLICE_ZNODES = 500
 PROGRESS_S = 0.25
@@ -27,15 +27,15 @@ ROWS = 100
 
 
 class SubtreeSizes:
-    """The answer is lines of JSON: `{"progress": ZNODES}` while a long walk lasts, and then the report of `Sizes`."""
+    """Streams a subtree's sizes as JSON lines: `{"progress": ZNODES}` during a long walk, then the `Sizes` report."""
 
     def __init__(self, reads: Reads) -> None:
         self._reads = reads
-        #: The steps that are left of each walk under way.
+        #: The remaining steps of each walk in progress.
         self._walks: dict[Sizes, Iterator[bool]] = {}
 
     async def sizes(self, call: Call) -> Download:
-        """Waits a while if too many walks are under way."""
+        """Walk a subtree and stream its sizes. If `MAX_WALKS` are running, wait a while for one to end."""
         reads, path, identities = self._reads, call.znode_path(), call.viewer.identities
         depth, limit = call.number("depth", 0, DEPTH_MOST), call.number("limit", 1, ROWS_MOST) or ROWS
         order = call.text("sort").decode(errors="replace") or ORDERS[0]
@@ -59,7 +59,7 @@ class SubtreeSizes:
             await self._reads.pause()
             if clock.seconds() >= due_s:
                 return b'{"progress": %d}\n' % sizes.znode_count
-        self._end(sizes)  # now, since the caller may be slow to take the report
+        self._end(sizes)  # free the slot now, since the caller may be slow to read the report
         report = sizes.report()
         await self._reads.pause()
         return json.dumps(report).encode() + b"\n"
@@ -69,7 +69,10 @@ class SubtreeSizes:
 
 
 def _walk(tree: Tree, root: bytes, identities: Identities, sizes: Sizes) -> Iterator[bool]:
-    """One step a znode; the tree may change between them. Each parent is listed once, so no path counts twice."""
+    """Add a subtree's readable znodes to `sizes`, yielding after each znode.
+
+    The tree may change between steps. Each parent is listed once, so no path is counted twice.
+    """
     levels = [iter((root,))]
     while levels:
         level = len(levels) - 1

@@ -12,34 +12,34 @@ from znoded.http.route import Call, Reply, json_reply
 from znoded.status.commands import BY_NAME
 from znoded.status.four_letter_words import Words
 
-#: Fires soon, with what keeps the process from answering clients; empty if nothing does.
+#: A check that soon fires with the reason why the process cannot serve clients, or with "" if it can.
 LookAtReadiness = Callable[[], Deferred[str]]
 
 
 def readiness_reply(missing: str) -> Reply:
-    """The answer to a readiness probe."""
+    """Build a readiness probe's response: 503 with the reason `missing`, or 200 if that is empty."""
     if missing:
         return Reply(f"not ready: {missing}\n".encode(), status=HTTPStatus.SERVICE_UNAVAILABLE)
     return Reply(b"ready\n")
 
 
 class Status:
-    """Of one member or proxy."""
+    """The health and status handlers of one member or proxy."""
 
     def __init__(self, words: Words, readiness: LookAtReadiness) -> None:
         self._words = words
         self._readiness = readiness
 
     async def health(self, call: Call) -> Reply:
-        """200 whenever it is asked: a reactor that hangs does not answer at all."""
+        """Answer the liveness probe, always with 200: a hung reactor does not answer at all."""
         return Reply(b"ok\n")
 
     async def readiness(self, call: Call) -> Reply:
-        """200 while clients are answered, 503 while something is missing for that."""
+        """Answer the readiness probe: 200 if clients can be served, otherwise 503."""
         return readiness_reply(await self._readiness())
 
     async def proxies(self, call: Call) -> Reply:
-        """At a member the proxies of the whole cluster, at a proxy itself and those below it."""
+        """List proxies: a member lists all in the cluster, and a proxy lists itself and its downstream proxies."""
         server = self._words.server
         return json_reply(
             {**(server.backend.overview() if server.backend.is_proxy else {}), "proxies": server.backend.proxies()},
@@ -47,12 +47,12 @@ class Status:
         )
 
     async def commands(self, call: Call) -> Reply:
-        """The names of the commands that are served."""
+        """List the names of the allowed admin commands."""
         names = [name for name, command in BY_NAME.items() if command.is_allowed(self._words)]
         return json_reply({"commands": names}, indent=2)
 
     async def command(self, call: Call) -> Reply:
-        """One read-only command of ZooKeeper's admin server."""
+        """Run the read-only ZooKeeper admin command that the URL names."""
         name, command = call.name, BY_NAME.get(call.name)
         if command is None:
             raise not_found(f"Unknown command: {name}; /commands lists those that are served", command=name)
@@ -65,7 +65,7 @@ class Status:
 
 
 def refreshed(words: Words, word: bytes) -> Deferred[None]:
-    """Fires when the workers, if there are any, have reported what this four-letter word shows."""
+    """Fetch the data for a four-letter word from the worker processes, if any. The Deferred fires when it is in."""
     done: Deferred[None] = Deferred()
     words.refresh(word, lambda: done.callback(None))
     return done

@@ -1,4 +1,4 @@
-"""GET /znode/subtree and POST /znode/counters: many znodes of the past at once, as ACLs allow the viewer."""
+"""GET /znode/subtree and POST /znode/counters: bulk reads of current and past znodes, subject to ACLs."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from znoded.tree.znode import created_count, parsed_stat
 
 PAGE_ZNODES = 1_000
 PAGE_ZNODES_MOST = 2_000
-#: A page ends when its paths, values and ACLs are this long together.
+#: A page ends once its paths, values and ACLs total this many bytes.
 PAGE_BYTES = 1024 * 1024
 
 
 class Subtree:
-    """Both routes work in slices."""
+    """The handlers for bulk reads of znodes. They work in slices, so that they do not block the reactor."""
 
     def __init__(self, reads: Reads) -> None:
         self._reads = reads
         self._tree = reads.tree
 
     async def page(self, call: Call) -> Answer:
-        """The descendants whose paths sort behind `after`. Of one that may not be read there is only the path."""
+        """Return a page of the descendants that sort after `after`. An unreadable znode is listed by path only."""
         reads, root = self._reads, call.znode_path()
         limit, revision = call.number("limit", 1, PAGE_ZNODES_MOST) or PAGE_ZNODES, call.number("revision")
         await (reads.barrier() if revision is None else reads.past_revision(revision))
@@ -69,9 +69,9 @@ class Subtree:
         return {**answer, "more": False}
 
     async def counters(self, call: Call) -> Answer:
-        """For each of `paths` the highest sequence counter that it was deleted with since `after`, unless that is 0.
+        """Return, for each of `paths`, the highest sequence counter that it had when deleted after revision `after`.
 
-        It is null if the viewer may not read a deleted znode that had children.
+        Counters of 0 are omitted. The value is null if the viewer may not read a deleted znode that had children.
         """
         tree, identities = self._tree, call.viewer.identities
         paths, after = _paths_and_revision(call.body)
@@ -96,14 +96,14 @@ class Subtree:
 
 
 def _deleted_counters(block: Block, paths: set[bytes], after: int) -> dict[int, int]:
-    """By place, the sequence counters above 0 that these paths were deleted with after a revision."""
+    """Find the deletions of `paths` after revision `after`. Return their nonzero sequence counters by block index."""
     places = () if paths.isdisjoint(block.paths) else range(block.first_after(after), len(block.kinds))
     deletions = (place for place in places if block.kinds[place] == DELETED and block.paths[place] in paths)
     return {place: counter for place in deletions if (counter := created_count(parsed_stat(block.before(place))))}
 
 
 class _Listing:
-    """What a viewer finds by listing from `root`, which it may read."""
+    """Tracks which znodes a viewer can reach by listing down from `root`, which must be readable."""
 
     def __init__(self, reads: Reads, root: bytes, revision: int, identities: Identities) -> None:
         self._reads = reads
@@ -112,11 +112,11 @@ class _Listing:
         self._hidden_at: dict[bytes, bytes | None] = {root: None}
 
     def note(self, path: bytes, is_shown: bool) -> None:
-        """Remember whether a znode may be read, given that its parent may."""
+        """Record whether a znode is readable. Its parent must be readable."""
         self._hidden_at[path] = None if is_shown else path
 
     async def hidden_at(self, path: bytes) -> bytes | None:
-        """The topmost znode from the root down to `path` that may not be read."""
+        """Return the topmost unreadable znode on the way from the root to `path`, or None if all are readable."""
         unknown = []
         while path not in self._hidden_at:
             unknown.append(path)

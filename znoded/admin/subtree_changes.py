@@ -1,8 +1,8 @@
-"""GET /znode/changes: the changes of a subtree, newest first, with a mass deletion as one entry.
+"""GET /znode/changes: the changes of a subtree, newest first, with a mass deletion folded into one entry.
 
-A mass deletion is what one author deletes with no long pause, and no creation of its own, in between. Others may write
-meanwhile. A page reads on behind its last entry until its mass deletions are complete, and its cursor tells the next
-page to leave those out.
+A mass deletion is a run of deletions by one author, unbroken by a long pause or by a create of that author. Others may
+write meanwhile. A full page keeps reading older changes until its mass deletions are complete, and its cursor tells
+the next page to skip those.
 """
 
 from __future__ import annotations
@@ -35,31 +35,31 @@ from znoded.tree.znode import aversion_of, czxid_of, parsed_stat
 
 #: Fewer deletions than this are listed one by one.
 MIN_FOLDED = 5
-#: A longer pause ends a mass deletion. A failover does not.
+#: A longer pause ends a mass deletion. This is long enough to span a failover.
 MAX_PAUSE_MS = 10_000
-#: So many of a page's mass deletions are completed. Others go on as new entries of the next page.
+#: The most mass deletions that a full page completes. The rest continue as new entries on the next page.
 MAX_COMPLETED = 64
-#: So much is done in one turn of the reactor. A change counts 1, and a search of the history for an ACL much more.
+#: The work budget of one reactor iteration, and the cost of searching the history for an ACL. A change costs 1.
 TURN_WORK, SEARCH_WORK = 500, 100
-#: The ACLs of so many parents are remembered.
+#: The size of the cache of parents' ACLs.
 MAX_PARENTS = 20_000
-#: What JSON adds to an entry of an ACL.
+#: The JSON overhead of one ACL entry.
 ACL_ENTRY_BYTES = 40
 
-#: A revision, how many of its changes earlier pages took, and the first revisions of the mass deletions that they had.
+#: A cursor: a revision, how many of its changes were listed, and the first revision of each listed mass deletion.
 _CURSOR = re.compile(rb"\d{1,19}(?:,\d{1,19}){1,%d}" % (MAX_COMPLETED + 1))
 
 
 class SubtreeChanges:
-    """The route."""
+    """The handler of GET /znode/changes."""
 
     def __init__(self, reads: Reads) -> None:
         self._reads = reads
 
     async def page(self, call: Call) -> Answer:
-        """`cursor` is the `next` of the page before; `fold=false` lists each deletion.
+        """Return one page of a subtree's changes. The parameter `cursor` is the previous page's `next`.
 
-        `deleted_after` selects the deletions of persistent znodes after that revision.
+        `fold=false` lists each deletion. `deleted_after` selects deletions of persistent znodes after that revision.
         """
         reads, path = self._reads, call.znode_path()
         limit = call.number("limit", 1, PAGE_CHANGES_MOST) or PAGE_CHANGES
@@ -111,7 +111,7 @@ class SubtreeChanges:
         }
 
     def _fields(self, call: Call, block: Block, place: int) -> Answer:
-        """A change in JSON. With `deleted_after`, the znode has its ACL and its kind too."""
+        """Return a change's JSON fields. With `deleted_after`, include the deleted znode's ACL and kind."""
         fields, path = change_fields(block, place, call.is_operator), block.paths[place]
         if call.text("deleted_after"):
             deleted = PastNode(path, block.before(place), block.acl(place), block.lifetime(place))
@@ -124,9 +124,9 @@ def _deletes_persistent(block: Block, place: int) -> bool:
 
 
 class _Rights:
-    """A change is shown if the viewer may read it, and may list its way there from the root at that revision.
+    """Decides which changes a viewer may see: the znode and its ancestors up to `root` must be readable at the time.
 
-    It sees the changes newest first, so each tells the ACL that its znode had until then.
+    Pass changes newest first, since each change supplies the ACL that its znode had before it.
     """
 
     def __init__(self, reads: Reads, root: bytes, identities: Identities) -> None:
@@ -138,7 +138,7 @@ class _Rights:
         self._work = 0
 
     async def verdicts(self, block: Block, places: range) -> AsyncIterator[tuple[int, bool]]:
-        """Those of the places that are in the subtree, each with whether it is shown."""
+        """Yield (index, whether the viewer may see it) for each change in `indexes` that lies in the subtree."""
         below = self._root.rstrip(b"/") + b"/"
         for start in range(0, len(places), TURN_WORK):
             part = places[start : start + TURN_WORK]
@@ -150,7 +150,7 @@ class _Rights:
                 await self._count_work(1)
 
     async def _look_up(self, block: Block, places: list[int]) -> PastRights:
-        """The rights to these changes and to their ancestors."""
+        """Look up the viewer's past rights on the znodes changed at `indexes`, and on their ancestors."""
         versions = [version_of(block, place) for place in reversed(places)]
         ancestors: dict[bytes, int] = {}
         for path, revision in versions:
@@ -183,7 +183,7 @@ class _Rights:
         return True
 
     def _remember(self, path: bytes, acl: Acls | None) -> None:
-        """What was used last is forgotten last."""
+        """Cache a path's ACL. A full cache evicts its least recently used half."""
         acls = self._parent_acls
         if path in acls:
             del acls[path]
@@ -205,7 +205,7 @@ class _Rights:
 
 @dataclass(slots=True)
 class _Deletions:
-    """One author's, which may be a mass deletion. `listed` are the page's entries for them in case that it is not."""
+    """A run of deletions by one author. `listed` has their separate entries, used if the run is too short to fold."""
 
     number: int
     author: Answer | None
@@ -215,7 +215,7 @@ class _Deletions:
     first_time_ms: int = 0
     count: int = 0
     last_czxid: int = 0
-    #: Whether `path` is one of them, and not only their common ancestor.
+    #: Whether `path` itself was deleted, and is not only the common ancestor of the deleted znodes.
     includes_path: bool = False
     listed: list[tuple[int, Answer]] = field(default_factory=list)
 
@@ -229,12 +229,18 @@ class _Deletions:
         self.count += 1
 
     def began_after(self, block: Block, place: int) -> bool:
-        """Whether this earlier change of the same author shows where they began."""
+        """Return whether this run of deletions began after an older change by the same author.
+
+        That is so if the change is from another revision, and is a create or precedes a long pause.
+        """
         is_apart = block.kinds[place] == CREATED or self.first_time_ms - block.time_ms(place) > MAX_PAUSE_MS
         return is_apart and block.revisions[place] != self.first_revision
 
     def entry(self) -> Answer:
-        """One entry with the revision of the first deletion. `all_existed` says whether all were there before it."""
+        """Return the run of deletions as one JSON entry, with the revision of the first deletion.
+
+        `all_existed` says whether every deleted znode was created before that revision.
+        """
         first = {"revision": self.first_revision, "kind": "deleted", "time_ms": self.first_time_ms}
         where = {"path": self.path.decode(), "includes_path": self.includes_path}
         folded = {**where, "count": self.count, "last_revision": self.last_revision}
@@ -243,7 +249,7 @@ class _Deletions:
 
 
 class _Page:
-    """Takes the changes from the revision `start` on, newest first, but for the first `taken` of that revision."""
+    """Collects one page of changes, going back from revision `start` and skipping its first `taken` changes."""
 
     def __init__(
         self,
@@ -256,7 +262,7 @@ class _Page:
         is_operator: bool,
         fields: Callable[[Block, int], Answer],
     ) -> None:
-        """`shown` has, by author, the revision from which on earlier pages had its deletions."""
+        """Create a page. `shown` maps an author to the revision back to which earlier pages covered its deletions."""
         self._start = self._revision = start
         self._to_skip = self._taken = taken
         self._shown = shown
@@ -266,7 +272,7 @@ class _Page:
         self._is_operator = is_operator
         self._entries: list[tuple[int, Answer]] = []
         self._all_deletions: list[_Deletions] = []
-        #: By author, those that an earlier deletion may belong to.
+        #: By author, the run of deletions that an older deletion may still extend.
         self._open: dict[bytes, _Deletions] = {}
         self._completed: list[_Deletions] = []
         self._count = self._size_bytes = 0
@@ -277,7 +283,7 @@ class _Page:
         return self._is_full and not self._open
 
     def places(self, block: Block, oldest: int) -> range:
-        """Those to look at in the next older block."""
+        """Return the indexes of the changes to examine in the next older history block, newest first."""
         end = block.first_after(self._start)
         if self._is_full and end:
             latest_ms = block.time_ms(end - 1) + MAX_PAUSE_MS
@@ -326,7 +332,7 @@ class _Page:
         return deletions
 
     def _fill(self) -> None:
-        """No more entries: from here on only open deletions are followed, the latest and the largest."""
+        """Mark the page as full, and choose which unfinished mass deletions to complete: the latest and largest."""
         self._is_full = True
         self._shown = {author: first for author, first in self._shown.items() if first <= self._revision}
         largest = sorted(
@@ -342,7 +348,7 @@ class _Page:
         return [entry for _, entry in sorted(entries, key=itemgetter(0))]
 
     def cursor(self) -> str | None:
-        """Where the next page begins; None if there is no more."""
+        """Return the cursor of the next page, or None if this page is the last."""
         firsts = [each.first_revision for each in self._completed if each.count >= MIN_FOLDED]
         return (
             ",".join(map(str, [self._revision, self._taken, *self._shown.values(), *firsts])) if self._is_full else None

@@ -1,4 +1,4 @@
-"""GET /znode and /znode/children: a znode now or at a past revision, as ACLs allow the viewer."""
+"""GET /znode and /znode/children: read a znode now or at a past revision, subject to the caller's ACL rights."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ class Znodes:
         self._tree = reads.tree
 
     async def _readable(self, call: Call) -> tuple[PastNode, int]:
-        """The znode that a request names, and its revision."""
+        """Read the znode that a request names, checking its ACL. Return it with the revision at which it was read."""
         path, revision = call.znode_path(), call.number("revision")
         await (self._reads.barrier() if revision is None else self._reads.past_revision(revision))
         revision = self._tree.zxid if revision is None else revision
         return await self._reads.znode_at(path, call.viewer.identities, revision), revision
 
     async def znode(self, call: Call) -> Answer:
-        """Value, Stat and ACL."""
+        """Return a znode's value, Stat and ACL."""
         found, revision = await self._readable(call)
         fields = znode_fields(self._tree, found, call.viewer.identities, known_identities(call))
         return {"path": found.path.decode(), "revision": revision, **fields}
 
     async def children(self, call: Call) -> Answer:
-        """A page of sorted names."""
+        """Return one page of the sorted names of a znode's children."""
         limit = call.number("limit", 1, PAGE_CHILDREN_MOST) or PAGE_CHILDREN
         (path, node, *_), revision = await self._readable(call)
         prefix, count = path.rstrip(b"/") + b"/", parsed_stat(node).num_children
@@ -62,12 +62,15 @@ class Znodes:
 
 
 def known_identities(call: Call) -> Identities:
-    """Those whose hashes are shown without ADMIN. The viewer's own come from the password that it sent."""
+    """Return the identities whose password hashes the caller may see in an ACL without the ADMIN permission.
+
+    These are its own, whose password it has sent, and only if the request sets `own_hash`.
+    """
     return call.viewer.identities if call.number("own_hash", 0, 1) else ()
 
 
 def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Identities) -> Answer:
-    """The value, the Stat, the ACL and the kind of a znode that these identities may read, in JSON."""
+    """Return a znode's value, Stat, ACL and kind as JSON. The caller must have checked read access."""
     is_admin = all(tree.may_see_hashes(found.path, acl, identities) for acl in (found.acl, tree.acls.get(found.path)))
     return {
         **version_fields(found.node),
@@ -78,14 +81,14 @@ def znode_fields(tree: Tree, found: PastNode, identities: Identities, known: Ide
 
 
 def version_fields(node: bytes) -> Answer:
-    """The value and the Stat of a znode, in JSON."""
+    """Return a znode's value and Stat as JSON."""
     data, stat = Reader(node).buffer(), parsed_stat(node)._asdict()
     stat["ephemeral_owner"] = session_text(stat["ephemeral_owner"]) if stat["ephemeral_owner"] else None
     return {"value_base64": None if data is None else base64.b64encode(data).decode(), "stat": stat}
 
 
 def _acl(acl: Acls | None, is_admin: bool, known: Identities) -> list[Answer]:
-    """As getACL answers: only a viewer with ADMIN sees the hashes of digest identities."""
+    """Return an ACL as JSON. As in getACL, digest hashes are masked without ADMIN, except for identities in `known`."""
     entries = []
     for perms, scheme, acl_id in OPEN_ACL if acl is None else acl:
         name = (acl_id or b"").decode(errors="replace")

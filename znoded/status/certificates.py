@@ -1,4 +1,4 @@
-"""When the certificates and lists of a server and its clients expire, and how many its CAs have revoked."""
+"""Metrics on the expiry of certificates and revocation lists (CRLs), and on the number of revoked certificates."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from znoded.net.tls.revocation import cas_without_list
 from znoded.net.tls.shared_lists import Revocations
 from znoded.status.clients import Clients
 
-#: A system's trust store has hundreds.
+#: The most CAs that get a metric. A system's trust store has hundreds.
 MAX_REPORTED_CAS = 16
 MAX_DEADLINES = 16
 
 
 class CertificateExpiry:
-    """Reads a file again when it has changed, as the listeners do."""
+    """Reports when the configured certificates expire. Like the listeners, it rereads a file that has changed."""
 
     def __init__(self, config: Config) -> None:
         self._files = list(dict.fromkeys(_configured(config)))
@@ -49,7 +49,7 @@ class CertificateExpiry:
         }
 
     def metrics(self) -> Iterator[Metric]:
-        """One for each file. A file that cannot be read keeps its last value: its old certificates stay in use."""
+        """Yield each certificate file's expiry. An unreadable file keeps its value, as its old content stays in use."""
         for use, path, password in self._files:
             is_ca = use.endswith("_ca")
             self._refresh(path, password, is_ca=is_ca)
@@ -65,12 +65,12 @@ class CertificateExpiry:
                 )
 
     def mntr_metrics(self) -> Iterator[Metric]:
-        """The first end for each use, without the names of the files."""
+        """Yield the earliest expiry time for each use of certificates (client, peer, ...), without file names."""
         by_use = {each.labels["use"]: each for each in sorted(self.metrics(), key=attrgetter("value"), reverse=True)}
         return (replace(each, labels={"key": use}) for use, each in sorted(by_use.items()))
 
     def revocation_metrics(self, revocations: Revocations) -> Iterator[Metric]:
-        """One for each trusted CA, so that only servers with the same CA are compared."""
+        """Yield revocation metrics. Counts are per trusted CA, so only servers that share a CA are compared."""
         for use, path, password in self._files:
             self._refresh(path, password, is_ca=use.endswith("_ca"))
         unstored, lists, counts, unstored_count = revocations.unstored(), revocations.stored(), Counter[str](), 0
@@ -94,7 +94,7 @@ class CertificateExpiry:
             yield from cas_without_list(self._trusted.get(ca_file, ()), lists)
 
     def deadlines(self, revocations: Revocations) -> list[Deadline]:
-        """The most urgent of this process' clients, and of the CAs and lists in use."""
+        """Return the most urgent expiry dates among this process' client certificates, and the CAs and CRLs in use."""
         for use, path, password in self._files:
             self._refresh(path, password, is_ca=use.endswith("_ca"))
         shown = revocations.clients.in_use(now_s := time.time())
@@ -104,7 +104,10 @@ class CertificateExpiry:
         return sorted(each for each in found if each.end_s - now_s < NOTICE_S)[:MAX_DEADLINES]
 
     def _of_cas(self, used: set[x509.Certificate]) -> Iterator[Deadline]:
-        """Those that end before their file does, unless it also has their renewal."""
+        """Yield a deadline for each CA in use that expires soon, unless its file also holds a renewal.
+
+        The last CA of a file to expire is skipped, since the file's own expiry metric covers it.
+        """
         for path, cas in self._trusted.items():
             for ca in (each for each in cas if each.not_valid_after_utc.timestamp() - time.time() < NOTICE_S):
                 with suppress(ValueError, UnsupportedAlgorithm):
@@ -115,7 +118,10 @@ class CertificateExpiry:
                         yield deadline(what, ca.issuer, ca.not_valid_before_utc, ca.not_valid_after_utc)
 
     def _of_lists(self, revocations: Revocations, cas: set[x509.Certificate]) -> Iterator[Deadline]:
-        """The newest of each CA and scope. The end of a ca.crl that no `crl` names refuses nobody."""
+        """Yield the expiry of the newest revocation list of each CA and scope.
+
+        A ca.crl that no `crl` setting names is skipped, since its expiry causes no rejections.
+        """
         files = {f"in {path!r}": lists for path, lists in revocations.by_file().items() if path in self._list_files}
         for (place, lists), ca in product((files | {"at its URL": revocations.downloaded()}).items(), cas):
             with suppress(ValueError):  # a malformed name
@@ -144,7 +150,7 @@ class CertificateExpiry:
 
 
 def deadline_metrics(clients: Clients) -> Iterator[Metric]:
-    """Those of all processes. `mntr` gets only a count, since its readers could not parse a subject in a key."""
+    """Yield the upcoming expiry dates of all processes. `mntr` gets only a count: its keys cannot hold a subject."""
     found = sorted(set(clients.deadlines()).union(*(each.deadlines for each in clients.reports.values())))
     first, now_s = {each.what: each for each in reversed(found[:MAX_DEADLINES])}.values(), time.time()
     for warn_s, end_s, what in first:
@@ -164,7 +170,7 @@ def _chains(path: str, password: Password, *, is_ca: bool) -> list[list[x509.Cer
 
 
 def _configured(config: Config) -> Iterator[tuple[str, str, Password]]:
-    """What each certificate file is used for, its path, and its password if it is a store."""
+    """Yield (use, path, key store password) for each certificate file in the configuration."""
     for name, table in config.tls_tables.items():
         use, settings = "peer" if name == "cluster" else name, settings_of(table)
         yield use, settings.certificate, settings.password

@@ -1,4 +1,4 @@
-"""The clients of a server: those of this process and, if it has workers, those that they report."""
+"""Combines the client connections, watches and statistics of a server's process with those of its workers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ from znoded.watches.table import Watches
 
 
 class Clients:
-    """Workers count with their last `reports`. Their connections and watches are listed only while `lists` is set."""
+    """A combined view of the clients of this process and of its worker processes.
+
+    Counts include each worker's last report. Workers' connections and watches are listed only while `lists` is set.
+    """
 
     def __init__(
         self,
@@ -34,7 +37,7 @@ class Clients:
         self._namespaces = namespaces
         self._sources: list[MetricSource] = []
         self.deadlines: Callable[[], list[Deadline]] = list
-        #: By the number of the worker.
+        #: The last report of each worker, by worker number.
         self.reports: dict[int, Report] = {}
         self.lists: list[Lists] = []
         self._ended_stats = RequestStats()
@@ -49,12 +52,12 @@ class Clients:
         return AllWatches(self._watches, self.reports.values(), self.lists)
 
     def connections(self) -> Collection[ConnectionView]:
-        """Every open connection."""
+        """Return the open client connections of all processes."""
         count = sum(report.connection_count for report in self.reports.values())
         return _AllConnections(self._connections, count, self.lists)
 
     def is_secure(self, connection: Any) -> bool:
-        """Whether one of `connections` uses TLS."""
+        """Return whether a connection from `connections()` uses TLS."""
         if isinstance(connection, ConnectionRow):
             return connection.is_secure
         return bool(ISSLTransport.providedBy(connection.transport))
@@ -67,11 +70,11 @@ class Clients:
     # ---- metrics
 
     def register(self, *sources: MetricSource) -> None:
-        """Add metrics that each process counts for its own clients. Only these can be declared as `SUM`."""
+        """Add sources of metrics that each process counts for its own clients. Only these may be `SUM` metrics."""
         self._sources += sources
 
     def metrics(self) -> Iterator[Metric]:
-        """Of all the processes, each as it is declared."""
+        """Yield the client metrics, each combined over the worker processes in the way that it declares."""
         stats = self.stats
         yield gauge("avg_latency", stats.latency_avg_ms, "ms", "Mean request latency", POOLED)
         yield gauge("max_latency", int(stats.latency_max_ms), "ms", "Highest request latency", POOLED)
@@ -81,7 +84,7 @@ class Clients:
         yield from self._with_workers(self._own_metrics())
 
     def histograms(self) -> dict[str, Histogram]:
-        """The latencies that the web page draws."""
+        """Return the read and write latency histograms for the web page."""
         latencies = self._with_workers(self._latencies())
         return {f"{each.labels['kind']}s": each.value for each in latencies if isinstance(each.value, Histogram)}
 
@@ -104,18 +107,18 @@ class Clients:
     # ---- between a worker and its parent
 
     def reported(self, number: int, report: Report) -> None:
-        """A worker's report has come."""
+        """Store the latest report of worker `number`."""
         self.reports[number] = report._replace(namespaces={})
         self._namespaces.add_reads(report.namespaces)
 
     def worker_ended(self, number: int) -> None:
-        """What it had counted stays in the totals, which must never fall."""
+        """Keep an exited worker's counters in the totals, which must never decrease."""
         if (report := self.reports.pop(number, None)) is not None:
             self._ended_stats.add(report.stats)
             _add(self._ended_metrics, (each for each in report.metrics if each.kind is not Kind.GAUGE))
 
     def report(self) -> Report:
-        """At a worker: its counts. The report shares live objects: send it at once."""
+        """Build this worker's report for its parent. It refers to live objects, so send it at once."""
         stats = RequestStats()
         stats.add(self._stats)
         summed = [metric for metric in self._own_metrics() if metric.workers is SUM]
@@ -123,7 +126,7 @@ class Clients:
         return Report(*counts, stats, summed, self._namespaces.take_reads(), self.deadlines())
 
     def lists_for(self, question: str) -> Lists:
-        """At a worker: the rows that one of the `QUESTIONS` needs. They share live objects too."""
+        """List this worker's connections or watches for one of `QUERIES`. Send the rows at once: they are live."""
         rows = list(map(self._row, self._connections)) if question == "cons" else []
         if question not in ("wchc", "wchs"):
             return Lists(rows, [], [], 0)
@@ -161,7 +164,7 @@ def _add(totals: dict[object, Metric], metrics: Iterable[Metric]) -> None:
 
 
 class _PooledStats(RequestStats):
-    """`reset` resets the parts."""
+    """The sum of several `RequestStats`. Resetting it resets each of them."""
 
     __slots__ = ("_parts",)
 
@@ -193,7 +196,7 @@ class _AllConnections(Collection[ConnectionView]):
 
 
 class AllWatches:
-    """The watches of all the processes, as far as the words and commands read them."""
+    """A read-only view of the watches of this process and its workers, for four-letter words and admin commands."""
 
     def __init__(self, own: Watches[Any], reports: Collection[Report], lists: list[Lists]) -> None:
         self._own, self._lists = own, lists

@@ -1,21 +1,22 @@
-"""Asks a question of every process of the cluster that has clients: members, proxies and their workers.
+"""A survey sends a query to every member, proxy and worker process of the cluster, and gathers their answers.
 
-Each server has one `ClusterSurvey`, as `Server.survey`. A part registers its topic where every process builds it,
-in `Server`, and a route's handler, which gets the survey in `front_end_handlers`, asks:
+Each server has one `ClusterSurvey`, as `Server.survey`. Register a topic's handler in `Server`, which every process
+builds. Route handlers get the survey in `front_end_handlers`. A query starts a round: one broadcast and its answers.
 
-    survey.on("sessions", lambda question: {"count": len(sessions)})
+    survey.on("sessions", lambda query: {"count": len(sessions)})
+
     for reply in await survey.ask("sessions", {}):
         print(reply.name, reply.error or reply.answer["count"])
 
-- Questions and answers are JSON. An answer is computed at once, and has at most `ANSWER_BYTES`.
-- A question may come from any proxy, and an answer from any other process: check both before use. A function that
-  raises ValueError, TypeError or LookupError has refused the question.
-- Equal questions that are asked at about the same time share one round, and so their answers: do not change those.
-  Put nothing of the caller into a question that can be applied to the answers instead.
+- Queries and answers are JSON. An answer is computed synchronously, and has at most `ANSWER_BYTES`.
+- A query may come from any proxy, and an answer from any other process: validate both. A handler rejects a query by
+  raising ValueError, TypeError or LookupError.
+- Equal queries at about the same time share one round and its answers, so do not modify an answer. Where possible,
+  filter the answers for a caller instead of putting the caller's details into the query.
 - At a proxy of several cells, each cell has its own survey.
 
-A question from above, which is another member or the upstream, is passed on to the proxies and workers below. Any other
-is passed on to all neighbours but its sender. So each process gets it once, and the answers return the same way.
+A query from above (another member, or the upstream) is forwarded to the proxies and workers below. Any other query is
+forwarded to all neighbours but its sender. So each process gets it once, and the answers return the same way.
 """
 
 from __future__ import annotations
@@ -37,20 +38,20 @@ from znoded.net.reactor.interface import Reactor
 from znoded.status.survey_messages import ANSWER_BYTES, QUESTION_BYTES, Ask, Row, Rows, decode, encode_ask, encode_rows
 
 TIMEOUT_MS = 3_000
-#: A process waits this part of the time that it was given, so that its answers arrive when a neighbour's do not.
+#: Each hop waits this fraction of its sender's timeout, so that it can answer in time even if a neighbour hangs.
 TIMEOUT_SHARE = 0.85
-#: A question with less time is not passed on, which also ends one that circles between proxies.
+#: A query with less time left is not forwarded. This also stops a query that loops between proxies.
 TIMEOUT_MS_LEAST = 50
-#: A neighbour that has missed a round and has said nothing since may hang. It is waited for only so long.
+#: The shorter timeout for a neighbour that missed a round and has been silent since, and so may be hung.
 SILENT_TIMEOUT_S = 0.2
-#: The rounds that a process begins for one topic are so far apart, and further after large answers.
+#: The minimum average interval between the rounds that a process starts for one topic. Large answers lengthen it.
 PAUSE_S = 0.1
-#: It may run ahead of that by so much, so that a few callers at once do not wait.
+#: How far rounds may run ahead of that pace, so that a small burst of callers does not wait.
 BURST_S = 0.95
 ANSWER_BYTES_PER_SECOND = 1 << 20
-#: Different questions of one topic that may wait for their round.
+#: The most distinct queries per topic that may wait for a round.
 WAITING_LIMIT = 8
-#: Questions of one topic that a process takes from all its proxies together.
+#: The rate limit per topic on queries from all of a process' proxies together.
 FROM_BELOW_PER_SECOND = 30
 
 TOO_OLD = "runs an older release"
@@ -61,11 +62,11 @@ log = Logger()
 
 
 class Reply(NamedTuple):
-    """What one process answered, or why it did not."""
+    """One process' answer to a survey, or the reason why there is none."""
 
     #: "member 2", "proxy NAME", "member 2 worker 1". A proxy chooses its own name, so it is any text.
     name: str
-    #: The number of the member that it is, or is a worker of. None for a proxy and its workers.
+    #: The member number of the process, or of a worker's parent. None for a proxy and its workers.
     member: int | None
     #: None if there is an error.
     answer: Any = None
@@ -74,7 +75,7 @@ class Reply(NamedTuple):
 
 
 class Place(Enum):
-    """Where a neighbour is."""
+    """A neighbour's relation to this process. ABOVE is another member, or a proxy's upstream."""
 
     ABOVE = auto()
     PROXY = auto()
@@ -82,34 +83,38 @@ class Place(Enum):
 
 
 class Neighbour(NamedTuple):
-    """A process at the other end of a link, which `key` stands for. It is sent nothing if there is a `fault`."""
+    """A directly linked process. `key` identifies the link. `fault`, if set, says why it cannot be queried."""
 
     key: Hashable
     place: Place
-    #: A worker's is without that of its parent.
+    #: For a worker, this excludes its parent's name.
     name: str
     send: Callable[[bytes], object]
     fault: str = ""
     member: int | None = None
-    #: Called when it misses a round, if the owner of the link decides when it is asked again.
+    #: Called when the neighbour misses a round. If set, the link's owner decides when to query it again.
     on_timeout: Callable[[], None] | None = None
 
 
 @dataclass
 class _Topic:
+    """The handler of one topic, and the state that limits its rate."""
+
     answer: Callable[[Any], Any]
     members_only: bool
     is_paced: bool
-    #: This process' own questions with their timeouts, and who waits for each.
+    #: The waiting callers of this process, by (query, timeout).
     waiting: dict[tuple[str, int], list[Deferred[list[Reply]]]] = field(default_factory=dict)
-    #: The next round waits: for its time, or without pacing for the end of this one.
+    #: Whether the next round must wait: for its start time or, without pacing, for the current round to end.
     is_held: bool = False
     next_round_s: float = 0.0
-    #: A second of the clock, and the questions from below in it.
+    #: (second of the clock, number of queries received from below in that second).
     from_below: tuple[int, int] = (0, 0)
 
 
 class _Round(NamedTuple):
+    """A query in flight: the answers so far, the neighbours yet to answer, and the completion callback."""
+
     rows: list[Row]
     missing: dict[Hashable, Neighbour]
     timer: IDelayedCall
@@ -117,7 +122,7 @@ class _Round(NamedTuple):
 
 
 class ClusterSurvey:
-    """One process' end. It does nothing while nobody asks."""
+    """Sends, forwards and answers cluster-wide queries for one process. It has no background activity."""
 
     def __init__(
         self, reactor: Reactor, name: Callable[[], str], member: int | None, neighbours: Callable[[], list[Neighbour]]
@@ -130,20 +135,23 @@ class ClusterSurvey:
         self._rounds: dict[int, _Round] = {}
         #: The keys of the neighbours that have missed a round, and have sent no message since.
         self._silent: set[Hashable] = set()
-        self._numbers = itertools.count(secrets.randbits(48))  # an answer may be to the process before a restart
+        self._numbers = itertools.count(secrets.randbits(48))  # random, since a late answer may predate a restart
 
     def on(
         self, topic: str, answer: Callable[[Any], Any], *, members_only: bool = False, is_paced: bool = True
     ) -> None:
-        """`answer(question)` is this process' answer.
+        """Register `answer(query)` as this process' handler for a topic.
 
-        A topic that changes something must be `members_only`: only members ask it, of members and their workers.
-        Unless it `is_paced`, a round begins as soon as the last has ended. That is only for links without the log.
+        A topic with side effects must be `members_only`: only members send it, to members and their workers.
+        Without `is_paced`, rounds run back to back. Use that only on links that do not carry the Raft log.
         """
         self._topics[topic] = _Topic(answer, members_only, is_paced)
 
     async def ask(self, topic: str, question: Any, timeout_ms: int = TIMEOUT_MS) -> list[Reply]:
-        """One reply for each process, within a few seconds. It never fails: under a flood, the only reply is `BUSY`."""
+        """Send a query to all processes, and return one reply for each within a few seconds.
+
+        This never fails. If too many queries are waiting, the only reply has the error `BUSY`.
+        """
         waiting, text = self._topics[topic].waiting, json.dumps(question, sort_keys=True)
         assert len(text) <= QUESTION_BYTES, "the others would drop it"
         if (text, timeout_ms) not in waiting and len(waiting) >= WAITING_LIMIT:
@@ -156,7 +164,7 @@ class ClusterSurvey:
         return await replies
 
     def received(self, source: Neighbour, message: bytes) -> None:
-        """A neighbour has sent a message. An invalid one is dropped."""
+        """Handle a query or an answer from a neighbour. An invalid message is dropped."""
         self._silent.discard(source.key)
         match decode(message):
             case Ask() as ask:
@@ -165,7 +173,7 @@ class ClusterSurvey:
                 self.answered(source.key, number, rows)
 
     def answered(self, key: Hashable, number: int, rows: list[Row]) -> None:
-        """Add a neighbour's rows to the round with this number, if that still waits for them."""
+        """Add the answers from neighbour `key` to round `number`, if the round is still waiting for them."""
         if (begun := self._rounds.get(number)) and key in begun.missing:
             begun.rows.extend(self._named(begun.missing.pop(key), rows))
             if not begun.missing:
@@ -175,11 +183,11 @@ class ClusterSurvey:
                 self._shorten(begun)
 
     def gone(self, key: Hashable) -> None:
-        """Stop waiting for a neighbour whose process has ended. It gets no reply."""
+        """Stop waiting for a neighbour whose process has exited, and leave it out of the results."""
         for number in list(self._rounds):
             self.answered(key, number, [])
 
-    # ---- the questions of this process
+    # ---- queries from this process
 
     def _begin_next(self, name: str) -> None:
         topic, now_s = self._topics[name], self._reactor.seconds()
@@ -205,7 +213,7 @@ class ClusterSurvey:
             if topic.waiting:
                 self._begin_next(name)
 
-    # ---- the questions of others
+    # ---- queries from other processes
 
     def _asked(self, source: Neighbour, ask: Ask) -> None:
         def reply(rows: list[Row]) -> None:
@@ -218,7 +226,7 @@ class ClusterSurvey:
             self._begin(ask.topic, ask.question, timeout_ms, source, reply)
 
     def _why_not(self, source: Neighbour, topic: _Topic | None) -> str:
-        """An unknown topic is not passed on: it may be one for members only."""
+        """Return why a query is rejected, or "" to accept it. Unknown topics may be members-only, so they fail."""
         if topic is None:
             return TOO_OLD
         if source.place is Place.ABOVE:
@@ -258,6 +266,7 @@ class ClusterSurvey:
             each.send(message)
 
     def _shorten(self, begun: _Round) -> None:
+        """Cut a round's timeout short if it waits only for neighbours that are already known to be silent."""
         if begun.missing.keys() <= self._silent and begun.timer.getTime() > self._reactor.seconds() + SILENT_TIMEOUT_S:
             begun.timer.reset(SILENT_TIMEOUT_S)
 
@@ -288,7 +297,7 @@ class ClusterSurvey:
         return next(iter(self._named(neighbour, [Row(neighbour.name, neighbour.member, "", why)])))
 
     def _named(self, sender: Neighbour, rows: list[Row]) -> Iterable[Row]:
-        """A worker does not know its name, and a proxy cannot pass for a member."""
+        """Correct the process names in `rows`: workers do not know theirs, and proxies must not pose as members."""
         if sender.place is Place.WORKER:
             return [row._replace(name=f"{self._name()} {sender.name}", member=self._member) for row in rows[:1]]
         if sender.place is Place.PROXY:

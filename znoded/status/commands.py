@@ -21,10 +21,10 @@ NO_SIZES = (-1, -1, -1)
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """`names` begins with the primary name.
+    """One admin command, served at `/commands/NAME` under each of `names`. The first is its primary name.
 
-    `word` is the four-letter word with the same content. If the command `shows_paths`, it is served only where clients
-    may ask for that word. If it `has_lines`, the word's text is part of the answer.
+    `word` is the equivalent four-letter word. With `shows_paths`, the command is served only if that word is allowed.
+    With `has_lines`, the response includes the word's text.
     """
 
     names: tuple[str, ...]
@@ -35,11 +35,14 @@ class Command:
     has_lines: bool = False
 
     def is_allowed(self, words: Words) -> bool:
-        """Whether it may be answered. One that shows paths ignores ACLs, so its four-letter word must be allowed."""
+        """Return whether the command is enabled.
+
+        A command that shows paths ignores ACLs, so it is enabled only if its four-letter word is allowed.
+        """
         return not self.shows_paths or words.is_allowed(self.word.encode())
 
     def run(self, words: Words) -> Answer:
-        """The answer, with `error`. Without a quorum it is ZooKeeper's error, beside what the word still says."""
+        """Return the command's JSON response. Without a quorum it has ZooKeeper's `error`, and any data available."""
         server = words.server
         answer: Answer = {"error": None}
         if self.needs_server and not reports.serves_requests(server):
@@ -73,7 +76,7 @@ def _configuration(words: Words) -> Answer:
 
 
 def _initial_configuration(words: Words) -> Answer:
-    """The settings in effect and not the file, which may hold passwords. In an ensemble ZooKeeper answers null."""
+    """Return the effective settings, since the file may hold passwords. As in ZooKeeper, null unless standalone."""
     is_standalone = words.server.backend.ensemble() is None and not words.server.backend.is_proxy
     return {"initial_configuration": _text(words.render(b"conf")) if is_standalone else None}
 
@@ -266,7 +269,7 @@ def _zab_state(words: Words) -> Answer:
 
 
 def _addresses(peer: Peer, port: int) -> Answer:
-    """ZooKeeper's members may have several addresses, and it shows them in all these forms. Here there is one."""
+    """Return a peer's single address in all the forms that ZooKeeper reports for a member with several."""
     address = str(Address(peer.host, port))
     return {
         "empty": False,

@@ -15,25 +15,25 @@ from znoded.status.cluster_survey import ClusterSurvey
 from znoded.status.server_status import ServerStatus
 
 TOPIC = "listeners"
-#: Each command waits for this survey, also while a member hangs.
+#: The survey's timeout. It is short because every CLI command waits for it while a member hangs.
 TIMEOUT_MS = 400
 
 Entry = dict[str, Any]
 
 
 class Directory:
-    """The directory of one member or proxy."""
+    """Answers discovery requests at one member or proxy: the cluster id and the members' listen addresses."""
 
     def __init__(self, server: ServerStatus, cluster_id: Callable[[], str], survey: ClusterSurvey) -> None:
         self._server = server
         self._cluster_id = cluster_id
         self._survey = survey
-        #: A member that is cut off still names the others, as an earlier survey found them.
+        #: The members' entries from earlier surveys, so that a partitioned member can still list the others.
         self._members: dict[int, Entry] = {}
         survey.on(TOPIC, lambda _question: None if server.backend.is_proxy else self._own_entry())
 
     def identity(self) -> Entry:
-        """What anybody may know of this server. The cluster id is empty until it has joined."""
+        """Return the cluster id (empty until the server has joined) and other facts that need no login."""
         server = self._server
         return {
             "cluster_id": self._cluster_id(),
@@ -43,17 +43,17 @@ class Directory:
         }
 
     async def describe(self, with_members: bool) -> Entry:
-        """The identity and the listeners of this server, and in `members` those of the other members."""
+        """Return this server's identity and listeners and, if `with_members`, those of the other members."""
         if with_members and self._server.serving:
             await self._refresh()
         own = self._own_entry()
         members = self._likely_members(own) | self._members if with_members else {}
-        if with_members:  # like `conf`, a reason names members and directories
+        if with_members:  # the reason can reveal members and directories, as `conf` does
             own["not_serving"] = self._server.not_serving
         return {**own, "members": [each for number, each in members.items() if number != own["member"]]}
 
     def _likely_members(self, own: Entry) -> dict[int, Entry]:
-        """For a member that is cut off: the hosts of the server lines, with its own ports where a line has none."""
+        """Guess the members' listeners while there is no leader, from the `server.N` lines and this member's ports."""
         ensemble = self._server.backend.ensemble() if self._server.serving and not own["has_leader"] else None
         members = {}
         for peer in ensemble.peers if ensemble else ():
@@ -63,7 +63,7 @@ class Directory:
         return members
 
     def answer(self, with_members: bool, then: Callable[[bytes], None]) -> None:
-        """Call `then` with the description, for a client port."""
+        """Call `then` with the result of `describe` as JSON, to answer a request on a client port."""
         Deferred.fromCoroutine(self.describe(with_members)).addCallback(lambda entry: then(json.dumps(entry).encode()))
 
     async def _refresh(self) -> None:

@@ -1,6 +1,6 @@
-"""Four-letter words: what operators and their tools ask on the client port (protocol facts 1.7).
+"""ZooKeeper's four-letter words: monitoring commands such as `ruok` on the client port (protocol facts 1.7).
 
-The texts are those of ZooKeeper 3.9.5, line by line, since tools take them apart with regular expressions.
+The output matches ZooKeeper 3.9.5 line by line, since tools parse it with regular expressions.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ from znoded.status.server_status import READ_ONLY, ServerStatus
 from znoded.status.server_view import ConnectionView
 
 TRACE_MASK_BYTES = 8
-#: No word reads more of what follows it.
+#: The longest argument that any word reads.
 MAX_ARGUMENT_BYTES = 32
-#: What telnet sends on its way out.
+#: The bytes that telnet sends when it is interrupted.
 TELNET_CLOSE = b"\xff\xf4\xff\xfd"
-#: ZooKeeper's own default. Nothing is traced by it here; it is kept for tools that set it and read it back.
+#: ZooKeeper's default. The mask has no effect here; it is kept for tools that set it and read it back.
 DEFAULT_TRACE_MASK = 306
-#: Words that answer without a quorum too, since operators need them then. Monitors notice it by the others.
+#: Words that work without a quorum, since operators need them then. Monitors detect quorum loss through the others.
 WITHOUT_QUORUM = frozenset(
     (b"conf", b"cons", b"crst", b"dirs", b"dump", b"isro", b"ruok", b"srst", b"wchc", b"wchp", b"wchs")
 )
 
-#: Op to the name that `cons` gives it.
+#: The name of each op in the output of `cons`.
 OP_NAMES: Mapping[int, str] = {op: name for op, (name, _) in OPS.items() if name}
 
 
@@ -51,7 +51,7 @@ class Words:
     ) -> None:
         self.server = server
         self.trace_mask = DEFAULT_TRACE_MASK
-        #: Calls its second argument when `server` has what a word needs. That takes a while if there are workers.
+        #: `refresh(word, callback)` fetches a word's data from the workers, if any, and then calls the callback.
         self.refresh = refresh
         self.directory: Directory | None = None
         self.allow(allow)
@@ -80,39 +80,39 @@ class Words:
         self._known = {*self._always, *self._serving, b"stmk"}
 
     def allow(self, words: Collection[str]) -> None:
-        """Answer these from now on."""
+        """Replace the set of allowed words. `srvr` is always included."""
         self._allowed = frozenset(word.encode() for word in (*words, "srvr"))
 
     def is_word(self, first_bytes: bytes) -> bool:
-        """Whether the first four bytes of a connection are a word, and not the length of a frame."""
+        """Return whether a connection's first four bytes are a known word rather than a frame length."""
         return first_bytes in self._known
 
     def ask(self, word: bytes, argument: bytes, then: Callable[[bytes], None]) -> None:
-        """Call `then` with the `answer`, now or a little later."""
+        """Run a four-letter word or a discovery request, and call `then` with the response, possibly later."""
         if self.directory and (question := word + argument) in (ASK_IDENTITY, ASK_MEMBERS):
-            self.directory.answer(question == ASK_MEMBERS and self.is_allowed(b"conf"), then)  # which lists them too
+            # `conf` lists members too
+            self.directory.answer(question == ASK_MEMBERS and self.is_allowed(b"conf"), then)
         else:
             self.refresh(word if self.is_allowed(word) else b"", lambda: then(self.answer(word, argument)))
 
     def answer(self, word: bytes, argument: bytes) -> bytes:
-        """What to send before the connection is closed, for a word that `is_word` knows.
+        """Return the response to a known word, or ZooKeeper's refusal if the word is not allowed.
 
-        `argument` is what came with it, as far as it was there.
+        `argument` holds the bytes received after the word so far.
         """
         if word != TELNET_CLOSE and not self.is_allowed(word):
             return word + b" is not executed because it is not in the whitelist.\n"
         return self.render(word, argument)
 
     def is_allowed(self, word: bytes) -> bool:
-        """Whether clients may ask for a word."""
         return word in self._allowed or EVERY_WORD.encode() in self._allowed
 
     def has_answer(self, word: bytes) -> bool:
-        """Whether the server is in a state to answer a word that is about it."""
+        """Return whether the server's state lets it answer `word`: it must be serving, and some words need a quorum."""
         return self.server.serving if word in WITHOUT_QUORUM else reports.serves_requests(self.server)
 
     def render(self, word: bytes, argument: bytes = b"") -> bytes:
-        """The answer to a word that `is_word` knows, whether it is allowed to clients or not."""
+        """Return the output of a known word, without checking that the word is allowed."""
         if word in self._always:
             text = self._always[word]()
         elif word == b"stmk":
@@ -159,7 +159,7 @@ class Words:
 
     def _stmk(self, argument: bytes) -> str:
         if len(argument) < TRACE_MASK_BYTES:
-            return ""  # as ZooKeeper, which does not wait for it
+            return ""  # like ZooKeeper, do not wait for the rest of the argument
         self.trace_mask = int.from_bytes(argument[:TRACE_MASK_BYTES], "big", signed=True)
         return self._gtmk()
 
@@ -225,7 +225,7 @@ class Words:
         return "".join(lines) + "\n"
 
 
-# ---- forms
+# ---- formatting
 
 
 def _lines(values: Mapping[str, object], separator: str) -> str:
@@ -245,7 +245,7 @@ def _address(connection: ConnectionView) -> str:
 
 
 def _connection_line(connection: ConnectionView) -> str:
-    """The part that `stat` and `cons` share, open at its end. In brackets: 1 to read from, 4 with output queued."""
+    """Format a connection for `stat` and `cons`, without the final ")". Flags: 1 is reading, 4 is output queued."""
     interest = 1 * connection.is_reading + 4 * connection.is_blocked
     queued = len(connection.pending or ())
     received, sent = connection.stats.packets_received, connection.stats.packets_sent
@@ -253,7 +253,7 @@ def _connection_line(connection: ConnectionView) -> str:
 
 
 def _session_part(connection: ConnectionView, boot_ms: int) -> str:
-    """What `cons` adds for a connection with a session. `boot_ms` is when the monotonic clock began, since 1970."""
+    """Format a connection's session fields for `cons`. Adding `boot_ms` converts monotonic time to Unix time."""
     live = connection.live
     if live is None:
         return ""
@@ -274,7 +274,7 @@ def _session_part(connection: ConnectionView, boot_ms: int) -> str:
 
 
 def _expiry_sets(title: str, sets: Mapping[int, list[str]], boot_ms: int) -> Iterator[str]:
-    """What ends when. The keys are ms on the monotonic clock, which began at `boot_ms` since 1970."""
+    """Yield the lines of `dump` that group items by deadline. Adding `boot_ms` converts a key to Unix time."""
     yield f"{title} Sets ({len(sets)})/({sum(map(len, sets.values()))}):\n"
     for deadline_ms in sorted(sets):
         members = sets[deadline_ms]

@@ -1,4 +1,4 @@
-"""Decides what `znoded status` and the web page warn of, from the keys of each server's `mntr`. No I/O, no clock."""
+"""Derives the warnings of `znoded status` and the web page from each server's `mntr` values. No I/O, no clock."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from rich.filesize import decimal
 from znoded.common.units import counted, rough_duration
 
 DAY_S = 86_400
-#: The share of its memory or of its keyspace limit from which the tree gets a warning.
+#: Warn when the tree uses this fraction of its memory capacity or of its keyspace limit.
 NEARLY_FULL = 0.8
 #: A disk is nearly full with less free space than both of these.
 DISK_FREE_SHARE, DISK_FREE_BYTES = 0.1, 10 * 10**9
-#: As in the Prometheus alert.
+#: Warn when a certificate expires within this time, as the Prometheus alert does.
 CERTIFICATE_LEFT_S = 14 * DAY_S
-#: A scheduled backup may take as long as its interval, within these bounds.
+#: A scheduled backup is overdue when it is late by its interval, clamped to these bounds.
 BACKUP_MIN_S, BACKUP_MAX_S = 10, 3_600
 _EXPIRY = "_certificate_expiry_timestamp_seconds"
 _REVOKED = "_certificate_revocations"
@@ -28,14 +28,14 @@ _NO_LIST = "_certificate_list_missing"
 
 
 class HealthWarning(NamedTuple):
-    """`kind` is one of those in `health_warnings`, or `addresses`."""
+    """A warning for operators. `kind` is a category from `health_warnings`, such as `disk`, or is `addresses`."""
 
     kind: str
     message: str
 
 
 class ServerMetrics(NamedTuple):
-    """One member or proxy. `error` says why it has no `values` although it is connected."""
+    """The `mntr` values of one member or proxy. `error` says why a connected server reported none."""
 
     name: str
     values: Mapping[str, object]
@@ -44,7 +44,7 @@ class ServerMetrics(NamedTuple):
 
     @classmethod
     def from_report(cls, server: Mapping[str, Any]) -> ServerMetrics:
-        """Read one of the `servers` of `GET /cluster`."""
+        """Build an instance from one entry of `servers` in the response of `GET /cluster`."""
         error = server["error"] if server["state"] == "failed" else ""
         return cls(server["name"], server.get("metrics", {}), error, server.get("expiring", {}))
 
@@ -53,23 +53,23 @@ class ServerMetrics(NamedTuple):
         return self.values.get("server_state") in ("leader", "standalone")
 
     def number(self, key: str) -> int:
-        """A value as a whole number; 0 if it is missing, as at ZooKeeper and older releases, or invalid."""
+        """Return a metric as an integer; 0 if it is invalid or missing, as at ZooKeeper and older releases."""
         with suppress(KeyError, ValueError, OverflowError):
             return int(float(str(self.values[key])))
         return 0
 
     def share(self, key: str, limit_key: str) -> float:
-        """How much of a limit is used; 0 without a limit."""
+        """Return the metric `key` as a fraction of the metric `limit_key`, or 0 if there is no limit."""
         return self.number(key) / limit if (limit := self.number(limit_key)) > 0 else 0
 
     def smallest_voter(self) -> str:
-        """The name of the member that sets the memory limit; empty if there is no other server to tell it from."""
+        """Return the name of the voter whose memory sets the tree's limit; empty if unknown or standalone."""
         number = self.values.get("tree_memory_limit_member")
         return "" if number is None or self.values.get("server_state") == "standalone" else f"member {number}"
 
 
 def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[HealthWarning]:
-    """List what needs an operator before it becomes an outage. There must be at least one server."""
+    """Return warnings of problems that an operator should fix before an outage. `servers` must not be empty."""
     newest = max(servers, key=lambda each: (each.leads, each.number("tree_memory_bytes")))
     messages = {
         "backup": [*_scheduled_backups(servers), *_requested_backups(servers, now_s)],
@@ -86,7 +86,7 @@ def health_warnings(servers: Sequence[ServerMetrics], now_s: float) -> list[Heal
 
 
 def _scheduled_backups(servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Only the leader takes them, so what a former leader saw does not count."""
+    """Yield warnings of failed, overdue or missing scheduled backups. Only the leader takes them, so only it counts."""
     scheduled = [each.name for each in servers if each.number("backup_interval_seconds")]
     for leader in (each for each in servers if each.leads and "backup_interval_seconds" in each.values):
         interval_s, due_s = leader.number("backup_interval_seconds"), leader.number("scheduled_backup_due_seconds")
@@ -103,7 +103,7 @@ def _scheduled_backups(servers: Sequence[ServerMetrics]) -> Iterator[str]:
 
 
 def _requested_backups(servers: Sequence[ServerMetrics], now_s: float) -> Iterator[str]:
-    """A failure counts for a day, or until a backup succeeds at any member."""
+    """Yield a warning for each on-demand backup that failed in the last day, unless any backup has succeeded since."""
     since_s = max(now_s - DAY_S, *(each.number("last_backup_timestamp_seconds") for each in servers))
     for each in servers:
         if (failed_s := each.number("failed_backup_timestamp_seconds")) > since_s:
@@ -111,7 +111,7 @@ def _requested_backups(servers: Sequence[ServerMetrics], now_s: float) -> Iterat
 
 
 def _certificates(server: ServerMetrics, now_s: float) -> Iterator[str]:
-    """Listeners often share a certificate, which then gets one warning."""
+    """Yield warnings of a server's expiring certificates and CRLs. A certificate shared by listeners gets only one."""
     uses: dict[int, list[str]] = {}
     for use in (key.removesuffix(_EXPIRY) for key in server.values if key.endswith(_EXPIRY)):
         if (end_s := server.number(use + _EXPIRY)) - now_s < CERTIFICATE_LEFT_S:
@@ -126,7 +126,10 @@ def _certificates(server: ServerMetrics, now_s: float) -> Iterator[str]:
 
 
 def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Compare the lists of each CA. A server that does not trust it reports nothing, nor does a release before 0.7."""
+    """Yield a warning for each server whose revocation list is shorter than another's, or is missing from its file.
+
+    Lists are compared per CA. A server that does not trust the CA reports no count, nor does a release before 0.7.
+    """
     keys = sorted({key for each in servers for key in each.values if key.endswith(_REVOKED)})
     longest = {key: max(servers, key=methodcaller("number", key)) for key in keys}
     for each in servers:
@@ -144,7 +147,7 @@ def _revocations(servers: Sequence[ServerMetrics]) -> Iterator[str]:
 
 
 def _missing_lists(servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Name each trusted CA that a `crl` has no list of. Its key is the subject, percent-encoded with `_` for `%`."""
+    """Yield a warning for each trusted CA without a revocation list. Keys hold its subject, URL-encoded with `_`."""
     for key in sorted({key for each in servers for key in each.values if key.endswith(_NO_LIST)}):
         subject = "".join(filter(str.isprintable, unquote(key.removesuffix(_NO_LIST).replace("_", "%"))))
         names = ", ".join(each.name for each in servers if key in each.values)
@@ -153,14 +156,14 @@ def _missing_lists(servers: Sequence[ServerMetrics]) -> Iterator[str]:
 
 def _disk(server: ServerMetrics) -> Iterator[str]:
     free, size = server.number("disk_free_bytes"), server.number("disk_size_bytes")
-    if server.values.get("writes_accepted") in (0, "0"):  # a quota or a lack of inodes leaves bytes free
+    if server.values.get("writes_accepted") in (0, "0"):  # a full quota or inode table still shows free bytes
         yield f"{server.name} refuses writes: its disk is full, or it is stopping"
     elif free < min(DISK_FREE_SHARE * size, DISK_FREE_BYTES):
         yield f"{server.name} has only {decimal(free)} of {decimal(size)} free; free some space, or enlarge the disk"
 
 
 def _memory(newest: ServerMetrics, servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """The smallest voter stands for all voters, also while it is down."""
+    """Yield warnings of a tree near its memory capacity. The smallest voter, even if down, represents all voters."""
     if (share := newest.share("tree_memory_bytes", "tree_memory_limit_bytes")) >= NEARLY_FULL:
         yield (
             f"the tree takes {share:.0%} of what {newest.smallest_voter() or 'the server'} has for it, "
@@ -178,7 +181,7 @@ def _keyspace(newest: ServerMetrics) -> Iterator[str]:
 
 
 def _backpressure(servers: Sequence[ServerMetrics]) -> Iterator[str]:
-    """Members slow writes down from half of either limit on."""
+    """Yield a warning if writes are throttled. Throttling starts when a member reaches half of a backlog limit."""
     behind = ", ".join(
         f"{each.name} ({decimal(each.number(size))} of {decimal(each.number(limit))})"
         for each in servers

@@ -1,4 +1,4 @@
-"""Metrics and facts of the process that runs a member."""
+"""Process-level status: version, environment, file descriptors, garbage collection and reactor stalls."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from znoded.net.reactor.interface import Reactor
 from znoded.net.reactor.periodic import Periodic
 from znoded.process.garbage_collection import GarbageCollection
 
-#: The release of ZooKeeper whose protocol and texts these are: clients decide by it what they may ask.
+#: The ZooKeeper release whose protocol and output we match. Clients use it to decide which requests they may send.
 ZOOKEEPER_RELEASE = "3.9.5"
 MIB = 1 << 20
 
@@ -31,21 +31,21 @@ STALL_S = 0.1
 
 @cache
 def version_text() -> str:
-    """The version as ZooKeeper's tools expect it: `3.9.5-<40 hex digits>, built on <minute> UTC`.
+    """Return the version as ZooKeeper's tools expect it: `3.9.5-<40 hex digits>, built on <minute> UTC`.
 
-    The digits stand for the release of znoded; the time is that of its files.
+    The digits identify the release of znoded. The time is the modification time of its files.
     """
     built = datetime.fromtimestamp(os.path.getmtime(__file__), UTC)
     return f"{ZOOKEEPER_RELEASE}-{BUILD_ID}, built on {built:%Y-%m-%d %H:%M} UTC"
 
 
 def release_text() -> str:
-    """The part of `version_text` that is equal in all installations of this release."""
+    """Return `version_text` without the build time, which differs between installations."""
     return version_text().partition(",")[0]
 
 
 def environment() -> dict[str, str]:
-    """The keys and values of `envi`."""
+    """Return the keys and values that the four-letter word `envi` prints."""
     return {
         "zookeeper.version": version_text(),
         "host.name": socket.gethostname(),
@@ -64,7 +64,7 @@ def environment() -> dict[str, str]:
 
 
 def descriptor_metrics() -> Iterator[Metric]:
-    """Open files and their limit. The count is left out where it cannot be read, as when no descriptor is free."""
+    """Yield the number of open files and their limit. The number is omitted if unreadable, as when no fd is free."""
     with suppress(OSError):
         count = len(os.listdir("/dev/fd"))
         yield gauge("open_file_descriptor_count", count, "descriptors", "Open files", PARENT)
@@ -73,7 +73,7 @@ def descriptor_metrics() -> Iterator[Metric]:
 
 
 def garbage_metrics(garbage: GarbageCollection) -> Iterator[Metric]:
-    """The pauses of the garbage collector."""
+    """Yield the count and duration of garbage collection pauses, by generation."""
     for generation, pauses in enumerate(garbage.pauses):
         labels = {"generation": str(generation)}
         yield counter("gc_collections", pauses.count, "collections", "Garbage collections", PARENT, **labels)
@@ -85,14 +85,14 @@ def _user_name() -> str:
     try:
         return getpass.getuser()
     except (KeyError, OSError):
-        return str(os.getuid())  # a container may run as a number without a name
+        return str(os.getuid())  # a container's uid may have no name
 
 
 def _working_directory() -> str:
     try:
         return os.getcwd()
     except OSError:
-        return "<NA>"  # it was removed; this is ZooKeeper's text for an unknown value
+        return "<NA>"  # the directory was removed; this is ZooKeeper's text for an unknown value
 
 
 def _system_pages(name: str) -> int:
@@ -112,7 +112,7 @@ def _in_mb(pages: int) -> str:
 
 
 class StallMonitor:
-    """Measures how long the reactor is kept from its work, by how late a timer fires.
+    """Measures how long the reactor is blocked, by how late a periodic timer fires.
 
     A long request, a garbage collection, swapping and CPU starvation all show here.
     """
@@ -124,12 +124,11 @@ class StallMonitor:
         self._due_s = 0.0
 
     def start(self) -> None:
-        """Begin to measure."""
         self._timer.start(INTERVAL_S, now=False)
         self._due_s = self._timer.due_s
 
     def stop(self) -> None:
-        """Stop, if it was started."""
+        """Stop measuring. Safe to call before `start`."""
         self._timer.stop()
 
     def _fired(self) -> None:
@@ -137,7 +136,7 @@ class StallMonitor:
         self._due_s = self._timer.due_s
 
     def metrics(self) -> Iterator[Metric]:
-        """The delays, and how many of them were stalls."""
+        """Yield the histogram of timer delays and the number of stalls."""
         yield durations("reactor_delay_seconds", self._delays, "How late a timer fired", PARENT)
         stalls = self._delays.count_above(STALL_S)
         yield counter("reactor_stalls", stalls, "stalls", "Timers that fired more than 100 ms late", PARENT)

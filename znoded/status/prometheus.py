@@ -15,13 +15,13 @@ from znoded.metrics.metric import PARENT, Kind, Metric, MetricSource, Summary, g
 from znoded.status.server_status import ServerStatus
 
 PREFIX = "znoded_"
-#: The quantiles of ZooKeeper's summaries, and how far back they look at most.
+#: The quantiles of ZooKeeper's summaries, and the longest time window that they cover.
 QUANTILES = (0.5, 0.9, 0.99)
 QUANTILE_WINDOW_S = 600
 
 
 class MetricCollector(Collector):
-    """The metrics of some sources, under znoded's names."""
+    """Exports the metrics of `sources` to Prometheus, with the prefix `znoded_`."""
 
     def __init__(self, *sources: MetricSource) -> None:
         self._sources = sources
@@ -65,9 +65,9 @@ def _add_samples(family: Family, labels: dict[str, str], value: float | Histogra
 
 
 def server_metrics(server: ServerStatus) -> Iterator[Metric]:
-    """What Prometheus gets of a server. Unlike `mntr`, it goes on without a quorum: that is when it is needed most.
+    """Yield a server's metrics for Prometheus. Unlike `mntr`, this works without a quorum, when it is needed most.
 
-    A proxy has another name for `serving`, so that alerts and sums of that one stay about members.
+    A proxy reports `proxy_serving` instead of `serving`, so that alerts and sums over `serving` cover only members.
     """
     serves, text = int(server.serving and server.has_leader), "1 while reads and writes are served"
     if server.backend.is_proxy:
@@ -79,7 +79,7 @@ def server_metrics(server: ServerStatus) -> Iterator[Metric]:
 
 
 class ZooKeeperCollector(Collector):
-    """The keys of `mntr` as ZooKeeper's provider exports them: no prefix, no `_total`, latencies as summaries in ms."""
+    """Exports the `mntr` metrics as ZooKeeper's provider does: no prefix, no `_total`, latencies as summaries in ms."""
 
     def __init__(self, source: MetricSource, monotonic_s: Callable[[], float]) -> None:
         self._source = source

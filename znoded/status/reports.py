@@ -1,4 +1,4 @@
-"""The keys and typed values behind the words `srvr`, `conf` and `dirs`. The admin commands return them as JSON."""
+"""The data of the four-letter words `srvr`, `conf` and `dirs`, which the admin commands also return as JSON."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ Values = dict[str, int | str]
 
 
 def serves_requests(server: ServerStatus) -> bool:
-    """Whether ZooKeeper would call itself serving: it has synced with a leader, or is in configured read-only mode."""
+    """Return whether the server is serving in ZooKeeper's sense: synced with a leader, or in enabled read-only mode."""
     if not server.serving or server.backend.is_syncing:
         return False
     return server.config.words.read_only_mode if server.mode == READ_ONLY else server.has_leader
 
 
 def server_summary(server: ServerStatus) -> Values:
-    """The lines of `srvr`."""
+    """Return the keys and values that `srvr` prints."""
     stats = server.clients.stats
     values: Values = {
         "Zookeeper version": version_text(),
@@ -40,7 +40,7 @@ def server_summary(server: ServerStatus) -> Values:
 
 
 def configuration(server: ServerStatus) -> Values:
-    """The lines of `conf`, up to the membership."""
+    """Return the keys and values that `conf` prints before the membership."""
     config = server.config
     state_path, log_path = server.backend.directories
     state_bytes, log_bytes = server.backend.directory_bytes()
@@ -62,7 +62,7 @@ def configuration(server: ServerStatus) -> Values:
         values |= {"peerType": 1, "proxy": "true"}
     ensemble = server.backend.ensemble()
     if ensemble is not None and ensemble.own is not None:
-        # ZooKeeper's two limits both stand for how long a member may hear nothing of its leader.
+        # initLimit and syncLimit both map to the election timeout: how long a member waits for a silent leader.
         election_ticks = -(-config.cell.election_ms // config.tick_ms)
         values |= {
             "initLimit": election_ticks,
@@ -76,17 +76,17 @@ def configuration(server: ServerStatus) -> Values:
 
 
 def membership(server: ServerStatus) -> str:
-    """The `server.N` lines with which `conf` ends; empty for a standalone or removed member."""
+    """Return the `server.N` lines at the end of `conf`; empty for a standalone or removed member."""
     ensemble = server.backend.ensemble()
     return "" if ensemble is None or ensemble.own is None else ensemble.text
 
 
 def directory_sizes(server: ServerStatus) -> Values:
-    """The lines of `dirs`."""
+    """Return the sizes of the data and log directories, as `dirs` prints them."""
     state_bytes, log_bytes = server.backend.directory_bytes()
     return {"datadir_size": state_bytes, "logdir_size": log_bytes}
 
 
 def long_hex(number: int) -> str:
-    """A long as Java writes it in hex: negative ones by their 64 bits."""
+    """Format a long in hex as Java does, with negative numbers in 64-bit two's complement."""
     return f"0x{number & 0xFFFF_FFFF_FFFF_FFFF:x}"

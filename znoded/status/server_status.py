@@ -1,4 +1,4 @@
-"""One member or proxy as the four-letter words, the admin commands and the metrics see it."""
+"""The status of one member or proxy, which feeds the four-letter words, the admin commands and the metrics."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ READ_ONLY = "read-only"
 
 
 class ServerStatus:
-    """The status of one front end. Parts `register` the metrics that are neither the clients' nor the back end's."""
+    """The state and metrics of one server, its clients and its back end. Other components `register` their metrics."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class ServerStatus:
         self.state = state
         self.clients = clients
         self.backend = backend
-        #: Of the open admin listener, with the interface that it listens on; empty if it has no TCP port.
+        #: The admin listener's URL, with its bound interface as the host; empty unless it is open on a TCP port.
         self.admin_url = ""
         self._availability = availability
         self._listeners = listeners
@@ -42,15 +42,15 @@ class ServerStatus:
         self._started_ms = state.monotonic_ms()
 
     def register(self, *sources: MetricSource) -> None:
-        """Have these metrics in `mntr` and in `/metrics` too."""
+        """Add metric sources to both `mntr` and `/metrics`."""
         self._sources += sources
 
     def register_in_mntr(self, source: MetricSource) -> None:
-        """Have metrics in `mntr` that `/metrics` gets from elsewhere, since they exist before the server serves."""
+        """Add a metric source to `mntr` only. `/metrics` gets it separately, to export it before serving starts."""
         self.register(lambda: (replace(metric, has_znoded_name=False) for metric in source()))
 
     def metrics(self) -> Iterator[Metric]:
-        """Only while it is `serving`. What ZooKeeper measures too has its name and unit."""
+        """Yield all metrics, with ZooKeeper's names and units where it has them. Call this only while `serving`."""
         yield info("version", version_text())
         yield info("server_state", self.mode)
         yield gauge("uptime", self.uptime_ms, "ms", "Time since the start", PARENT)
@@ -65,47 +65,47 @@ class ServerStatus:
 
     @property
     def serving(self) -> bool:
-        """Whether it has started and is not stopping, with a quorum or without."""
+        """Whether the server has started and is not stopping, with or without a quorum."""
         return self._availability.serving
 
     @property
     def has_leader(self) -> bool:
-        """Whether it leads or keeps up with a leader, so that reads and writes get somewhere."""
+        """Whether the server is the leader or keeps up with one, and so can serve reads and writes."""
         return self.backend.reaches_leader and not self._availability.turns_clients_away
 
     @property
     def not_serving(self) -> str:
-        """Why it does not serve in its full role; empty if it does."""
+        """The reason why the server is not fully serving, or "" if it is."""
         return "" if self.has_leader and not self.backend.is_syncing else self.backend.why_not_serving()
 
     @property
     def mode(self) -> str:
-        """That of the back end, or `READ_ONLY`."""
+        """The server's role, such as `leader` or `follower`, or `READ_ONLY`."""
         return READ_ONLY if self._availability.is_read_only else self.backend.mode
 
     @property
     def zxid(self) -> int:
-        """That of the last change applied."""
+        """The zxid of the last applied change."""
         return self.state.tree.zxid
 
     @property
     def client_port(self) -> int:
-        """The first port that is listened on without TLS, -1 if there is none."""
+        """The first plaintext client port, or -1 if there is none."""
         return first_port(self._listeners.plain_addresses)
 
     @property
     def secure_client_port(self) -> int:
-        """The first port that is listened on with TLS, -1 if there is none."""
+        """The first TLS client port, or -1 if there is none."""
         return first_port(self._listeners.tls_addresses)
 
     @property
     def client_addresses(self) -> list[str]:
-        """Each HOST:PORT that is listened on without TLS."""
+        """The HOST:PORT of each plaintext client listener."""
         return list(map(str, _tcp_addresses(self._listeners.plain_addresses)))
 
     @property
     def secure_client_addresses(self) -> list[str]:
-        """Each HOST:PORT that is listened on with TLS."""
+        """The HOST:PORT of each TLS client listener."""
         return list(map(str, _tcp_addresses(self._listeners.tls_addresses)))
 
     @property
@@ -121,17 +121,17 @@ class ServerStatus:
         return self.state.tree.options.history_bytes
 
     def is_public(self, path: bytes) -> bool:
-        """Whether a path may be named to somebody who has not logged in: the roles of tenants let anybody read it."""
+        """Return whether a path may be shown to anonymous callers, that is, no tenant role restricts reading it."""
         return self.state.tree.roles_let_read(path, ())
 
     def ephemerals(self) -> Iterable[tuple[int, Collection[bytes]]]:
-        """The id of each session that has ephemeral nodes, with their paths."""
+        """Return (session id, paths) for each session that owns ephemeral znodes."""
         sessions = self.state.tree.sessions.values()
         return ((session.id, session.ephemerals) for session in sessions if session.ephemerals)
 
 
 def node_count(tree: Tree) -> int:
-    """One more than there are: ZooKeeper counts its root twice, and tools compare."""
+    """Return the number of znodes plus one: ZooKeeper counts its root twice, and tools compare the counts."""
     return len(tree.nodes) + 1
 
 

@@ -1,4 +1,4 @@
-"""The server and its cluster as four-letter words, commands and metrics read them. Times are monotonic ms."""
+"""The read-only interfaces through which status reports see a server and its cluster. Times are monotonic ms."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from znoded.tree.tree import Tree
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """One `server.N` line. `client` is HOST:PORT or empty. `is_synced` is known at the leader only."""
+    """A member, as in a `server.N` line. `client` is HOST:PORT or empty. Only the leader knows `is_synced`."""
 
     number: int
     host: str
@@ -28,7 +28,10 @@ class Peer:
 
 @dataclass(frozen=True, slots=True)
 class Ensemble:
-    """`own` is None at a member that was removed, `leader` while none is known. `text` is `/zookeeper/config`."""
+    """The cluster's membership as this member knows it. `text` is the content of `/zookeeper/config`.
+
+    `own` is this member, or None if it was removed. `leader` is None while no leader is known.
+    """
 
     peers: Sequence[Peer]
     own: Peer | None
@@ -37,17 +40,17 @@ class Ensemble:
 
 
 class LiveView(Protocol):
-    """What the words tell of the session of a connection."""
+    """A read-only view of a connection's session."""
 
     @property
     def timeout_ms(self) -> int: ...
     @property
     def heard_ms(self) -> int:
-        """When it was last heard, on the monotonic clock."""
+        """The time of the last contact with the client, on the monotonic clock."""
 
 
 class ConnectionView(Protocol):
-    """What the words tell of a connection. `live` is None and `session_id` 0 until it has a session."""
+    """A read-only view of a client connection. `live` is None and `session_id` 0 until it has a session."""
 
     @property
     def host(self) -> str: ...
@@ -59,19 +62,19 @@ class ConnectionView(Protocol):
     def live(self) -> LiveView | None: ...
     @property
     def is_reading(self) -> bool:
-        """Whether what it sends is read."""
+        """Whether the server is reading from the connection, and has not paused it."""
 
     @property
     def is_blocked(self) -> bool:
-        """Whether it does not read what it is sent."""
+        """Whether output is backed up because the client is not reading it."""
 
     @property
     def pending(self) -> Sized | None:
-        """Its requests that are not answered yet."""
+        """The connection's unanswered requests."""
 
     @property
     def accepted_ms(self) -> int:
-        """When it connected, on the monotonic clock."""
+        """The time at which the connection was accepted, on the monotonic clock."""
 
     @property
     def stats(self) -> RequestStats: ...
@@ -79,18 +82,18 @@ class ConnectionView(Protocol):
     def last_op(self) -> int: ...
     @property
     def last_xid(self) -> int:
-        """Of its last ordinary request; negative before the first."""
+        """The xid of the last ordinary request; negative before the first."""
 
     @property
     def last_zxid(self) -> int: ...
 
 
 class SessionsView(Protocol):
-    """What the words tell of the live sessions."""
+    """A read-only view of the live sessions."""
 
     def __len__(self) -> int: ...
     def expiry_buckets(self) -> dict[int, list[int]]:
-        """Deadline on the monotonic clock in ms to the ids of the sessions that end then."""
+        """Return the session ids grouped by their expiry deadline, in monotonic ms."""
 
 
 class ConnectionsView(Protocol):
@@ -101,7 +104,7 @@ class ConnectionsView(Protocol):
 
 
 class StateView(Protocol):
-    """The data of a server."""
+    """A read-only view of a server's configuration, tree, sessions and clock."""
 
     @property
     def config(self) -> Config: ...
@@ -115,7 +118,7 @@ class StateView(Protocol):
 
 
 class AvailabilityView(Protocol):
-    """Whether a server may serve."""
+    """The flags that say whether a server currently serves clients."""
 
     @property
     def serving(self) -> bool: ...
@@ -135,57 +138,57 @@ class ListenersView(Protocol):
 
 
 class BackendView(Protocol):
-    """A member's replica or a proxy's upstream."""
+    """A read-only view of a server's back end: a member's Raft replica, or a proxy's link to its upstream."""
 
     @property
     def mode(self) -> str:
-        """`standalone`, `leader`, `follower` or `observer`. A proxy says `observer`."""
+        """The server's role: `standalone`, `leader`, `follower` or `observer`. A proxy reports `observer`."""
 
     @property
     def is_proxy(self) -> bool:
-        """Whether it is a proxy, which has no data directory, no member number and no ensemble."""
+        """Whether the server is a proxy, which has no data directory, no member number and no ensemble."""
 
     @property
     def reaches_leader(self) -> bool:
-        """Whether it is standalone, leads, or keeps up with a leader."""
+        """Whether the server is standalone, is the leader, or keeps up with a leader."""
 
     @property
     def is_syncing(self) -> bool:
-        """Whether it is a member that has yet to catch up with a leader that it has met, or to get its vote."""
+        """Whether this member has found a leader, but has yet to catch up with it or to become a voter."""
 
     def why_not_serving(self) -> str:
-        """The cause, while it does not serve."""
+        """Return the reason why the server is not serving. Call this only in that state."""
 
     @property
     def outstanding(self) -> int:
-        """Writes received and not answered yet."""
+        """The number of writes received and not yet answered."""
 
     @property
     def proposal_sizes(self) -> tuple[int, int, int] | None:
-        """Bytes of the last, the smallest and the largest command; None unless it leads an ensemble."""
+        """The (last, smallest, largest) command size in bytes; None unless this member leads a cluster."""
 
     @property
     def last_checkpoint(self) -> tuple[int, int] | None:
-        """The zxid of the last checkpoint that this process wrote, and when, in seconds since 1970."""
+        """The (zxid, Unix time in seconds) of the last checkpoint that this process wrote, if any."""
 
     @property
     def directories(self) -> tuple[str, str]:
-        """Where the checkpoint and the log are."""
+        """The paths of the checkpoint directory and of the log directory."""
 
     def directory_bytes(self) -> tuple[int, int]:
-        """Sizes on disk of the checkpoint and of the log."""
+        """Return the sizes on disk of the checkpoint and of the log."""
 
     def ensemble(self) -> Ensemble | None:
-        """None for a standalone server or a proxy; only while the server is serving."""
+        """Return the membership, or None for a standalone server or a proxy. Call this only while serving."""
 
     def overview(self) -> dict[str, object]:
-        """What the web page shows of it."""
+        """Return a JSON summary of the back end's state for the web page."""
 
     def proxies(self) -> list[dict[str, object]]:
-        """The proxies that it knows of, as `/proxies` lists them."""
+        """Return the proxies known to this server, as `/proxies` lists them."""
 
     def histograms(self) -> dict[str, Histogram]:
-        """Those that the web page draws; only while the server is serving."""
+        """Return the latency histograms that the web page draws, by name. Call this only while serving."""
 
     def metrics(self) -> Iterable[Metric]:
-        """Only while the server is serving."""
+        """Return the back end's metrics. Call this only while serving."""

@@ -15,7 +15,7 @@ from znoded.status.stats import ServerStats
 from znoded.zab_raft.replica.timings import Timings
 
 LOOK_S = 1.0
-#: The least time between two lines about the same kind of operation.
+#: The minimum time between two warnings about the same kind of operation.
 QUIET_S = 10.0
 SLOW_CHECKPOINT_MS = 5_000
 
@@ -32,7 +32,7 @@ class Measured(NamedTuple):
 
 
 def measured_at(timings: Timings, stats: ServerStats, config: Config) -> list[Measured]:
-    """The operations of a member that are logged when they are slow."""
+    """Return the operations that a member logs when they are slow: fsyncs, checkpoints, reads and writes."""
     return [
         Measured("fsync", timings.syncs, config.logging.slow_fsync_ms, "check the disk, or use another for log.dir"),
         Measured("checkpoint", timings.checkpoints, SLOW_CHECKPOINT_MS, "check the disk of the data directory"),
@@ -41,7 +41,7 @@ def measured_at(timings: Timings, stats: ServerStats, config: Config) -> list[Me
 
 
 def measured_requests(stats: ServerStats, config: Config) -> list[Measured]:
-    """Those of any front end, which is all that a proxy has."""
+    """Return the kinds of request that any server logs when they are slow. A proxy monitors only these."""
     request_ms = config.logging.slow_request_ms
     return [
         Measured("read", stats.reads, request_ms, "check for elections, network delay and CPU starvation"),
@@ -50,7 +50,7 @@ def measured_requests(stats: ServerStats, config: Config) -> list[Measured]:
 
 
 class SlowLog:
-    """`measured()` is called at each look, since a histogram may be replaced while the member starts."""
+    """Periodically warns of slow operations. Each check calls `measured()`, as startup may replace a histogram."""
 
     def __init__(self, reactor: Reactor, measured: Callable[[], Iterable[Measured]]) -> None:
         self._measured = measured
@@ -59,18 +59,17 @@ class SlowLog:
         self._timer = Periodic(reactor, self._look)
 
     def start(self) -> None:
-        """Begin to look."""
         self._timer.start(LOOK_S, now=False)
 
     def stop(self) -> None:
-        """Stop, if it was started."""
+        """Stop checking. Safe to call before `start`."""
         self._timer.stop()
 
     def _look(self) -> None:
         now_s = self._seconds()
         for name, durations, threshold_ms, advice in self._measured():
             if now_s < self._quiet_until_s.get(name, now_s):
-                continue  # the maximum is kept for the next line
+                continue  # the histogram keeps its maximum for the next warning
             took_ms = round(durations.take_recent_max_s() * 1000)
             if 0 < threshold_ms <= took_ms:
                 self._quiet_until_s[name] = now_s + QUIET_S

@@ -19,7 +19,7 @@ class RequestStats:
         self.reset()
 
     def reset(self) -> None:
-        """Forget everything, as the word `srst` asks."""
+        """Zero the packet counts and latencies, as the four-letter word `srst` does."""
         self.packets_received = 0
         self.packets_sent = 0
         self.latency_count = 0
@@ -29,18 +29,18 @@ class RequestStats:
         self.latency_max_ms = 0.0
 
     def answered(self, count: int, latency_ms: float) -> None:
-        """`count` requests were answered, each `latency_ms` after it was received."""
+        """Record `count` replies, each sent `latency_ms` after its request arrived."""
         self.packets_sent += count
         self.latency_last_ms = latency_ms
         if not self.latency_count or latency_ms < self.latency_min_ms:
             self.latency_min_ms = latency_ms
         if latency_ms > self.latency_max_ms:
-            self.latency_max_ms = math.ceil(latency_ms)  # it is reported in whole ms, beside an exact mean
+            self.latency_max_ms = math.ceil(latency_ms)  # reported in whole ms, and must not fall below the mean
         self.latency_count += count
         self.latency_sum_ms += latency_ms * count
 
     def add(self, other: RequestStats) -> None:
-        """Count the requests of another process too."""
+        """Merge the counts and latencies of `other` into these statistics."""
         self.packets_received += other.packets_received
         self.packets_sent += other.packets_sent
         if other.latency_count and (not self.latency_count or other.latency_min_ms < self.latency_min_ms):
@@ -56,7 +56,7 @@ class RequestStats:
 
 
 class ServerStats(RequestStats):
-    """What is counted for the whole server only. `srst` leaves these alone: Prometheus expects them to grow."""
+    """Adds server-wide counters and histograms. `srst` does not reset those, since Prometheus expects them to grow."""
 
     __slots__ = (
         "auth_failures",

@@ -1,4 +1,4 @@
-"""The messages of a `ClusterSurvey`, as JSON. Answers are text within them, so only the asking process parses those."""
+"""The JSON messages of a `ClusterSurvey`. Answers are nested as strings, which only the querying process parses."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from typing import NamedTuple
 
 QUESTION_BYTES = 16 << 10
 ANSWER_BYTES = 64 << 10
-#: Messages share connections with the log.
+#: The largest message. It is limited because surveys share their connections with log replication.
 MESSAGE_BYTES = 2 << 20
-#: Of a name or an error.
+#: The maximum length of a process name or an error.
 TEXT_CHARACTERS = 250
-#: The end of a message is kept for the rows of processes whose answers were left out.
+#: The space for answers. The rest of a message is reserved for error rows that replace answers which do not fit.
 _ANSWERS_BYTES = MESSAGE_BYTES - (256 << 10)
 
 
 class Ask(NamedTuple):
-    """`question` is JSON. The sender waits `timeout_ms` for `Rows` with the same number."""
+    """A survey request, with `query` as JSON text. The sender waits `timeout_ms` for `Rows` with the same number."""
 
     number: int
     topic: str
@@ -26,18 +26,18 @@ class Ask(NamedTuple):
 
 
 class Row(NamedTuple):
-    """A `Reply` whose answer is still JSON; that is empty if there is an error."""
+    """One process' reply in transit. `answer` is unparsed JSON, or empty if there is an error."""
 
     name: str
     member: int | None
     answer: str
     error: str
-    #: In the place of `answer`, where a link carries objects. It is never part of a message.
+    #: Replaces `answer` on links that carry Python objects. It is never encoded in a message.
     decoded: object = None
 
 
 class Rows(NamedTuple):
-    """Of the sender, and of the processes that it asked."""
+    """A survey response: one row for the sender, and one for each process that it forwarded the query to."""
 
     number: int
     rows: list[Row]
@@ -48,7 +48,7 @@ def encode_ask(ask: Ask) -> bytes:
 
 
 def encode_rows(number: int, rows: Iterable[Row]) -> bytes:
-    """Answers that do not fit become errors, and rows that do not fit even so are left out."""
+    """Encode a survey response. Answers beyond the size limit become errors; rows that still do not fit are dropped."""
     parts: list[str] = []
     size_bytes = 64
     for row in rows:
@@ -63,7 +63,7 @@ def encode_rows(number: int, rows: Iterable[Row]) -> bytes:
 
 
 def decode(message: bytes) -> Ask | Rows | None:
-    """None if it is invalid. Fields of later versions are ignored."""
+    """Parse a survey message, or return None if it is invalid. Extra fields from later releases are ignored."""
     try:
         fields = json.loads(message) if len(message) <= MESSAGE_BYTES else None
     except (ValueError, RecursionError):

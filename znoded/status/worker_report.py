@@ -1,4 +1,4 @@
-"""A worker's report of its clients, from which its parent answers for all processes."""
+"""The records in which a worker process reports its clients to its parent, which shows the combined status."""
 
 from __future__ import annotations
 
@@ -9,26 +9,26 @@ from znoded.net.tls.deadlines import Deadline
 from znoded.status.load.namespaces import Usage
 from znoded.status.stats import RequestStats
 
-#: The words about clients, and the word that workers are asked for each. Those that need the same share a round.
+#: The query sent to the workers for each four-letter word about clients. Words with the same query share a round.
 QUESTIONS = {
     **dict.fromkeys((b"mntr", b"srvr"), "mntr"),
     **dict.fromkeys((b"cons", b"stat", b"dump"), "cons"),
     **dict.fromkeys((b"wchc", b"wchp"), "wchc"),
     **{word.encode(): word for word in ("wchs", "srst", "crst")},
 }
-#: Anybody may ask for `wchs`. Of a worker with more paths, one that is also watched elsewhere counts twice.
+#: Bounds the cost of `wchs`, which anybody may send. A worker's paths are deduplicated only up to this number.
 MAX_COMPARED_PATHS = 10_000
 
 
 class LiveRow(NamedTuple):
-    """A `LiveView`."""
+    """A copy of a session's timeout and last contact time. Implements `LiveView`."""
 
     timeout_ms: int
     heard_ms: int
 
 
 class ConnectionRow(NamedTuple):
-    """A `ConnectionView`. The monotonic clock is the same in all processes of a machine."""
+    """A `ConnectionView` copied from a worker. Its times stay valid, since processes share the monotonic clock."""
 
     host: str
     port: int
@@ -46,14 +46,14 @@ class ConnectionRow(NamedTuple):
 
 
 class Watcher(NamedTuple):
-    """A connection with data watches. `paths` is empty unless a word lists them."""
+    """A connection with data watches. `paths` is filled only for `wchc` and `wchp`."""
 
     session_id: int
     paths: list[bytes]
 
 
 class Lists(NamedTuple):
-    """The rows that were asked for. `uncompared_count` is that of the watched paths which are not in `paths`."""
+    """A worker's connections and watches, as queried. `uncompared_count` counts watched paths left out of `paths`."""
 
     connections: list[ConnectionRow]
     watchers: list[Watcher]
@@ -62,13 +62,13 @@ class Lists(NamedTuple):
 
 
 class Report(NamedTuple):
-    """Of one front end."""
+    """A worker's client counts and metrics for one server, as sent to its parent."""
 
     connection_count: int
     data_watch_count: int
     child_watch_count: int
     stats: RequestStats
-    #: Those that are declared as `SUM`.
+    #: The metrics that are summed over the workers (`SUM`).
     metrics: list[Metric]
     #: The reads since the last report.
     namespaces: dict[bytes, Usage]

@@ -1,4 +1,4 @@
-"""The cluster as the web page shows it. Nothing here names a znode, and nothing takes longer as the tree grows."""
+"""The data of the web page's Cluster tab. It reveals no znode paths, and its cost does not grow with the tree."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from znoded.tree.tree import Tree
 
 
 class ClusterView:
-    """It answers in every state, since it needs no quorum."""
+    """The handler of GET /ui/api/cluster. It needs no quorum, so it responds in every state of the server."""
 
     def __init__(self, words: Words, tree: Tree, sessions: Sized, is_writable: Callable[[], bool]) -> None:
         self._words = words
@@ -25,7 +25,7 @@ class ClusterView:
         self._is_writable = is_writable
 
     async def cluster(self, call: Call) -> Answer:
-        """Members, sizes, and the latency histograms, from which the page computes rates and percentiles."""
+        """Return members, sizes, and the latency histograms from which the page computes rates and percentiles."""
         server, tree = self._words.server, self._tree
         view: Answer = {
             "version": __version__,
@@ -35,7 +35,7 @@ class ClusterView:
             "superuser": SUPER in call.viewer.identities,
             "edit_bytes": server.config.limits.frame_bytes if server.config.admin.edit else 0,
         }
-        with suppress(AuthFailed):  # an operator need not be a client
+        with suppress(AuthFailed):  # an operator's credentials may not be valid on the client ports
             view["identities"] = login_texts(filter(SUPER.__ne__, call.gate.viewers.as_client(call.request)))
         if not server.serving:
             return view

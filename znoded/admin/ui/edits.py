@@ -19,7 +19,7 @@ from znoded.http.route import Call, Reply
 
 
 class Edits:
-    """Has an API site without a port. The first write starts it, so until then the cluster has no session for it."""
+    """Runs the page's writes through an internal HTTP API site. The site and its session start at the first write."""
 
     def __init__(self, backend: Backend, require_cell: Callable[[ApiRequest, Fields], Awaitable[None]] | None) -> None:
         self.backend = backend
@@ -27,7 +27,7 @@ class Edits:
         self._site: ApiSite | None = None
 
     async def txn(self, call: Call) -> Reply:
-        """Answer as POST /v1/txn does, for the viewer."""
+        """Run a transaction with the caller's identities, and respond as POST /v1/txn does."""
         if not self.backend.state.config.admin.edit:
             raise RouteError(HTTPStatus.FORBIDDEN, "read_only", "the page is read-only; set admin.edit to edit znodes")
         await self.backend.reads.barrier(is_serializable=True)  # refuses while the process starts or stops
@@ -49,7 +49,7 @@ class Edits:
 
 
 class _Forwarded(ApiRequest):
-    """A call of the admin listener as one of the API. It keeps its answer for the router to send."""
+    """Adapts an admin call to an API request, and stores the response for the admin router to send."""
 
     def __init__(self, call: Call, site: ApiSite) -> None:
         channel, request = ApiChannel(), call.request  # type: ignore[no-untyped-call]

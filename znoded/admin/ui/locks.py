@@ -1,4 +1,4 @@
-"""The locks and elections of the whole tree, and the queue of one, for the web page."""
+"""The data of the web page's Locks tab: a list of all locks and elections, or one lock's queue."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from znoded.tree.paths import parent_of
 from znoded.tree.sessions import as_long
 from znoded.tree.znode import data_of, parsed_stat
 
-#: Locks in one answer, contenders of one queue, and bytes of one contender's value.
+#: Limits of a response: locks, contenders per queue, and bytes per contender's value.
 LOCKS_SHOWN = 100
 CONTENDERS_SHOWN = 200
 VALUE_BYTES_SHOWN = 256
-#: A search for locks is reused for this many times as long as it took, which bounds its share of the reactor.
+#: A search for locks is cached for this multiple of its duration, which bounds its share of the reactor's time.
 REUSE_FACTOR = 20
 
 
 class LockViews:
-    """Locks are found through the ephemerals of all sessions, so the size of the tree does not matter."""
+    """The handlers of the Locks tab. They scan the sessions' ephemerals, so the size of the tree does not matter."""
 
     def __init__(self, reads: Reads, locks: Locks, addresses: ClientAddresses) -> None:
         self.reads = reads
@@ -41,7 +41,7 @@ class LockViews:
 
     @tree_view
     async def locks(self, call: Call) -> Answer:
-        """The first locks whose paths hold `filter`, each with its first contender."""
+        """List up to `LOCKS_SHOWN` locks whose paths contain `filter`, each with a holder or its first contender."""
         tree, viewer = self.reads.tree, call.viewer
 
         def is_readable(path: bytes) -> bool:
@@ -61,7 +61,7 @@ class LockViews:
 
     @tree_view
     async def lock(self, call: Call) -> Answer:
-        """The queue at `path`."""
+        """Return the holders and waiters of the lock at `path`."""
         viewer = call.viewer
         path = self.reads.znode(path_of(call), viewer.identities).path
         queue = await self._locks.queues.of(path)
@@ -71,7 +71,7 @@ class LockViews:
         return described
 
     async def _add_addresses(self, locks: list[Any]) -> None:
-        """Give each contender whose session is shown its client's address."""
+        """Add the client's address to each contender whose session the viewer may see."""
         shown = [each for lock in locks for each in lock["queue"] if each.get("session")]
         ids = [as_long(int(each["session"], 16)) for each in shown]
         found = await self._addresses.find(filter(None, map(self.reads.tree.sessions.get, ids)))
@@ -123,7 +123,7 @@ class LockViews:
         return self._found
 
     def _ephemerals(self) -> Iterator[bytes]:
-        """All of them, and an empty path for a session without any, so that a slice is bounded."""
+        """Yield every ephemeral's path, and b"" for each session without any, so that the work per item is bounded."""
         tree = self.reads.tree
         yield from tuple(tree.kept)
         for session in tuple(tree.sessions.values()):

@@ -26,7 +26,7 @@ CONTENT_SECURITY_POLICY = (
 
 
 class Page:
-    """The page is at `/`, and its other files are below `/ui/`."""
+    """Serves the web page at `/`, and its other static files below `/ui/`."""
 
     def __init__(self) -> None:
         self._files = {
@@ -37,15 +37,15 @@ class Page:
         self._index = self._files.pop(INDEX)
 
     async def index(self, call: Call) -> Reply:
-        """The page itself."""
+        """Serve index.html."""
         return _unless_cached(self._index, call)
 
     async def folder(self, call: Call) -> Reply:
-        """`/ui` and `/ui/` lead to the page."""
+        """Redirect `/ui` and `/ui/` to the page."""
         return redirect("./" if call.name else "../")
 
     async def file(self, call: Call) -> Reply:
-        """A script, the style sheet or the icon."""
+        """Serve a script, the style sheet or the icon."""
         if call.name not in self._files:
             raise not_found("the web page has no such file")
         return _unless_cached(self._files[call.name], call)

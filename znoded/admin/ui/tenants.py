@@ -1,4 +1,4 @@
-"""The tenants as the web page shows them."""
+"""The data of the web page's Tenants tab."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from znoded.http.route import Answer, Call
 from znoded.tenants.metrics import TenantUsage
 from znoded.tree.tenants.state import Tenant
 
-#: Tenants in one answer.
+#: The most tenants in one response.
 TENANTS_SHOWN = 200
 
 
 class TenantViews:
-    """`usage_of(tenant)` is what this process measures of it."""
+    """The handler of the Tenants tab. `usage_of(tenant)` returns a tenant's usage as this process measures it."""
 
     def __init__(self, reads: Reads, usage_of: Callable[[Tenant], TenantUsage]) -> None:
         self.reads = reads
@@ -24,7 +24,7 @@ class TenantViews:
 
     @tree_view
     async def tenants(self, call: Call) -> Answer:
-        """Limits and usage of the tenants whose top znode the viewer may read. Roles hold hashes and are left out."""
+        """List the limits and usage of tenants whose root the viewer may read. Omit roles, which hold hashes."""
         tree, wanted = self.reads.tree, call.text("filter").lower()
         by_name = {} if tree.tenants is None else tree.tenants.by_name
         names = sorted(name for name in by_name if wanted in name.lower() and call.viewer.may_read(tree, b"/" + name))

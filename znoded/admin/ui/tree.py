@@ -1,4 +1,4 @@
-"""One znode, and a window of its children, for the web page. Revisions are strings: JavaScript rounds large numbers."""
+"""The data of the web page's Tree tab. Revisions are sent as strings, because JavaScript rounds large numbers."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from znoded.tree.acl import OPEN_ACL, Acls, redacted
 from znoded.tree.tenants.state import ROOT
 from znoded.tree.znode import parsed_stat, pzxid_of
 
-#: Children in one answer.
+#: The most children in one response.
 WINDOW = 200
 
 
 def path_of(call: Call) -> bytes:
-    """The parameter `path`, as a user typed it. Raises bad_request."""
+    """Return the parameter `path` as the user typed it. Raises bad_request unless it starts with a slash."""
     path = call.text("path")
     if not path.startswith(b"/"):
         raise bad_request("path must begin with /", field="path")
@@ -27,14 +27,14 @@ def path_of(call: Call) -> bytes:
 
 
 class TreeViews:
-    """The views of the tree browser."""
+    """The handlers of the tree browser: one znode, and a window of its children."""
 
     def __init__(self, reads: Reads) -> None:
         self.reads = reads
 
     @tree_view
     async def znode(self, call: Call) -> Answer:
-        """Stat, ACL and value. The value is left out if `have` is its mzxid."""
+        """Return a znode's Stat, ACL and value. The value is omitted if the parameter `have` equals its mzxid."""
         tree, viewer = self.reads.tree, call.viewer
         path, node, stored_acl, _ = self.reads.znode(path_of(call), viewer.identities)
         acl = OPEN_ACL if stored_acl is None else stored_acl
@@ -50,7 +50,7 @@ class TreeViews:
         }
 
     def _roles(self, path: bytes, call: Call) -> Answer | None:
-        """Describe the roles that protect a path. Their holders are for those who may read the tenant's policy."""
+        """Describe the tenant roles that protect `path`, if any. Only readers of the policy see who holds them."""
         tree, viewer = self.reads.tree, call.viewer
         tenant = None if tree.tenants is None else tree.tenants.of(path)
         if tenant is None or (roles := tenant.policy.roles_at(path)) is None:
@@ -61,9 +61,9 @@ class TreeViews:
 
     @tree_view
     async def children(self, call: Call) -> Answer:
-        """The sorted children whose names hold `filter`, from `offset` on. Unreadable ones have only a name.
+        """List the sorted children whose names contain `filter`, from `offset` on. Unreadable ones have only a name.
 
-        `place` is the index of the name `locate` among them.
+        `place` in the response is the index of the name `locate` among all matching children.
         """
         tree, viewer = self.reads.tree, call.viewer
         path, offset = path_of(call), call.number("offset") or 0

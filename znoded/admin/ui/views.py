@@ -1,4 +1,4 @@
-"""What the page's routes below `/ui/api/` share. They belong to the page and may change with it."""
+"""Helpers for the routes below `/ui/api/`. These routes are private to the web page, and may change with it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Views = TypeVar("Views", bound=_Reader)
 
 
 def tree_view(view: Callable[[Views, Call], Awaitable[Answer]]) -> Callable[[Views, Call], Awaitable[Answer]]:
-    """Run a view after the read barrier, or without it if no quorum answers in time. `stale` says which."""
+    """Decorate a handler to wait for the read barrier. Without a quorum in time, it runs anyway and sets `stale`."""
 
     @wraps(view)
     async def confirmed_if_possible(views: Views, call: Call) -> Answer:
@@ -44,7 +44,7 @@ def tree_view(view: Callable[[Views, Call], Awaitable[Answer]]) -> Callable[[Vie
 
 
 def page_error(error: RouteError) -> RouteError:
-    """In the page's routes, `error` is an object as in the HTTP API."""
+    """Convert a route error to the web page's format, in which `error` is an object as in the HTTP API."""
     match error.code:
         case "no_node" | "no_auth" if "key" in error.body:
             nested = named(error)
@@ -62,7 +62,7 @@ def page_error(error: RouteError) -> RouteError:
 
 
 async def containing(reads: Reads, paths: Sequence[bytes], text: bytes, start: int = 0) -> Sequence[bytes]:
-    """The paths that hold `text` from the offset `start` on, in any ASCII case. They are searched in slices."""
+    """Return the paths that contain `text` from offset `start` on, ignoring ASCII case. Pauses between slices."""
     if not text:
         return paths
     text = text.lower()

@@ -1,6 +1,6 @@
-"""ZooKeeper's `read_per_namespace` and `write_per_namespace`: the sizes of requests by top-level znode.
+"""ZooKeeper's `read_per_namespace` and `write_per_namespace`: request sizes by namespace, that is, top-level znode.
 
-Only so many namespaces have a series. The others are summed in one, and compete for a place.
+At most `MAX_NAMESPACES` have their own metric series. The rest share one series until they evict a less busy namespace.
 """
 
 from __future__ import annotations
@@ -11,21 +11,21 @@ from dataclasses import dataclass, field
 from znoded.metrics.metric import PARENT, Metric, Summary, sizes
 
 NAMESPACES = 100
-#: The series of all the others. A top-level znode of this name is one of them.
+#: The series shared by all remaining namespaces, including a top-level znode of this name.
 OTHER = b"_other"
 NAME_BYTES = 255
-#: To take the place of a namespace, another needs twice its recent samples and this many more.
+#: To evict a namespace, a candidate needs twice its recent samples plus this margin.
 MARGIN_SAMPLES = 10
 CANDIDATES = 1000
-#: Recent samples count half after this time.
+#: The counts of recent samples are halved at this interval.
 HALF_LIFE_S = 60
-#: A namespace without a request for this long gives its place to any other.
+#: Any candidate can evict a namespace that has been idle for this long.
 IDLE_S = 3600
 
 
 @dataclass(slots=True)
 class Usage:
-    """Of one namespace."""
+    """The read and write sizes of one namespace. `recent` is its decaying count of samples."""
 
     reads: Summary = field(default_factory=Summary)
     writes: Summary = field(default_factory=Summary)
@@ -34,20 +34,20 @@ class Usage:
 
 
 class Namespaces:
-    """`nodes()` are the paths of the tree."""
+    """Tracks the usage of the busiest top-level znodes. `nodes()` returns the paths that exist in the tree."""
 
     def __init__(self, nodes: Callable[[], Container[bytes]]) -> None:
         self._nodes = nodes
         self._by_name: dict[bytes, Usage] = {}
         self._other = Usage()
-        #: The recent samples of some that have no place.
+        #: The recent sample counts of namespaces without their own series.
         self._candidates: dict[bytes, int] = {}
-        #: A candidate with fewer cannot get one.
+        #: The fewest recent samples with which a candidate can evict a namespace.
         self._needed = 0
         self._age_s = 0.0
 
     def of(self, path: bytes) -> Usage | None:
-        """Where a sampled request that succeeded counts. As in ZooKeeper, one for the root counts nowhere."""
+        """Count a sampled, successful request and return its namespace's `Usage`; None for "/", as in ZooKeeper."""
         name = path[1:].partition(b"/")[0]
         return self._named(name, 1) if name else None
 
@@ -63,7 +63,7 @@ class Namespaces:
         recent = self._candidates.pop(name, 0) + samples
         if len(self._by_name) >= NAMESPACES and not self._make_room(recent):
             if len(self._candidates) >= CANDIDATES:
-                del self._candidates[next(iter(self._candidates))]  # the one that was seen longest ago
+                del self._candidates[next(iter(self._candidates))]  # the least recently seen
             self._candidates[name] = recent
             return self._other
         usage = self._by_name[name] = Usage(recent=recent - samples)
@@ -86,7 +86,7 @@ class Namespaces:
         return True
 
     def end_period(self, elapsed_s: float) -> None:
-        """Let the past fade."""
+        """Advance time by `elapsed_s`, halving the recent sample counts once per `HALF_LIFE_S`."""
         self._needed = 0
         self._age_s += elapsed_s
         if self._age_s >= HALF_LIFE_S:
@@ -100,18 +100,18 @@ class Namespaces:
     # ---- between a worker and its parent, which alone decides on the series
 
     def take_reads(self) -> dict[bytes, Usage]:
-        """What was counted since the last call."""
+        """Return the usage of each namespace that was read since the last call, and reset all counts."""
         taken = {name: usage for name, usage in {**self._by_name, OTHER: self._other}.items() if usage.reads.count}
         self._by_name, self._other = {}, Usage()
         return taken
 
     def add_reads(self, taken: dict[bytes, Usage]) -> None:
-        """Those of a worker. Its writes are applied here too, and counted then."""
+        """Add a worker's read counts. Its writes are not added: this process counts them when it applies them."""
         for name, usage in taken.items():
             self._named(name, usage.recent).reads += usage.reads
 
     def metrics(self, is_public: Callable[[bytes], bool]) -> Iterator[Metric]:
-        """A namespace whose name is not public is among the others. A deleted one loses its series."""
+        """Yield read and write sizes by namespace. Private namespaces count as `OTHER`; deleted ones are dropped."""
         nodes = self._nodes()
         self._by_name = {name: usage for name, usage in self._by_name.items() if b"/" + name in nodes}
         shown, other = {}, Usage(self._other.reads, self._other.writes)

@@ -1,7 +1,7 @@
-"""Looks at the sampled requests and events of one process, for the metrics and for whoever runs `znoded top`.
+"""Records the sampled requests and watch events of one process, for the metrics and for `znoded top`.
 
-Reads are observed when they are answered. Writes are observed when they are applied: in the metrics by every process,
-as in ZooKeeper, and in the recording only by the one that has the client.
+Reads are observed when they are answered, and writes when they are applied. As in ZooKeeper, every process counts a
+write in its metrics. Only the client's own process adds it to the recording for `znoded top`.
 """
 
 from __future__ import annotations
@@ -27,33 +27,33 @@ _CREATES = ops_with(Trait.CREATE)
 #: The reads that ZooKeeper's metric counts.
 _PATH_READS = ops_with(Trait.PATH_READ)
 _CHILD_READS = _PATH_READS - {EXISTS, GET_DATA}
-#: Their records begin with a path.
+#: The ops whose request record begins with a path.
 _WITH_PATH = ops_with(Trait.TENANT_PATH) | {Op.SYNC, Op.CHECK_WATCHES, Op.REMOVE_WATCHES}
 _CHILDREN_CHANGED, _DELETED = int(EventType.NODE_CHILDREN_CHANGED), int(EventType.NODE_DELETED)
-#: What a sequential create appends to its path, as far as it matters here.
+#: A placeholder for the suffix that a sequential create appends to its path.
 SEQUENCE = b"0" * 10
 _SEQUENTIAL_FLAGS = frozenset(int(flags) for name, flags in CreateFlags.__members__.items() if "SEQUENTIAL" in name)
 
-#: An operation of a write: whether it only checks, its path and the length of its value.
+#: One operation of a write: (is only a check, path, length of the value).
 Operation = tuple[bool, bytes, int]
 
 
 class Load:
-    """Each kind of item has its own sampler, so that a flood of reads leaves the few writes beside it exact."""
+    """Samples one process' load. Each kind of item has its own sampler, so rare writes stay exact among many reads."""
 
     def __init__(self, tree: Tree, clock: Callable[[], float], random: Random) -> None:
         self._tree = tree
         self._clock = clock
-        #: The reads that the pipeline answers in its loop; its other requests, and the API's; commands; events.
+        #: Samplers for: reads on the pipeline's fast path; other requests and API calls; commands; watch events.
         self._samplers = [Sampler(random) for _ in range(4)]
         self.plain_reads, self.requests, self.commands, self._events = self._samplers
         self.namespaces = Namespaces(lambda: tree.nodes)
         self.recording = Recording(clock, random)
-        #: Whoever counts a sampler down calls `end_period` first, once this time has come.
+        #: The end of the sampling period. After this time, call `end_period` before counting down a sampler.
         self.period_ends_s = clock() + PERIOD_S
 
     def end_period(self, now_s: float) -> None:
-        """There is no timer: without requests there is nothing to do."""
+        """End the sampling period and start the next. Requests trigger this, so an idle process needs no timer."""
         elapsed_s = now_s - self.period_ends_s + PERIOD_S
         self.period_ends_s = now_s + PERIOD_S
         self.namespaces.end_period(elapsed_s)
@@ -62,7 +62,10 @@ class Load:
             sampler.end_period(elapsed_s, bool(self.recording.slices))
 
     def answer(self, question: Any) -> Any:
-        """That of the recording. A report covers a short time, so it needs more samples than the metrics do."""
+        """Answer a load query from `znoded top` by passing it to the recording.
+
+        If that starts the recording, raise the sampling rate: a short interval needs more samples than the metrics do.
+        """
         was_recording = bool(self.recording.slices)
         answer = self.recording.answer(question)
         if self.recording.slices and not was_recording:
@@ -71,7 +74,7 @@ class Load:
         return answer
 
     def api_weight(self) -> int:
-        """Pass one call of the HTTP API: its weight, or 0 if it is not sampled."""
+        """Count one HTTP API call, and return its sample weight, or 0 if it is not sampled."""
         if (now_s := self._clock()) >= self.period_ends_s:
             self.end_period(now_s)
         return self.requests.take() if self.requests.is_due() else 0
@@ -79,12 +82,12 @@ class Load:
     # ---- reads
 
     def plain_read(self, client: Client, op: int, path: bytes) -> int:
-        """The read at which `plain_reads` is due. Returns the next gap."""
+        """Record a read that the `plain_reads` sampler picked. Return the number of reads until the next sample."""
         self.read(client, op, path, self.plain_reads.take())
         return self.plain_reads.gap
 
     def request(self, client: Client, op: int, record: bytes) -> None:
-        """The request at which `requests` is due. If it is a write, it does not take the way of one through the log."""
+        """Record a request that the `requests` sampler picked. Ordinary writes go through `command` instead."""
         if op in _WRITES or op == Op.RECONFIG:
             self.writes(client, _operations(op, record), self.requests.take())
             return
@@ -93,7 +96,7 @@ class Load:
             self.read(client, each, path or b"", weight)
 
     def read(self, client: Client, op: int, path: bytes, weight: int) -> None:
-        """Its size is ZooKeeper's: the path, the Stat, and the value or the children's names."""
+        """Record a sampled read. As in ZooKeeper, its size is the path, the Stat, and the value or child names."""
         tree, size_bytes = self._tree, len(path)
         node = tree.nodes.get(path) if op in _PATH_READS else None
         is_open = tree.tenants is None and path not in tree.acls
@@ -111,9 +114,9 @@ class Load:
     # ---- writes
 
     def command(self, command: bytes, client: Client | None) -> None:
-        """Observe the command at which `commands` is due, while the tree has its events.
+        """Record an applied command that the `commands` sampler picked. `tree.events` must still hold its events.
 
-        `client` sent it to this process. Only a recording needs that.
+        `client` is the sender if it is connected to this process. It is needed only during a recording.
         """
         nodes, commands = self._tree.nodes, self.commands
         weight = commands.take()
@@ -130,7 +133,7 @@ class Load:
                 usage.writes.observe(len(path) + (data_bytes_of(node) if node else 0), weight)
 
     def writes(self, client: Client, operations: Sequence[Operation], weight: int) -> None:
-        """Whether they succeed or not."""
+        """Add the operations of a sampled write, successful or not, to the recording if one is active."""
         if self.recording.slices:
             operations, weight = self.commands.parts_of(operations, weight)
             for is_check, path, value_bytes in operations:
@@ -140,14 +143,17 @@ class Load:
     # ---- watch events
 
     def events(self, paths: Sequence[bytes], watchers: Sequence[Client], header_bytes: int = 0) -> None:
-        """Each watcher gets an event for each path, which may follow a header. Only while the recording has slices."""
+        """Sample the watch events sent to each of `watchers` for each of `paths`. Call this only while recording.
+
+        `header_bytes` is the length of a prefix to strip from each path.
+        """
         for index, weight in self._events.among(len(paths) * len(watchers)):
             path = paths[index % len(paths)][header_bytes:]
             self.recording.add(watchers[index // len(paths)], path, (0, 0, len(path) * weight, weight))
 
 
 def _reads(op: int, record: bytes) -> Sequence[tuple[int, bytes | None]]:
-    """The op and the path of each read in a request. One that is malformed counts as one read without a path."""
+    """Return (op, path) for each read in a request. A malformed request counts as one read without a path."""
     if op == Op.MULTI_READ:
         try:
             return reads_in(record) or [(op, None)]
@@ -157,7 +163,7 @@ def _reads(op: int, record: bytes) -> Sequence[tuple[int, bytes | None]]:
 
 
 def _operations(op: int, record: bytes) -> list[Operation]:
-    """One that is malformed counts as one write without a path."""
+    """Parse a write request into its operations. A malformed request counts as one write without a path."""
     try:
         if op == Op.MULTI:
             return [_operation(each, fields, record) for each, fields in multi_ops(record, 0)] or [(False, b"", 0)]
@@ -171,7 +177,7 @@ def _operations(op: int, record: bytes) -> list[Operation]:
 
 
 def _operation(op: int, fields: Sequence[Any], record: bytes) -> Operation:
-    """`fields` are those of `multi_ops`."""
+    """Build an `Operation` from one op's parsed `fields`, in the layout that `multi_ops` produces."""
     path = fields[0] or b""
     if op in _CREATES:
         return False, path + SEQUENCE if fields[3] in _SEQUENTIAL_FLAGS else path, len(fields[1]) - INT.size

@@ -1,6 +1,6 @@
-"""What one process has served, by client and path. It records only while somebody looks, once for all who do.
+"""Records one process' load by client and path, only while a measurement runs. All measurements share the recording.
 
-A viewer asks all processes twice: to set a mark, and later for what they have recorded since that mark.
+A measurement queries each process twice: to set a mark (a named start time), and later for the load since that mark.
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ from znoded.tree.paths import parent_of
 
 TOPIC = "load"
 MAX_INTERVAL_S = 30
-#: How long a mark lasts beyond its interval, for a question that is late.
+#: How long a mark is kept after its interval, in case the second query is late.
 GRACE_S = 10
 MAX_MARKS = 512
-#: Marks that are closer together than this are the same.
+#: Marks that are closer together than this share one start time.
 MIN_SLICE_S = 0.05
 ROWS_PER_S = 1000
 ANSWER_ROWS = 800
-#: Of a longer path only the beginning is kept.
+#: A longer path is truncated.
 PATH_BYTES = 512
 LOGIN_CHARACTERS = 200
-#: Stands for any name in a path.
+#: The wildcard for one name in a path.
 ANY = b"*"
 
 
 class Client(Protocol):
-    """Who sent a request, or is sent an event."""
+    """The sender of a request, or the recipient of a watch event."""
 
     @property
     def session_id(self) -> int: ...
@@ -54,18 +54,18 @@ class _Slice(NamedTuple):
 
 
 class Recording:
-    """Its memory is bounded by `ROWS_PER_S` for the longest interval."""
+    """Load counts by client and path, in time slices. It keeps `ROWS_PER_S` rows a second, back to the oldest mark."""
 
     def __init__(self, clock: Callable[[], float], random: Random) -> None:
         self._clock = clock
         self._random = random
-        #: Empty while nobody looks. The last one is being filled.
+        #: The time slices, of which the last is being filled. Empty while no measurement runs.
         self.slices: deque[_Slice] = deque()
-        #: When each was set, and when it expires.
+        #: The (start time, expiry time) of each mark, by name.
         self._marks: dict[str, tuple[float, float]] = {}
 
     def add(self, client: Client, path: bytes, counts: Counts) -> None:
-        """Only while there are `slices`. The path is empty for a request without one."""
+        """Add `counts` to the row of `client` and `path` (b"" if the request has none). `slices` must not be empty."""
         if len(path) > PATH_BYTES:
             path = parent_of(path[:PATH_BYTES]).rstrip(b"/") + b"/" + ANY if path[:1] == b"/" else b""
         login = ", ".join(login_texts(client.identities))[:LOGIN_CHARACTERS]
@@ -73,7 +73,7 @@ class Recording:
         add_to(self.slices[-1].rows, (who, path), counts)
 
     def end_period(self, now_s: float) -> None:
-        """Forget what no viewer can ask for any more."""
+        """Start a new time slice, and drop expired marks and the slices that no measurement needs any more."""
         if not self.slices:
             return
         self._marks = {name: times for name, times in self._marks.items() if times[1] > now_s}
@@ -94,7 +94,11 @@ class Recording:
         self.slices.append(_Slice(now_s, {}))
 
     def answer(self, question: Any) -> Any:
-        """`{"mark", "interval_s"}` sets a mark. `{"since", "path"}` gives the rows at and below a path since a mark."""
+        """Handle the query that starts or ends a load measurement.
+
+        `{"mark", "interval_s"}` sets a mark, a named start time. `{"since", "path"}` returns the rows of a subtree
+        since that mark, or None if the mark is unknown.
+        """
         now_s = self._clock()
         if "mark" in question:
             return self._mark(str(question["mark"])[:64], min(MAX_INTERVAL_S, float(question["interval_s"])), now_s)
@@ -125,7 +129,7 @@ class Recording:
 
 
 def _encoded(rows: dict[Key, Counts]) -> dict[str, Any]:
-    """A row is the index of its client, its path, and the counts."""
+    """Encode rows for JSON as a list of clients and a list of [client index, path, *counts]."""
     indexes: dict[Any, int] = {}
     encoded = [
         [indexes.setdefault(who, len(indexes)), path.decode(errors="replace"), *(round(each, 2) for each in counts)]

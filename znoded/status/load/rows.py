@@ -1,4 +1,4 @@
-"""Counts by client and path, and how to keep fewer rows without biasing any sum of them."""
+"""Rows of load counts by client and path, and their unbiased downsampling."""
 
 from __future__ import annotations
 
@@ -13,31 +13,31 @@ Counts = Sequence[float]
 ZERO: Counts = (0, 0, 0, 0)
 
 K = TypeVar("K", bound=Hashable)
-#: A client and a path. Both can be sorted.
+#: A row's key: (client, path). Both must be sortable.
 Key = tuple[Any, bytes]
 
 
 def add_to(rows: dict[K, Counts], key: K, counts: Counts) -> None:
-    """Add to a row, which begins at zero."""
+    """Add `counts` to `rows[key]`, creating the row if necessary."""
     before = rows.get(key)
     rows[key] = counts if before is None else tuple(map(add, before, counts))
 
 
 def total(counts: Sequence[Counts]) -> Counts:
-    """Of each measure."""
+    """Return the element-wise sum of `counts`."""
     return tuple(map(sum, zip(ZERO, *counts, strict=True)))
 
 
 def largest_share(counts: Counts, totals: Counts) -> float:
-    """Of the totals, in whichever measure it is largest."""
+    """Return the largest ratio of a count to its total, over all measures."""
     return max((count / whole for count, whole in zip(counts, totals, strict=True) if whole), default=0)
 
 
 def thinned(rows: dict[Key, Counts], limit: int, random: Random) -> dict[Key, Counts]:
-    """At most `limit` rows. Large ones stay as they are; a small one is kept by chance, and then stands for others.
+    """Downsample to at most `limit` rows. Large rows are kept unchanged; small ones are kept at random and scaled up.
 
-    This is systematic sampling in the order of the keys. So the sum of any rows is unbiased, and that of neighbours,
-    such as those of one client or its rows below one parent, is nearly exact.
+    This is systematic sampling in key order. So the sum of any rows is unbiased, and the sum of adjacent rows, such as
+    one client's or those below one parent, is nearly exact.
     """
     if len(rows) <= limit:
         return rows
@@ -57,7 +57,7 @@ def thinned(rows: dict[Key, Counts], limit: int, random: Random) -> dict[Key, Co
 
 
 def _threshold(shares: Mapping[Key, float], limit: int) -> float:
-    """The share from which a row is certain to be kept, if the chances of all are to add up to `limit`."""
+    """Return the share at or above which a row is always kept, such that all keep probabilities add up to `limit`."""
     rest = sum(shares.values())
     for share in sorted(shares.values(), reverse=True):
         if share * limit <= rest or limit == 1:

@@ -1,4 +1,4 @@
-"""Chooses which items of a stream to look at, so that the cost per second is bounded whatever the load."""
+"""Samples a stream of items at an adaptive rate, so that the cost per second is bounded at any load."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from typing import TypeVar
 T = TypeVar("T")
 
 PERIOD_S = 1.0
-#: Up to so many items in a period, every one is taken. Of more, about `SAMPLES` are, or `CLOSE_SAMPLES`.
+#: Up to EXACT items a period are all sampled. Above that, the target is SAMPLES, or DETAILED_SAMPLES while recording.
 EXACT = 5000
 SAMPLES = 250
 CLOSE_SAMPLES = 2000
 #: The stride grows by this factor when a period has many more items than the one before.
 STRIDE_GROWTH = 4
-#: Of one item with more parts, such as a large multi, about so many are looked at.
+#: The most parts that are sampled of one item, such as a large multi.
 PARTS = 128
 
 
 class Sampler:
-    """Takes each item with the probability 1 / stride, and gives it the stride as its weight.
+    """Samples each item with probability 1 / stride, and gives a sample the stride as its weight.
 
-    The gaps are geometric, and the stride depends on the past only. So sums of weights are unbiased, whatever the
-    pattern of the items. A hot loop counts `gap` down by itself, and calls `take` when it reaches 0.
+    The gaps between samples are geometric, and the stride depends only on the past. So sums of weights are unbiased for
+    any pattern of items. A hot loop decrements `gap` itself, and calls `take` when it reaches 0.
     """
 
     __slots__ = ("_estimate", "_random", "_spent", "_stride", "gap")
@@ -35,12 +35,12 @@ class Sampler:
         self._spent = self._estimate = 0
 
     def is_due(self) -> bool:
-        """Count one item down: whether to `take` it."""
+        """Count one item, and return whether to sample it by calling `take`."""
         self.gap -= 1
         return self.gap <= 0
 
     def take(self) -> int:
-        """The weight of the item. The next gap begins."""
+        """Sample the current item: return its weight, and draw the gap to the next sample."""
         weight = self._stride
         self._estimate += weight
         self._spent += 1
@@ -54,7 +54,7 @@ class Sampler:
         return weight
 
     def parts_of(self, parts: Sequence[T], weight: int) -> tuple[Sequence[T], int]:
-        """An item that was taken has these parts: those to look at, and the weight of each. They count as items."""
+        """Subsample the parts of a sampled item, counting each as an item. Return (chosen parts, weight of each)."""
         if len(parts) > PARTS:
             step = ceil(len(parts) / PARTS)
             indexes = (start + self._random.randrange(step) for start in range(0, len(parts), step))
@@ -67,7 +67,7 @@ class Sampler:
         return looked_at, weight * step
 
     def among(self, count: int) -> Iterator[tuple[int, int]]:
-        """Pass so many items: the index and the weight of each that is taken."""
+        """Advance over `count` items, and yield (index, weight) for each sampled item."""
         index = -1
         while index + self.gap < count:
             index += self.gap
@@ -75,12 +75,12 @@ class Sampler:
         self.gap -= count - 1 - index
 
     def look_closely(self) -> None:
-        """Aim at `CLOSE_SAMPLES` for the rest of a period that began without."""
+        """Raise the target from `SAMPLES` to `DETAILED_SAMPLES` for the rest of the current period."""
         self._stride = ceil(self._stride * SAMPLES / CLOSE_SAMPLES)
         self._draw()
 
     def end_period(self, elapsed_s: float, is_close: bool = False) -> None:
-        """Fit the stride to the period that has ended. A longer one than expected ended in silence."""
+        """Adapt the sampling rate to the period that just ended. A period of twice `PERIOD_S` counts as idle."""
         count = self._estimate * PERIOD_S / elapsed_s if elapsed_s < 2 * PERIOD_S else 0
         self._stride = ceil(count / (CLOSE_SAMPLES if is_close else SAMPLES)) if count > EXACT else 1
         self._spent = self._estimate = 0
