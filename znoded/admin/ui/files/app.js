@@ -1,4 +1,4 @@
-// The frame: tabs, addresses, connection state, identity, theme and keys.
+// The page's frame: tabs, URL routing, connection state, sign-in, theme and keyboard shortcuts.
 
 import * as cluster from "./cluster.js";
 import { Refused, get, identity, poll } from "./data.js";
@@ -31,15 +31,15 @@ function route() {
   byId("view").replaceChildren(...TABS[current].open(pageOf(path, new URLSearchParams(query), leaving.signal)));
 }
 
-/** What a tab gets: its address, and `signal`, which aborts when the viewer leaves it. */
+/** Build the `page` object for a tab: its path and query, and `signal`, which aborts when the user leaves the tab. */
 function pageOf(path, query, signal) {
   return {
     path,
     query,
     signal,
-    /** The same for a part of the tab that may end earlier. */
+    /** Return a `page` for a part of the tab, whose signal also aborts when `ended` does. */
     until: (ended) => pageOf(path, query, AbortSignal.any([signal, ended])),
-    /** Keep `target` filled with what `render` makes of the answers of `ask`; see `poll`. Returns a function that reloads. */
+    /** Poll `ask` and render each response into `target`; see `poll`. Returns a function that reloads. */
     live(target, ask, render, renderRefusal = refusal, idleMs = 0) {
       update(target, h("p.note", "Loading…"));
       const show = (answer) => {
@@ -48,7 +48,7 @@ function pageOf(path, query, signal) {
         showState();
       };
       const failed = (error) => {
-        state.stale = !(error instanceof Refused); // no answer: what is on display stays, marked as unconfirmed
+        state.stale = !(error instanceof Refused); // no response: keep the old content, marked as stale
         if (error instanceof Refused) update(target, renderRefusal(error));
         showState();
       };
@@ -110,7 +110,7 @@ function watchCluster() {
   });
 }
 
-/** Poll the report of all servers by itself, so that one which hangs does not hold up this server's own state. */
+/** Poll the cluster-wide report separately, so that a hung server does not delay this server's own state. */
 function watchReport() {
   const show = (report) => {
     state.warnings = report?.warnings ?? [];
@@ -120,7 +120,7 @@ function watchReport() {
   poll(new AbortController().signal, () => get("cluster", {}, null), show, () => show(null));
 }
 
-/** Name the viewer, whom a certificate or the browser's own login may identify too, and offer edits if they are on. */
+/** Show who is signed in (possibly by certificate or the browser's own login), and offer editing if it is enabled. */
 function showIdentity({ identities = [], superuser, edit_bytes: maxBytes }) {
   const name = identities.length ? `${identities.join(", ")}${superuser ? " (superuser)" : ""}` : superuser ? "operator" : "";
   update(byId("identity"), h("span", { title: name }, identity.authorization ? `Sign out ${name}` : name || "Sign in"));

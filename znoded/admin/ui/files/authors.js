@@ -1,4 +1,4 @@
-// What the lists of changes say about each one: its kind, its author, and the command that undoes it.
+// Describes a change in the history lists: its kind, its author, and the command that undoes it.
 
 import { badge, h, note } from "./dom.js";
 
@@ -22,7 +22,7 @@ export function author({ author: known }) {
 export const authorsNote = (changes) => changes.some((change) => change.author && !("session" in change.author))
   && note("Only operators see the login, address and session behind a change.");
 
-/** One word for a POSIX shell. Characters that would not show as they are come from printf. */
+/** Quote a word for a POSIX shell, using printf for unprintable characters. */
 function quoted(word) {
   if (/^[\w@%+=:,./-]+$/.test(word)) return word;
   const octal = (text) => [...new TextEncoder().encode(text)].map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
@@ -30,14 +30,14 @@ function quoted(word) {
   return parts.map((part, index) => (index % 2 ? `"$(printf '${octal(part)}')"` : part && `'${part.replaceAll("'", "'\\''")}'`)).join("");
 }
 
-/** To the revision before `first`. Null for what revert leaves alone: ephemerals and /zookeeper. */
+/** Show the command that reverts `path` to just before revision `first`. Null for ephemerals and /zookeeper, which revert skips. */
 export function revertCommand(change, path, first = change.revision) {
   const isEphemeral = (change.current ?? change.previous)?.stat.ephemeral_owner || ABOUT_EPHEMERALS.includes(change.author?.cause);
   if (isEphemeral || /^\/zookeeper(\/|$)/.test(path)) return null;
   return h("code.command", `znoded revert ${quoted(path)} --to ${BigInt(first) - 1n}${change.all_existed === false ? " --deleted-only" : ""}`);
 }
 
-/** `load`, but it repeats its last answer while text in `element` is selected: a command must not change as it is copied. */
+/** Wrap `load` to repeat its last response while text in `element` is selected, so that a command stays put while it is copied. */
 export function heldWhileSelected(element, load) {
   let last;
   const isSelected = () => !getSelection().isCollapsed && element.contains(getSelection().anchorNode);

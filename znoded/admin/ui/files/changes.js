@@ -6,11 +6,11 @@ import { empty, h, href, note, refusal, table } from "./dom.js";
 import { plural, time } from "./format.js";
 
 const PAGE_CHANGES = 50;
-// The member reads a mass deletion to its beginning before it answers.
+// Long, because the server reads a mass deletion back to its start before it responds.
 const TIMEOUT_MS = 120000;
 const SAME_DELETION_MS = 10000;
 
-/** A subtree is deleted from its leaves up, and a small one is not folded: it was whole before the first of those. */
+/** Return the revision at which a subtree's deletion began. Leaves go first, and a small deletion is listed znode by znode. */
 function firstRevision(all, index) {
   const { kind, path, revision } = all[index];
   const below = all.slice(index + 1).filter((each) => each.path === path || each.path.startsWith(`${path}/`));

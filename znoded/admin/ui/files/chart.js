@@ -12,7 +12,7 @@ function ceiling(value) {
   return unit * [1, 2, 4, 6, 8, 10].find((step) => step * unit >= value * 0.9999);
 }
 
-/** `samples` have `at` in ms; `series` maps a label to a function of a sample that gives a number, or null for a gap. */
+/** Draw a line chart. Each sample has a time `at` in ms; `series` maps a label to a function from a sample to a number, or null for a gap. */
 export function chart(title, samples, series, format, least) {
   const lines = Object.entries(series).map(([label, of]) => ({ label, values: samples.map(of) }));
   const top = ceiling(Math.max(least, ...lines.flatMap((line) => line.values)));

@@ -11,11 +11,11 @@ const MARGIN_ROWS = 80;
 export const childOf = (path, name) => `${path === "/" ? "" : path}/${name}`;
 export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 
-// The place in the lists that were open last, for the way back.
+// The filter and scroll position of recently opened lists, restored when the user returns.
 const places = new Map();
 const PLACES = 50;
 
-/** The children of `path`, with the child `selected` marked. */
+/** Build the list of the children of `path`, with the child `selected` highlighted. */
 export function childList(page, path, selected) {
   const place = places.get(path) ?? { filter: "", scrollTop: 0, first: 0, cursor: 0 };
   places.delete(path);

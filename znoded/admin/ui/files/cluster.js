@@ -24,7 +24,7 @@ function percentile(counts, bounds, rank) {
   return null;
 }
 
-/** Take in an answer of `ui/api/cluster`. The frame calls it on every tab, so the charts have no holes. */
+/** Record a response of `ui/api/cluster`. app.js calls this whichever tab is open, so that the charts have no gaps. */
 export function record(view) {
   const elapsed = view.uptime_ms - latest?.uptime_ms; // NaN or negative around a restart
   if (elapsed > 0) {
@@ -41,7 +41,7 @@ export function record(view) {
   redraw();
 }
 
-/** Take in an answer of `cluster`, or null if there was none. */
+/** Record a response of GET /cluster, or null if the request failed. */
 export function recordReport(answer) {
   report = answer;
   redraw();
@@ -51,7 +51,7 @@ function warnings() {
   return card("Warnings", report.warnings.map(({ kind, message }) => note([badge(kind, "warn"), ` ${message}`])));
 }
 
-/** The members as this one sees them now, with what the leader and they themselves last reported in this term. */
+/** Return this server's list of members, merged with the last cluster-wide report if that is from the same term. */
 export function membersOf(view) {
   return (view.cluster?.members ?? []).map((member) => {
     const reported = report?.term === view.cluster.term && report.members.find((each) => each.raft_id === member.raft_id);

@@ -4,7 +4,7 @@ const TIMEOUT_MS = 10000;
 const WRITE_TIMEOUT_MS = 30000;
 const INTERVAL_MS = 1000;
 const SLOWEST_MS = 10000;
-// After a slow answer a poll waits this many times as long, so that open pages cannot keep a member busy.
+// After a slow response, polling waits this multiple of its duration, so that open pages cannot keep a member busy.
 const BACKOFF = 5;
 
 export const identity = { authorization: null, maxBytes: 0 };
@@ -33,9 +33,9 @@ export async function get(route, query = {}, authorization = identity.authorizat
   return JSON.parse(await response.text(), keepLargeIntegers);
 }
 
-/** Carry out an op of the HTTP API if its znode still has this mzxid, which is 0 for none. Returns whether it had. */
+/** Run an HTTP API op if its znode still has this mzxid (0: the znode must not exist). Returns whether the op ran. */
 export async function write(op, mzxid) {
-  const compare = `{"key": ${JSON.stringify(op.key)}, "target": "mod_revision", "is": "=", "number": ${mzxid}}`; // as text, not rounded
+  const compare = `{"key": ${JSON.stringify(op.key)}, "target": "mod_revision", "is": "=", "number": ${mzxid}}`; // built as text, to avoid rounding
   const body = `{"compare": [${compare}], "then": [${JSON.stringify(op)}]}`;
   try {
     const response = await request("ui/api/txn", {}, identity.authorization, AbortSignal.timeout(WRITE_TIMEOUT_MS), body);
@@ -46,7 +46,7 @@ export async function write(op, mzxid) {
   }
 }
 
-/** For a route that sends lines of progress before its answer. It may take long, but not be silent for long. */
+/** Fetch a route that streams progress lines before its result. The timeout applies to silence, not to the total time. */
 export async function getAfterProgress(route, query, signal, onProgress) {
   const silent = new AbortController();
   const watch = () => setTimeout(() => silent.abort(), TIMEOUT_MS);
@@ -69,10 +69,10 @@ export async function getAfterProgress(route, query, signal, onProgress) {
   }
 }
 
-/** A revision can be above 2^53, where JavaScript rounds. Such a number stays text. */
+/** A JSON reviver that keeps integers above 2^53, such as revisions, as strings, since JavaScript would round them. */
 const keepLargeIntegers = (_key, value, context) => (Number.isInteger(value) && !Number.isSafeInteger(value) ? context?.source ?? value : value);
 
-/** For a route that needs a quorum: without one, ask for this member's own copy and mark it as stale. */
+/** Fetch a route that needs a quorum. Without a quorum, read this member's local state and mark the result as stale. */
 export async function getConfirmedOrLocal(route, query, ask = get) {
   try {
     return { ...(await ask(route, query)), stale: false };
@@ -84,8 +84,8 @@ export async function getConfirmedOrLocal(route, query, ask = get) {
 
 /**
  * Call `load` now and about once a second while the page is visible, until `signal` aborts.
- * `idleMs` is how long the member waits on purpose before it answers, which does not make an answer slow.
- * Returns a function that loads again at once. An answer that such a call has outdated is dropped.
+ * `idleMs` is the server's deliberate delay before it responds, which does not count towards the backoff.
+ * Returns a function that reloads at once, and drops the response to any request still in flight.
  */
 export function poll(signal, load, show, failed, idleMs = 0) {
   let timer;

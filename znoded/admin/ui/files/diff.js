@@ -6,7 +6,7 @@ import { addRanges, markedLine } from "./marks.js";
 
 const SHOWN_LINES = 500;
 const LINE_CLASSES = { "+": "added", "-": "removed" };
-const MOST_CELLS = 1e6; // beyond it, a line counts as kept if it comes soon on the other side
+const MOST_CELLS = 1e6; // above this table size, match lines only within LOOKAHEAD lines
 const LOOKAHEAD = 200;
 const CONTEXT = 2;
 
@@ -31,7 +31,7 @@ function middle(old, fresh) {
   return [...lines, ...marked("-", old.slice(i)), ...marked("+", fresh.slice(j))];
 }
 
-/** For each line: a mark (" ", "-", "+"), its text, and for a long one the changed ranges. A run of equal lines far from any change becomes one "…". */
+/** Diff two texts into [mark (" ", "-", "+"), text, changed ranges of a long line]. Equal lines far from any change collapse to "…". */
 export function diff(before, after) {
   const [old, fresh] = [before, after].map((text) => (text ? text.split("\n") : []));
   const shorter = Math.min(old.length, fresh.length);

@@ -1,4 +1,4 @@
-// Building blocks. Every string becomes a text node or an attribute value, never markup.
+// DOM helpers. Every string becomes a text node or an attribute value, never markup.
 
 function build(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
@@ -9,7 +9,7 @@ function build(element, attributes, children) {
   return element;
 }
 
-/** h("td.mono", {title: "x"}, "text"): the attributes may be left out. */
+/** Create an element, as in h("td.mono", {title: "x"}, "text"). The attributes are optional. */
 export function h(selector, ...children) {
   const [tag, ...classes] = selector.split(".");
   const attributes = children[0]?.constructor === Object ? children.shift() : {};
@@ -37,7 +37,7 @@ function patch(old, fresh) {
   });
 }
 
-/** The address of a tab's view of a znode. */
+/** Return the URL fragment that opens `path` in `tab`. */
 export const href = (tab, path = "") => `#/${tab}${path.split("/").map(encodeURIComponent).join("/")}`;
 export const pathLink = (tab, path) => h("a.mono", { href: href(tab, path) }, path);
 export const badge = (text, tone = "") => h("span", { class: `badge ${tone}` }, text);
@@ -54,13 +54,13 @@ export function facts(pairs) {
   return h("dl.facts", pairs.filter(Boolean).map(([name, value]) => h("div", h("dt", name), h("dd", value))));
 }
 
-/** Links that choose one of `orders`, which has their labels by name. */
+/** Build the "Sort by" links. `orders` maps the name of each sort order to its label. */
 export function sortLinks(orders, current, hrefOf) {
   const links = Object.entries(orders).map(([name, label]) => h("a", { href: hrefOf(name), "aria-current": name === current && "true" }, label));
   return h("nav.views", { "aria-label": "Sort by" }, h("span.muted", "Sort by"), links);
 }
 
-/** What to show in place of data that the member refused. */
+/** Render an error response in place of the requested data. */
 export function refusal(error) {
   if (error.status === 403) return empty("Not allowed", "The ACL does not let you read this znode. Sign in as a user that it names.");
   if (error.code === "no_such_key") return empty("No such znode", "It does not exist now. It appears here when it is created.");

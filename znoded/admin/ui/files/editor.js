@@ -13,10 +13,10 @@ const changes = (title, before, after) => [note(`${title}: ${plural(before.lengt
 const aclEntry = ({ scheme, id = "", perms = 31 }) => ({ scheme, id, perms: permissions(perms) });
 const ACLS = { "Only my identities": [{ scheme: "auth" }], "Open to anyone": [{ scheme: "world", id: "anyone" }] };
 
-/** Open it on the znode as the page shows it. `action` is Edit, Delete, or Create for a child. */
+/** Open the dialog for `znode` as it is displayed. `action` is Edit, Delete, or Create for a child. */
 export function openEditor(action, path, znode) {
   const [isNew, isDelete] = [action === "Create", action === "Delete"];
-  let base = isNew ? null : znode; // what the write replaces
+  let base = isNew ? null : znode; // the version that the write replaces
   const stored = () => bytesOf(base?.value ?? "");
   let encoding = Object.keys(ENCODINGS).find((each) => fits(each, stored()));
   const typed = () => ENCODINGS[encoding].parse(text.value);
@@ -66,7 +66,7 @@ export function openEditor(action, path, znode) {
     if (JSON.stringify(parent.acl) !== JSON.stringify(znode.acl)) throw new Error("The parent's ACL was changed meanwhile. Go back and choose another.");
   }
 
-  /** Show what happened meanwhile, and make that the base of the next review. */
+  /** Handle a write conflict: show the concurrent change, and use the new version as the base of the next diff. */
   async function conflict() {
     if (isNew) throw new Error(`${key()} exists already. Go back and choose another name.`);
     const [old, before] = [base, stored()];
@@ -82,13 +82,13 @@ export function openEditor(action, path, znode) {
 
   function convert() {
     const wanted = format.value;
-    format.value = encoding; // until it has worked
+    format.value = encoding; // keep the old choice unless the conversion succeeds
     if (encoding === "Hex" && !fits(wanted, typed())) throw new Error(`The format ${wanted} would change these bytes. Edit them as hex.`);
     if ([encoding, wanted].includes("Hex")) text.value = ENCODINGS[wanted].show(typed());
     format.value = encoding = wanted;
   }
 
-  /** Run a step with the controls locked, and show why it failed. */
+  /** Run `step` with the controls disabled, and show its error if it fails. */
   async function attempt(step) {
     const focused = document.activeElement;
     controls.disabled = true;
@@ -109,7 +109,7 @@ export function openEditor(action, path, znode) {
     event.preventDefault();
     if (event.detail < 2 && submit.form.reportValidity()) attempt(fields.hidden ? save : review); // a double click would skip the diff
   });
-  // Escape discards no text.
+  // Reopen the dialog if Escape would discard unsaved text.
   dialog.addEventListener("close", () => (!dialog.returnValue && (isDirty() || controls.disabled) ? dialog.showModal() : dialog.remove()));
   show(isDelete);
   document.body.appendChild(dialog).showModal();

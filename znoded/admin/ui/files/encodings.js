@@ -1,4 +1,4 @@
-// The forms in which a value is edited. A text box turns each line end into LF, so not every form fits every value.
+// The encodings in which a value can be edited. A text box turns each line end into LF, so not all of them fit every value.
 
 import { textOf } from "./format.js";
 
@@ -18,10 +18,10 @@ export const ENCODINGS = {
   Hex: { show: toHex, parse: fromHex },
 };
 
-/** Whether the encoding of this name gives exactly these bytes back. */
+/** Return whether `bytes` survive a round trip through the encoding `name`. */
 export const fits = (name, bytes) => name === "Hex" || base64Of(ENCODINGS[name].parse(toLines(bytes))) === base64Of(bytes);
 
-/** Values as texts for a diff that hides nothing: invisible characters are named, and one binary value makes all hex. */
+/** Convert values to texts for an exact diff. Invisible characters are spelled out; if any value is binary, all become hex. */
 export function comparable(...values) {
   const texts = values.map(textOf);
   const named = (character) => `⟨${character === "\r" ? "CR" : `U+${character.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`}⟩`;

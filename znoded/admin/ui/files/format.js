@@ -49,7 +49,7 @@ export function hexDump(bytes) {
   return lines.join("\n");
 }
 
-/** A JSON object or array, indented; else null. It moves tokens only: parsing would round large numbers. */
+/** Indent a JSON object or array, or return null for other text. Tokens are copied as they are: parsing would round large numbers. */
 export function indented(text) {
   try {
     if (typeof JSON.parse(text) !== "object") return null;
@@ -75,7 +75,7 @@ function jsonError(text) {
   }
 }
 
-/** The JSON error in the bytes `after`, if `before` was a JSON object, array or string; else null. A bare 1.2 may well become 1.2.1. */
+/** Return the JSON error in `after` if `before` was a JSON object, array or string; else null. Numbers are exempt: 1.2 may become 1.2.1. */
 export function brokenJson(before, after) {
   const [old, fresh] = [textOf(before) ?? "", textOf(after)];
   const body = (text) => (old.startsWith("\ufeff") ? text.replace(/^\ufeff/, "") : text);

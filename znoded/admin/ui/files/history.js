@@ -22,7 +22,7 @@ function entry(change, lines, path) {
   const { version } = (change.current ?? change.previous).stat;
   const heading = [kindBadge(change), `Revision ${change.revision}`,
     h("span.muted", `version ${version} · ${time(change.time_ms)}`)];
-  // Its children went before a znode did, so only the subtree's changes tell when it was whole.
+  // The children were deleted earlier, so only the subtree's changes show the revision to revert to.
   const hadChildren = change.kind === "deleted" && change.previous.stat.cversion !== 0;
   const command = hadChildren ? h("a", { href: `${href("tree", path)}?view=changes` }, "See the subtree's changes") : revertCommand(change, path);
   return card(heading, facts([["By", author(change)], command && ["To put the subtree back as it was before", command]]), diffView(lines));

@@ -1,4 +1,4 @@
-// The Load tab: the busiest paths and clients of the whole cluster. The servers sample only while somebody looks.
+// The Load tab: the busiest paths and clients of the whole cluster. The servers record them only during a measurement.
 
 import { getConfirmedOrLocal } from "./data.js";
 import { badge, card, empty, h, href, note, refusal, sortLinks, table } from "./dom.js";
@@ -17,7 +17,7 @@ function rates(row, seconds) {
   return [perSecond(row.reads), perSecond(row.writes), size(Math.round(row.bytes / seconds)), perSecond(row.events)];
 }
 
-/** A name with `*` stands for many, so the link leads to their parent. */
+/** Link to a path in the Tree tab. If a name has the wildcard `*`, link to its parent. */
 const foldedLink = (path) => h("a.mono", { href: href("tree", path.replace(/\/[^/]*\*.*$/s, "") || "/") }, path);
 
 function client({ session, login, address, process }) {

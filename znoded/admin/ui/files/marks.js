@@ -12,7 +12,7 @@ const MAX_CANDIDATES = 10;
 
 const splitsCharacter = (text, index) => text.codePointAt(index - 1) > 0xffff;
 
-/** The lengths of the equal beginning and the equal end of two texts. */
+/** Return the lengths of the common prefix and the common suffix of two texts. */
 function equalEnds(old, fresh) {
   const shorter = Math.min(old.length, fresh.length);
   let [head, tail] = [0, 0];
@@ -23,7 +23,7 @@ function equalEnds(old, fresh) {
   return [head, tail];
 }
 
-/** The offsets in both texts of a piece that they share, or null if a few samples find none. */
+/** Return the offsets in both texts of a common substring, or null if a few probes find none. */
 function anchor(old, fresh) {
   for (const share of [0.5, 0.25, 0.75]) {
     const at = Math.floor(old.length * share);
@@ -35,7 +35,7 @@ function anchor(old, fresh) {
   return null;
 }
 
-/** Where two texts differ: for each change, its [start, end] in both. The texts begin at `oldAt` and `freshAt` of their lines. */
+/** Return the [start, end] in both texts of each difference. The texts begin at offsets `oldAt` and `freshAt` of their lines. */
 function changes(old, fresh, oldAt = 0, freshAt = 0, depth = 0) {
   if (old === fresh) return [];
   const [head, tail] = equalEnds(old, fresh);
@@ -66,7 +66,7 @@ function pairLines(block) {
   }
 }
 
-/** Append its changed ranges to each [sign, text] of a diff that is a long line with a counterpart. */
+/** Append the changed ranges to each long [sign, text] line of a diff that pairs with a removed or added line. */
 export function addRanges(lines) {
   const blocks = [[]];
   for (const line of lines) {
@@ -76,14 +76,14 @@ export function addRanges(lines) {
   blocks.forEach(pairLines);
 }
 
-/** Unchanged text as nodes. A long one loses its middle, which would push the change out of sight. */
+/** Render unchanged text, eliding the middle of a long text so that the change stays in view. */
 function shortened(text) {
   if (text.length <= MAX_UNCHANGED) return [text];
   const [start, end] = [CONTEXT, text.length - CONTEXT].map((index) => (splitsCharacter(text, index) ? index + 1 : index));
   return [text.slice(0, start), h("span.skipped", ` … ${count(end - start)} unchanged characters … `), text.slice(end)];
 }
 
-/** A line as nodes, with its changed ranges marked. */
+/** Render a line with its changed ranges highlighted. */
 export function markedLine(text, ranges) {
   const ends = [0, ...ranges.map(([, end]) => end)];
   const parts = ranges.flatMap(([start, end], index) => [...shortened(text.slice(ends[index], start)), h("mark", text.slice(start, end))]);

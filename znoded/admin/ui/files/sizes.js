@@ -1,4 +1,4 @@
-// The sizes of a znode's children. A walk is work for the member, so it runs when asked for and is not polled.
+// The sizes of a znode's children. Walking a subtree is costly for the server, so it runs on demand and is not polled.
 
 import { Refused, getAfterProgress, getConfirmedOrLocal } from "./data.js";
 import { card, h, href, note, refusal, sortLinks, table, update } from "./dom.js";

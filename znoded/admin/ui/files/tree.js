@@ -83,7 +83,7 @@ export function open(page) {
   }
 
   let value = { mzxid: "" };
-  let shown; // with its whole value. A refresh keeps the buttons and their listeners, so they look here.
+  let shown; // the displayed znode with its full value. Button listeners outlive a refresh, so they read this.
   const show = (znode) => {
     shown = { ...znode, value: znode.value ?? shown.value };
     list(znode.children > 0);
