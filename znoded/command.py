@@ -1,4 +1,4 @@
-"""The `znoded` command: it runs servers, and does what an operator needs beside them."""
+"""The entry point of the `znoded` command: dispatches to the subcommands, and turns errors into exit statuses."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from znoded.cli.suggestions import with_suggestion
 from znoded.common.platforms import IS_POSIX, UnsupportedPlatform, require_posix
 from znoded.process.journal import with_priority
 
-#: In the order of `--help`. Each is imported when it runs, so that none waits for the libraries of the others.
+#: The subcommands, in `--help` order. Each is imported only when it runs, which keeps startup fast.
 COMMANDS_BY_TASK = {
     "Run servers": {
         "serve": "znoded.cli.server.serve:serve",
@@ -86,13 +86,13 @@ COMMANDS_BY_TASK = {
     },
 }
 SUBCOMMANDS = {name: target for commands in COMMANDS_BY_TASK.values() for name, target in commands.items()}
-#: These run a server or open its files, and cannot be imported on Windows.
+#: The subcommands that run a server or open its files. They cannot be imported on Windows.
 SERVER_COMMANDS = ("check-config", "export", "import", "proxy", "recover", "restore", "serve")
 INTERRUPTED = 130
 
 
 def _load(name: str) -> click.Command:
-    """In the place of one that cannot run here is one that says so, whatever its arguments are."""
+    """Import a subcommand. If this platform cannot run it, return a stub that fails with an explanation."""
     if name in SERVER_COMMANDS and not IS_POSIX:
         any_arguments = {"ignore_unknown_options": True, "allow_extra_args": True}
         refuse = partial(require_posix, f"znoded {name}")
@@ -103,7 +103,7 @@ def _load(name: str) -> click.Command:
 
 
 def _summary(name: str) -> str:
-    """The first sentence of a command's docstring. It is read from the source, which is much faster than an import."""
+    """Return the first sentence of a subcommand's help. It parses the source, which is much faster than an import."""
     if name in SERVER_COMMANDS and not IS_POSIX:
         return _load(name).get_short_help_str()
     module, function = SUBCOMMANDS[name].removeprefix("znoded.").split(":")
@@ -113,6 +113,8 @@ def _summary(name: str) -> str:
 
 
 class _Subcommands(click.Group):
+    """A click group that imports its subcommands lazily."""
+
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted(SUBCOMMANDS)
 
@@ -127,7 +129,7 @@ class _Subcommands(click.Group):
                 formatter.write_dl([(name.ljust(width), _summary(name)) for name in names])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:  # type: ignore[type-arg,unused-ignore]
-        """Offer commands and options. Click would import each command that it offers."""
+        """Return shell completions for subcommands and options, without importing the subcommands as click would."""
         names = [name for name in self.list_commands(ctx) if name.startswith(incomplete)]
         options = click.Command.shell_complete(self, ctx, incomplete)
         return [*(CompletionItem(name, help=_summary(name)) for name in names), *options]
@@ -141,9 +143,9 @@ def _znoded(profile: str | None) -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command with `arguments`, by default the process's own. Returns the exit status: 0 when all is well.
+    """Run the `znoded` command with `arguments`, by default `sys.argv`, and return the exit status.
 
-    A subcommand returns its exit status, or None for 0. It fails with one line and status 1 by `click.ClickException`.
+    A subcommand returns its exit status, or None for 0. A `click.ClickException` prints one line and gives status 1.
     """
     for name in ("stdout", "stderr"):
         if getattr(sys, name) is None:  # the caller closed it, as with `>&-`
@@ -171,7 +173,7 @@ def main(arguments: list[str] | None = None) -> int:
     except MemoryError:
         print("out of memory: the data is larger than this process may hold", file=sys.stderr)
         return 1
-    except BrokenPipeError:  # the reader has seen enough, as with `grep -q`; Python would complain at exit
+    except BrokenPipeError:  # the reader exited, as `grep -q` does; keep Python from warning at exit
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     except OSError as error:  # such as output to a full disk

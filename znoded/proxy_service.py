@@ -1,4 +1,4 @@
-"""`znoded proxy` and `twistd znoded-proxy`: the command line, and the service made of it."""
+"""The command-line options and the Twisted service of `znoded proxy` and `twistd znoded-proxy`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from znoded.daemon.service import ServerService, process_service
 
 
 class Options(FrontEndOptions):
-    """The command line of `twistd znoded-proxy`; what is given there wins over the configuration file."""
+    """The command-line options of `twistd znoded-proxy`. They override the configuration file."""
 
     longdesc = "Serves ZooKeeper clients and the HTTP API from a copy of a cluster's tree in memory."
     optParameters = parameters(PROXY_OPTIONS)
@@ -39,6 +39,6 @@ class Options(FrontEndOptions):
 
 
 def makeService(options: Options) -> MultiService:
-    """The service that runs one proxy and its admin listener."""
+    """Create the service that runs one proxy and its admin listener."""
     features = partial(cells_features if options.config.proxy.cells else proxy_features, own_keys=options.own_keys)
     return process_service(options, partial(ServerService, "proxy", options.config, features))

@@ -1,4 +1,4 @@
-"""`znoded serve` and `twistd znoded`: the command line, and the service made of it."""
+"""The command-line options and the Twisted service of `znoded serve` and `twistd znoded`."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from znoded.daemon.newcomer import MemberOrGuest
 from znoded.daemon.options import FrontEndOptions, parameters
 from znoded.daemon.service import ServerService, process_service
 
-#: Sets `hold_feature_level` beside any kind of file, and in a way that the release before an upgrade ignores.
+#: The environment variable for `hold_feature_level`. It works with any config file, and older releases ignore it.
 HOLD_VARIABLE = "ZNODED_HOLD_FEATURE_LEVEL"
 
 
 class Options(FrontEndOptions):
-    """The command line of `twistd znoded`; what is given there wins over the configuration file.
+    """The command-line options of `twistd znoded`. They override the configuration file.
 
-    After parsing, `config` is the whole checked configuration and `notes` are lines to tell the operator at start.
+    After parsing, `config` is the validated configuration, and `notes` has messages for the operator at startup.
     """
 
     longdesc = "A coordination service for ZooKeeper clients. Without options: one member, ./znoded-data, tcp:2181."
@@ -59,13 +59,13 @@ class Options(FrontEndOptions):
 
 
 def _hold_level(text: str) -> int:
-    """Raises ConfigError. A container's `--env-file` keeps the quotes around a value."""
+    """Parse the value of HOLD_VARIABLE, or raise ConfigError. Quotes are allowed, since `--env-file` keeps them."""
     number = re.fullmatch("['\"]?([0-9]{1,9})['\"]?", text)
     table = {"hold_feature_level": int(number[1]) if number else text}
     return parse(table, source="the environment", origins={"hold_feature_level": HOLD_VARIABLE}).hold_feature_level
 
 
 def makeService(options: Options) -> MultiService:
-    """The service that runs one member and its admin listener."""
+    """Create the service that runs one member and its admin listener."""
     features = MemberOrGuest(options["zoo-cfg"], options["config"]).features
     return process_service(options, partial(ServerService, "member", options.config, features))

@@ -1,4 +1,4 @@
-"""Makes `twistd znoded` and `twistd znoded-proxy` known to Twisted; nothing here may import a reactor."""
+"""Registers `twistd znoded` and `twistd znoded-proxy` as Twisted plugins. Nothing here may import a reactor."""
 
 import sys
 
@@ -10,7 +10,7 @@ from znoded.common.platforms import IS_POSIX, needs_posix
 class _ServiceMaker(ServiceMaker):
     @property
     def options(self) -> object:
-        """twistd asks for this only when the plugin is chosen."""
+        """The plugin's options class; exits on Windows. twistd reads this only when the plugin is selected."""
         if not IS_POSIX:
             sys.exit(str(needs_posix(f"twistd {self.tapname}")))
         return super().options

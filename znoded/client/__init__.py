@@ -1,7 +1,9 @@
 """A typed client of the HTTP API, for asyncio and for Twisted.
 
-The client itself is plain `async` code over an `Io`, which is all that it asks of the program it runs in: connections,
-sleep, a clock, tasks. `asyncio_io.asyncio_client` and `twisted_io.twisted_client` make one for either.
+Create one with `asyncio_io.asyncio_client` or `twisted_io.twisted_client`. All other code is plain `async` over the
+event loop interface in `io.py`. Begin at `client.py`, which builds requests and fails over between members.
+`connections.py` puts each request on a shared connection (`multiplexed.py`) or on its own (`pool.py`), and `values.py`
+decodes the response. `sessions.py`, `locks.py` and `txn.py` build on those requests.
 """
 
 from znoded.client.client import Client

@@ -1,4 +1,4 @@
-"""The client under asyncio."""
+"""Runs the HTTP API client on asyncio."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ READ_BYTES = 256 * 1024
 
 
 class AsyncioStream:
-    """A connection of asyncio."""
+    """A TCP or TLS connection that implements the client's `Stream` interface with asyncio."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -34,51 +34,45 @@ class AsyncioStream:
         return not (self._descriptor.origin.is_inherited or self._loop.is_closed() or self._writer.is_closing())
 
     async def read(self) -> bytes:
-        """Some bytes; none when the peer closed it."""
         return await self._reader.read(READ_BYTES)
 
     async def write(self, data: bytes) -> None:
-        """Send them, or queue them."""
         if self._is_usable:
             self._writer.write(data)
 
     def is_closed(self) -> bool:
-        """Whether the peer closed it, or its loop is not the one that runs."""
+        """Return whether the idle connection is unusable: closed, or owned by another event loop or process."""
         return not self._is_usable or self._loop is not asyncio.get_running_loop() or self._descriptor.is_readable()
 
     def close(self) -> None:
-        """Give it up, without waiting for a peer that may not read."""
+        """Abort the connection without flushing, since the peer may not be reading."""
         if self._is_usable:
             self._writer.transport.abort()
 
 
 class AsyncioIo:
-    """The running event loop."""
+    """Implements the client's `Io` interface on the running asyncio event loop."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def connect(self, host: str, port: int, tls: ssl.SSLContext | None) -> AsyncioStream:
-        """A connection."""
         return AsyncioStream(*await asyncio.open_connection(host, port, ssl=tls))
 
     async def sleep(self, time_s: float) -> None:
-        """Return after so long."""
         await asyncio.sleep(time_s)
 
     async def within(self, timeout_s: float, work: Coroutine[Any, Any, T]) -> T:
-        """The result of `work`, or TimeoutError."""
         async with asyncio.timeout(timeout_s):
             return await work
 
     def now_s(self) -> float:
-        """Not the loop's clock, which stops while the machine sleeps."""
+        """Return a monotonic time that, unlike the loop's clock, keeps running while the machine is suspended."""
         return elapsed_s()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
-        """Run it beside; what is returned cancels it."""
         task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)  # the loop itself keeps no hold of it
+        self._tasks.add(task)  # the loop keeps only a weak reference
         task.add_done_callback(self._tasks.discard)
 
         def cancel() -> None:
@@ -88,7 +82,6 @@ class AsyncioIo:
         return cancel
 
     def signal(self) -> asyncio.Event:
-        """A new one."""
         return asyncio.Event()
 
 
@@ -100,5 +93,5 @@ def asyncio_client(
     patience_s: float = 30.0,
     max_plain_waits: int = PLAIN_WAITS,
 ) -> Client:
-    """A client for coroutines of asyncio; see `Client` for the parameters."""
+    """Create a client for asyncio. See `Client` for the parameters."""
     return Client(AsyncioIo(), members, user=user, tls=tls, patience_s=patience_s, max_plain_waits=max_plain_waits)

@@ -1,16 +1,16 @@
-"""A call: one request and its answer, on a connection of its own or on a shared one."""
+"""The interface of an API call, common to plain HTTP and multiplexed connections."""
 
 from __future__ import annotations
 
 from typing import Protocol
 
 CONNECT_TIMEOUT_S = 3.0
-#: A connection is used again for so long: a member keeps it open for a minute.
+#: How long an idle connection may be reused. A member keeps it open for a minute.
 IDLE_MOST_S = 30.0
 
 
 class Call(Protocol):
-    """`status` is known when `read` has returned something, or the answer `is_done`."""
+    """One request and its response. The HTTP `status` is valid once `read` has returned data or `is_done` is true."""
 
     @property
     def status(self) -> int: ...
@@ -19,16 +19,16 @@ class Call(Protocol):
     def is_done(self) -> bool: ...
 
     def send(self, method: str, target: str, body: bytes) -> None:
-        """Queue the request, without waiting between opening the call, this and the first `read`."""
+        """Queue the request. Do not await anything between opening the call, `send` and the first `read`."""
 
     async def read(self) -> bytes:
-        """More of the answer's body, possibly nothing. Raises OSError, ProtocolError."""
+        """Return the next chunk of the response body, which may be empty. Raises OSError, ProtocolError."""
 
     def close(self) -> None:
-        """Must be called once. If the answer is not done, it tells the member that nobody waits any more."""
+        """End the call, and cancel the request at the member if the response is incomplete. Call it exactly once."""
 
     async def is_withdrawn(self) -> bool:
-        """After `close`: whether the member confirms that the request has left no contender in a queue.
+        """Return whether the member confirms that this closed lock request left no contender in the lock's queue.
 
-        Where it is possible, this waits until the member is done with the request.
+        If possible, this waits until the member has finished with the request.
         """

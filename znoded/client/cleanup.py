@@ -1,4 +1,4 @@
-"""Repeats a release, a withdrawal or a close until the cluster has confirmed it."""
+"""Retries a lock release, a withdrawal from a lock's queue or a session close until the cluster confirms it."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ FIRST_PAUSE_S, MAX_PAUSE_S = 0.05, 1.0
 
 
 class Cleanup:
-    """Runs `request` in a task of its own, so it goes on when its caller gives up or is cancelled.
+    """Retries `request` in a background task, which continues even if the caller gives up or is cancelled.
 
-    `origin` is the session's: a forked child sends nothing.
+    `origin` is the process that owns the session: a forked child sends nothing.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class Cleanup:
 
 
 def _may_pass(outcome: Fields | Exception) -> bool:
-    """Whether it is a failure that can end: an outage, an overload, a full disk, a move, or a missing right."""
+    """Return whether a failure may be temporary: outage, overload, full disk, tenant move or missing permission."""
     if isinstance(outcome, ApiError):
         return outcome.status >= 500 or outcome.status in (403, 429)
     return isinstance(outcome, Unavailable)

@@ -1,4 +1,4 @@
-"""The client: asks one member, and another one when that cannot answer."""
+"""The HTTP API client: sends requests to one member, and fails over to the next."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ from znoded.client.values import Child, Children, Event, Events, Fields, Item, L
 from znoded.common.backoff import Backoff
 from znoded.common.forks import Origin
 
-#: A member answers sooner than this, if only that it cannot.
+#: The timeout of one attempt. A working member responds sooner, if only with an error.
 ANSWER_TIMEOUT_S = 15.0
-#: The time for one request of a recursive delete, well below ANSWER_TIMEOUT_S.
+#: The time limit for one request of a recursive delete, well below RESPONSE_TIMEOUT_S.
 DELETE_STEP_MS = 2000
-#: A member lets a request wait for so long at most.
+#: The longest lock wait that a member allows.
 WAIT_MOST_S = 600.0
-#: Between one member and the next, growing.
+#: The first and the longest backoff delay before trying the next member.
 PAUSE_S, PAUSE_MOST_S = 0.05, 1.0
-#: Of the time that a member has, where that is short, so much is for the pause after it.
+#: For a call with `within_s`: the fraction of each member's time that is reserved for backoff.
 PAUSE_SHARE = 0.2
-#: A stream of which nothing is heard for so long is broken: there is a progress line every ten seconds.
+#: A stream that is silent for this long is broken, since the server sends a progress line every ten seconds.
 STREAM_TIMEOUT_S = 25.0
-#: The requests that never queue behind others.
+#: The requests that have their own concurrency limits, so that they never queue behind ordinary requests.
 URGENT = {
     "session/keepalive": KEEP_ALIVE,
     "session/keepalives": KEEP_ALIVE,
@@ -49,20 +49,19 @@ NEW_CALL = "call the client again in this process"
 
 
 class Client:
-    """Speaks to the members of one cell.
+    """A client for one cluster's HTTP API, with automatic failover between members.
 
-    `members` are their API listeners: "HOST:PORT,...", or a list of such strings or of (host, port). `patience_s` is
-    how long it looks for one that answers, from the first failure on: however long a member was waited for before,
-    another one is asked.
+    `members` are the API addresses: "HOST:PORT,...", or a list of such strings or of (host, port). `patience_s` is how
+    long a request is retried. It counts from the first failure, so another member is tried even after a long wait.
 
-    Any number of tasks may use it at a time: their calls share three connections to a member. Where a member does not
-    multiplex, each lock wait and stream needs a connection, and at most `max_plain_waits` lock waits have one.
+    Any number of tasks may share the client: their calls use up to three connections to a member. If a member does not
+    multiplex, each lock wait and stream needs its own connection, and at most `max_plain_waits` lock waits get one.
 
-    As an async context manager, it closes its sessions and its connections at the end of the block. In a forked child
-    it opens connections of its own; the parent's sessions are lost there, and its calls raise ForkError.
+    As an async context manager, it closes its sessions and connections on exit. In a forked child it opens new
+    connections; the parent's sessions count as lost there, and calls that the parent began raise ForkError.
 
-    Whatever asks the cell, here or in what is returned from here, raises ApiError when it is refused, and Unavailable
-    when no member answered within `patience_s`.
+    Every method that sends a request, here or on a returned object, raises ApiError if the request is rejected, and
+    Unavailable if no member responds within `patience_s`.
     """
 
     def __init__(
@@ -75,7 +74,7 @@ class Client:
         patience_s: float = 30.0,
         max_plain_waits: int = PLAIN_WAITS,
     ) -> None:
-        """`user` is a name with its password, the identity of scheme digest. `tls` is as the io wants it.
+        """Create a client. `user` is (name, password) for digest authentication; `tls` is passed to `io.connect`.
 
         Raises ValueError if there is no member, an address is malformed, or `max_plain_waits` is below 1.
         """
@@ -116,7 +115,7 @@ class Client:
             self.close()
 
     def close(self) -> None:
-        """Close the connections that are kept for the next request. Calls that are under way go on."""
+        """Close the idle connections. Calls in flight continue."""
         self._connections.close()
 
     @property
@@ -131,7 +130,7 @@ class Client:
     # ---- keys
 
     async def get(self, key: str, *, revision: int | None = None, serializable: bool = False) -> Item | None:
-        """A key now, or as of a past revision; None if it is not there."""
+        """Read a key, now or at a past `revision`. Returns None if the key does not exist."""
         try:
             answer = await self.call("get", {"key": key, **_when(revision, serializable)})
         except ApiError as error:
@@ -150,13 +149,13 @@ class Client:
         revision: int | None = None,
         serializable: bool = False,
     ) -> Page:
-        """A page of a key and all below it, behind the key `after`."""
+        """Read one page of the subtree at `prefix`, starting after the key `after`."""
         fields = {"prefix": prefix, "limit": limit, "keys_only": keys_only, **_when(revision, serializable)}
         answer = await self.call("range", {**fields, **({"after": after} if after else {})})
         return Page(tuple(map(Item.of, answer["items"])), answer["more"], answer["revision"])
 
     async def all(self, prefix: str, *, revision: int | None = None) -> Page:
-        """A key and all below it, as of one revision: all pages of it."""
+        """Read the whole subtree at `prefix`, fetching all pages at the same revision."""
         page = await self.range(prefix, limit=1000, revision=revision)
         items = list(page.items)
         while page.more:
@@ -174,22 +173,22 @@ class Client:
         revision: int | None = None,
         serializable: bool = False,
     ) -> Children:
-        """A page of the direct children of a key, after the child whose key is `after`."""
+        """Read one page of a key's direct children, starting after the child whose key is `after`."""
         fields = {"key": key, "limit": limit, "keys_only": keys_only, **_when(revision, serializable)}
         answer = await self.call("list", {**fields, **({"after": after} if after else {})})
         children = tuple(map(Child.of, answer["children"]))
         return Children(children, answer["child_count"], answer["more"], answer["revision"])
 
     def txn(self, session: Session | None = None) -> Txn:
-        """A transaction to be put together."""
+        """Return an empty transaction to build and commit."""
         return Txn(self, session)
 
     async def put(self, key: str, value: bytes, *, parents: bool = False, acl: Acl | None = None) -> int:
-        """Set or create a key: the revision."""
+        """Set or create a key, and return the revision of the write."""
         return (await self.txn().put(key, value, parents=parents, acl=acl).commit()).revision
 
     async def delete(self, key: str, version: int = -1) -> int:
-        """Delete a key: the revision."""
+        """Delete a key, and return the revision of the write."""
         return (await self.txn().delete(key, version).commit()).revision
 
     async def delete_recursive(self, key: str) -> int:
@@ -212,18 +211,18 @@ class Client:
         survive_outage: bool = False,
         grace_s: float | None = None,
     ) -> Session:
-        """A session that is kept alive until it is closed, or cannot be kept alive any more.
+        """Open a session, and keep it alive in the background until it is closed or lost.
 
-        It is lost one timeout after its last confirmation, or after `grace_s` in jeopardy. With `survive_outage` only
-        `grace_s` counts, by default 45 s, and the holders of its locks must pause in jeopardy.
-        Through a proxy with several cells, it is opened in the cell of `tenant`. Raises ValueError.
+        It is lost one timeout after its last confirmed keep-alive, or after `grace_s` in jeopardy (without contact).
+        With `survive_outage` only `grace_s` counts, by default 45 s, and its lock holders must pause in jeopardy.
+        A proxy for several clusters opens it in the cluster of `tenant`. Raises ValueError if `grace_s` is negative.
         """
         if grace_s is not None and not grace_s >= 0:
             raise ValueError(f"grace_s is {grace_s:g}; it must be 0 or more")
         asked_s = self.io.now_s()
         answer = await self.call("session/create", {"timeout_ms": timeout_ms, **({"tenant": tenant} if tenant else {})})
         if self.io.now_s() - asked_s > answer["timeout_ms"] / 1000 / KEEP_ALIVES:
-            # Nobody knows how old it is: several members may have been asked.
+            # The create was slow and may have been retried, so the session's age is unknown. Refresh it.
             asked_s = self.io.now_s()
             await self.call("session/keepalive", {"session": answer["session"]})
         session = Session(
@@ -251,11 +250,11 @@ class Client:
         shared: bool = False,
         on_standing: OnStanding | None = None,
     ) -> Held:
-        """Wait for a lock, for 600 s at most. Leaves nothing in line behind when it is cancelled.
+        """Acquire a lock, waiting up to `timeout_s` (at most 600). A cancelled call leaves the lock's queue.
 
-        `shared` takes a read lock. `on_standing(held, standing)` is told of jeopardy, safe again, and lost.
-        Raises ApiError, with lock_timeout if it was not free in time, and with session_expired if the session may have
-        expired; ValueError; ForkError.
+        `shared` takes a read lock. `on_standing(held, standing)` is called on each change to JEOPARDY, SAFE or LOST.
+        Raises ApiError with lock_timeout if the lock was not free in time, or with session_expired if the session may
+        have expired. Also raises ValueError and ForkError.
         """
         if not 0 <= timeout_s <= WAIT_MOST_S:
             raise ValueError(f"timeout_s is {timeout_s:g}; it must be from 0 to {WAIT_MOST_S:g}")
@@ -276,11 +275,11 @@ class Client:
             if not waiters[lock]:
                 del waiters[lock]
 
-    #: An election is a lock whose holder leads; its token is the epoch, its value what observers are told.
+    #: An election is a lock whose holder is the leader. The token is the epoch, and observers see the value.
     campaign = lock
 
     async def check_fence(self, lock: str, token: int) -> bool:
-        """Whether the lock is held with this token now."""
+        """Return whether the lock is currently held with this fencing token."""
         return bool((await self.call("fence/check", {"lock": lock, "token": token}))["valid"])
 
     # ---- streams
@@ -288,10 +287,10 @@ class Client:
     async def watch(
         self, *, key: str | None = None, prefix: str | None = None, after: int | None = None
     ) -> AsyncGenerator[Events | Progress, None]:
-        """Follow the changes of a key, or of a key and all below it, after a revision (None: from now on).
+        """Yield the changes to `key`, or to the subtree at `prefix`, after the revision `after` (None: from now on).
 
-        Goes on at another member when one is gone; each change is told once, in order. Raises ApiError: compacted if
-        what was missed is not known any more; Unavailable; ValueError unless it is one of the two.
+        The watch resumes after a failover, and yields each change once, in order. Raises Unavailable; ApiError with
+        compacted if missed changes are no longer stored; ValueError unless exactly one of `key` and `prefix` is given.
         """
         if (key is None) == (prefix is None):
             raise ValueError("give either key or prefix")
@@ -304,7 +303,7 @@ class Client:
                     yield Progress(line["revision"])
 
     async def observe(self, election: str) -> AsyncGenerator[Leader, None]:
-        """Follow who leads. The first line comes at once; after a break, the same leader may be told again."""
+        """Yield an election's current leader, and then each change. A reconnect may repeat the same leader."""
         async with aclosing(self._resumed("election/observe", {"election": election}, None)) as lines:
             async for line in lines:
                 if line["type"] != "leader":
@@ -314,7 +313,7 @@ class Client:
                 yield Leader(line["revision"], *told)
 
     async def _resumed(self, path: str, query: Mapping[str, object], after: int | None) -> AsyncGenerator[Fields, None]:
-        """The lines of a stream, over as many connections as it takes."""
+        """Yield the JSON lines of a streaming endpoint, reconnecting and resuming after failures."""
         pauses, origin = self._pauses(), Origin()
         while True:
             origin.check("this stream", NEW_CALL)
@@ -338,7 +337,7 @@ class Client:
                 await pauses.next(member, error)
 
     async def _stream(self, path: str, query: Mapping[str, object]) -> AsyncGenerator[Fields, None]:
-        """The lines of one call, until it breaks. Raises as a call does."""
+        """Yield the JSON lines of one streaming request. It always ends in ApiError, OSError or ProtocolError."""
         with closing(await self._connections.open_stream(ANSWER_TIMEOUT_S)) as call:
             call.send("GET", f"/v1/{path}?{urlencode(query)}", b"")
             lines, refusal = Lines(), b""
@@ -365,11 +364,11 @@ class Client:
         within_s: float | None = None,
         sent: list[Call] | None = None,
     ) -> Fields:
-        """The answer to a request, of whichever member has one.
+        """POST `fields` to `/v1/{path}` and return the response, retrying on other members after a failure.
 
-        One that is not repeatable is not sent again where it may have taken effect. One that waits at the member does
-        so until `wait_until_s`: whenever it is sent, its timeout is what is left of that. With `within_s`, each member
-        has its share of that time. Each attempt is added to `sent`. Raises ApiError, Unavailable.
+        Unless `is_repeatable`, a request that may have taken effect is not resent. `wait_until_s` is the deadline of a
+        request that blocks at the member: each attempt sends the remaining time as its timeout. `within_s` is a time
+        budget, split evenly among the members. Each attempt is appended to `sent`. Raises ApiError, Unavailable.
         """
         timeout_s, pauses = ANSWER_TIMEOUT_S, self._pauses()
         if within_s is not None:
@@ -414,16 +413,16 @@ class Client:
                 if not isinstance(answer, ApiError):
                     return answer
                 if answer.code not in TRY_ELSEWHERE and not (is_repeatable and answer.code == "outcome_unknown"):
-                    if lane is RELEASE and answer.code == "disk_full":  # it is repeated, and another disk may have room
+                    if lane is RELEASE and answer.code == "disk_full":  # the retry may find space elsewhere
                         self.next_member(member)
                     raise answer
                 failure = answer
             if wait_until_s is not None and sent_s + PAUSE_MOST_S < self.io.now_s() < wait_until_s:
-                pauses = self._pauses()  # it waited there in good order: this is a failure of its own
+                pauses = self._pauses()  # the member was healthy during the wait, so start a new retry period
             await pauses.next(member, failure)
 
     def next_member(self, failed: Member) -> None:
-        """Ask another member from now on, unless somebody saw to that who failed at the same one."""
+        """Switch to the next member, unless another task has already switched away from `failed`."""
         if self._members[0] == failed:
             self._members.append(self._members.pop(0))
             self.close()
@@ -433,25 +432,25 @@ class Client:
 
 
 class _Pauses:
-    """The pauses between attempts, until patience is at its end."""
+    """The retry state of one request: its backoff, its deadline and the failures per member."""
 
     def __init__(self, client: Client, patience_s: float, pause_most_s: float) -> None:
         self._client = client
         self._patience_s = patience_s
         self._backoff = Backoff(PAUSE_S, pause_most_s, random.random)
-        #: From the first failure on: what went before may have been a long wait, at a member that was well.
+        #: Set at the first failure, since the time before may have been a long wait at a healthy member.
         self._deadline_s: float | None = None
         self._failures: Counter[Member] = Counter()
 
     def untried(self, members: list[Member]) -> Member:
-        """The first of those that have failed least often.
+        """Return the first of the members that have failed this request least often.
 
-        The current one would not do: other tasks move on from members that refuse, and come to rest at a silent one.
+        The client's current member is a poor choice: other tasks skip members that fail fast, and stop at a hung one.
         """
         return min(members, key=self._failures.__getitem__)
 
     async def next(self, member: Member, failure: Exception) -> None:
-        """Turn from the member that failed to another one, after a while. Raises Unavailable."""
+        """Record a failure, switch to the next member and back off. Raises Unavailable after the deadline."""
         io = self._client.io
         self._client.next_member(member)
         self._failures[member] += 1
@@ -476,7 +475,7 @@ async def _answer(call: Call) -> Fields | ApiError:
 
 
 def _refusal(status: int, body: bytes) -> ApiError:
-    """The error that an answer tells. Raises ProtocolError for one that no member gives, but a proxy may."""
+    """Parse an error response. Raises ProtocolError if the body is not an API error, as from an HTTP proxy."""
     try:
         return ApiError(status, json.loads(body)["error"])
     except (ValueError, LookupError, TypeError) as error:

@@ -1,4 +1,4 @@
-"""A client's connections: a few for any number of calls, and which call goes on which."""
+"""Manages a client's connections: assigns each call to one, and limits the calls in flight."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from znoded.common import multiplex
 from znoded.common.addresses import Address
 from znoded.common.forks import Origin
 
-#: Answers to the upgrade that say nothing about whether the member multiplexes.
+#: HTTP statuses of a temporarily failed upgrade. They do not show whether the member supports multiplexing.
 UNAVAILABLE = frozenset((429, 502, 503, 504))
 #: The default for `max_plain_waits`. With the other lanes it stays below 250 connections and 256 descriptors.
 PLAIN_WAITS = 180
-#: So many of those places are never taken by streams.
+#: The number of lock-wait slots that streams may never take.
 LOCK_PLACES = 32
 
 
 class Lane(NamedTuple):
-    """A kind of call. No call waits for one of another lane, nor shares a connection with another channel.
+    """A category of calls with its own concurrency limit. Only lanes with the same `channel` share a connection.
 
-    So many are under way at a time if the member multiplexes, and so many if each needs a connection.
+    `multiplexed` limits the calls in flight if the member multiplexes, and `plain` if each call needs a connection.
     """
 
     name: str
@@ -40,14 +40,14 @@ class Lane(NamedTuple):
 KEEP_ALIVE = Lane("keep-alives", "urgent", 256, 8)
 RELEASE = Lane("releases", "urgent", 128, 8)
 REQUEST = Lane("requests", "requests", 64, 16)
-#: For a lock, without waiting for it.
+#: Non-blocking lock attempts.
 TRY = Lane("tries", "waits", 128, 8)
-#: For a lock. Its plain limit is the client's `max_plain_waits`.
+#: Blocking lock requests. The client's `max_plain_waits` replaces the plain limit.
 WAIT = Lane("waits", "waits", 1 << 62, PLAIN_WAITS)
 
 
 class Connections:
-    """Those of one client in one process. `current` gives the member that is to be asked."""
+    """The connections of one client in one process. `current` returns the member that the client is using."""
 
     def __init__(
         self, io: Io, current: Callable[[], Member], tls: Any, authorization: str | None, plain_waits: int
@@ -58,7 +58,7 @@ class Connections:
         self._tls = tls
         self._authorization = authorization
         self._links: dict[Member, list[Link]] = {}
-        #: Of the members that do not multiplex.
+        #: The connection pools for members that do not multiplex.
         self._pools: dict[Member, Pool] = {}
         lanes = (KEEP_ALIVE, RELEASE, REQUEST, TRY, WAIT)
         self._gates = {lane: Gate(io, lane.multiplexed) for lane in lanes}
@@ -66,16 +66,16 @@ class Connections:
 
     @property
     def is_crowded(self) -> bool:
-        """Whether a wait would have to queue for a connection."""
+        """Whether a new lock wait would have to queue for a connection."""
         return self._current() in self._pools and self._plain_gates[WAIT].is_full
 
     async def open(
         self, member: Member, lane: Lane, timeout_s: float, queue_s: float | None = None
     ) -> tuple[Call, float] | None:
-        """A call, and for how long it has queued.
+        """Wait for a slot under the concurrency limit of `lane`, and open a call. Return (call, seconds queued).
 
-        None if it has queued for `queue_s`, or in vain because the current member has changed. Raises OSError,
-        ProtocolError or TimeoutError if there is no connection within `timeout_s`.
+        Returns None if `queue_s` runs out, or if the client switched members meanwhile. Raises OSError, ProtocolError
+        or TimeoutError if it cannot connect within `timeout_s`.
         """
         current = self._current()
         route = await self._route(member, lane, timeout_s)
@@ -101,9 +101,9 @@ class Connections:
                 gate.leave()
 
     async def open_stream(self, timeout_s: float) -> Call:
-        """A call for a stream. It never queues, as no place may ever become free, but leaves fewer for lock waits.
+        """Open a call for a streaming request. Raises the same errors as `open`.
 
-        Raises as `open` does.
+        It takes a spare lock-wait slot if there is one, but never queues, since no slot may ever become free.
         """
         route = await self._route(self._current(), WAIT, timeout_s)
         leave = self._gate(route, WAIT).take_spare(LOCK_PLACES)
@@ -124,6 +124,7 @@ class Connections:
         return (self._gates if isinstance(route, Link) else self._plain_gates)[lane]
 
     async def _route(self, member: Member, lane: Lane, timeout_s: float) -> Link | Pool:
+        """Return a multiplexed connection to `member`, or its pool of plain connections if that is unsupported."""
         if member not in self._pools and has_signals(self._io):
             link = self._link(member, lane.channel)
             if await link.connected(timeout_s):
@@ -131,7 +132,7 @@ class Connections:
         return self._pool(member)
 
     def _link(self, member: Member, channel: str) -> Link:
-        """The channel's link, or an idle one, or a new one. So a client that does one thing at a time has only one."""
+        """Return the channel's busy connection, else an idle one, else a new one. So sequential calls share one."""
         links = self._links[member] = [link for link in self._links.get(member, ()) if link.is_usable()]
         fitting = [link for link in links if link.channel == channel and not link.is_idle]
         fitting += [link for link in links if link.is_idle]
@@ -154,7 +155,7 @@ class Connections:
         return stream, Exchange(str(Address(host, port)), self._authorization)
 
     async def _upgrade(self, member: Member) -> Stream | None:
-        """A multiplexed connection; None if the member answers as to an ordinary request."""
+        """Connect and upgrade to the multiplex protocol. Returns None if the member does not support it."""
         stream, exchange = await self._connect(member, CONNECT_TIMEOUT_S)
         try:
             await self._io.within(multiplex.SILENCE_S, _ask_to_upgrade(stream, exchange))

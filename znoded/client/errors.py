@@ -1,16 +1,16 @@
-"""What can go wrong, by name."""
+"""The exceptions of the HTTP API client."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
 
-#: Another member may do what this one could not, and nothing was done.
+#: The error codes that mean that the request had no effect, and may succeed at another member.
 TRY_ELSEWHERE = frozenset(("not_leader", "stopping", "busy", "placement_unknown"))
 
 
 class ApiError(Exception):
-    """An answer that is no success: `code` is its name, `details` are all fields of the error."""
+    """An error response from the API. `code` identifies the error, and `details` has all its fields."""
 
     def __init__(self, status: int, details: Mapping[str, Any]) -> None:
         super().__init__(f"{details['code']}: {details['message']}. {details['action']}")
@@ -20,7 +20,7 @@ class ApiError(Exception):
 
 
 class Unavailable(Exception):
-    """No member answered in time; the last failure is the cause. A write may have taken effect all the same."""
+    """No member responded in time. A write may still have taken effect. `__cause__` is the last failure."""
 
 
 class LockLost(Exception):

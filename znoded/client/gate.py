@@ -1,4 +1,4 @@
-"""A fair semaphore over any `Io`."""
+"""A FIFO semaphore that works on any event loop."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from znoded.client.io import Io, Signal, new_signal
 
 
 class Gate:
-    """Lets `limit` callers in at a time, in the order of their arrival."""
+    """A semaphore with `limit` slots, which are granted in arrival order."""
 
     def __init__(self, io: Io, limit: int) -> None:
         self._io = io
@@ -23,7 +23,7 @@ class Gate:
         return self._free <= 0 or bool(self._waiting)
 
     async def enter(self) -> None:
-        """Wait for a place."""
+        """Wait for a free slot, and take it."""
         if not self.is_full:
             self._free -= 1
             return
@@ -39,16 +39,16 @@ class Gate:
             raise
 
     def take_spare(self, kept: int) -> Callable[[], None]:
-        """Take a place if more than `kept` are free, and otherwise go without. What is returned undoes it."""
+        """Take a slot only if more than `reserved` are free, without waiting. Return a function that undoes this."""
         if self._free <= kept:
             return lambda: None
         self._free -= 1
         return self.leave
 
     def leave(self) -> None:
-        """Give the place to the next caller."""
+        """Release a slot, and wake the next waiter."""
         self._free += 1
-        if self._is_waking:  # Twisted runs a woken caller at once, and thousands in a row may leave at once
+        if self._is_waking:  # avoid deep recursion: Twisted runs a woken waiter at once, and it may leave too
             return
         self._is_waking = True
         while self._waiting and self._free > 0:

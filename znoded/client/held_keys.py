@@ -1,4 +1,4 @@
-"""The keys of the locks that one session holds, which its keep-alives confirm in turn."""
+"""Tracks the keys of the locks that a session holds. Keep-alives check, round-robin, that they still exist."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ KEYS_PER_KEEP_ALIVE = 250
 
 
 class HeldKeys:
-    """Keeps each key with a function that is called when its lock's standing may have changed."""
+    """The keys of a session's held locks, each with a callback for when the lock's state may have changed."""
 
     def __init__(self) -> None:
         self._reports: OrderedDict[str, Callable[[], None]] = OrderedDict()
@@ -33,17 +33,17 @@ class HeldKeys:
             report()
 
     def due(self) -> list[str]:
-        """The keys for the next keep-alive: those whose confirmation is oldest."""
+        """Return the keys for the next keep-alive to check: the least recently confirmed ones."""
         return list(islice(self._reports, KEYS_PER_KEEP_ALIVE))
 
     def doubt_all(self) -> None:
-        """Require a new confirmation of every key."""
+        """Mark every key as unconfirmed, and notify its lock."""
         self.unconfirmed = set(self._reports)
         for report in list(self._reports.values()):
             report()
 
     def confirm(self, keys: Iterable[str], missing: Collection[str]) -> None:
-        """Apply the response to a keep-alive that named `keys`."""
+        """Handle a keep-alive's response: remove the `missing` keys, and mark the rest of `keys` as confirmed."""
         for key in keys:
             if key in missing:
                 self.remove(key)

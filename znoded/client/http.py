@@ -1,4 +1,4 @@
-"""HTTP/1.1 without I/O: the bytes of a request, and the answer made of the bytes that come."""
+"""A sans-I/O HTTP/1.1 client: encodes requests and parses responses."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ HEADERS_BYTES_MOST = 64 * 1024
 
 
 class ProtocolError(Exception):
-    """What came is no HTTP, or ended too early."""
+    """A response is malformed, truncated or not from the API."""
 
 
 class Exchange:
-    """One request and its answer, on a connection of its own or one after another."""
+    """The HTTP state of one connection, which handles one request and response at a time."""
 
     def __init__(self, host: str, authorization: str | None) -> None:
         self._host = host
@@ -30,7 +30,7 @@ class Exchange:
         self.is_done = False
 
     def request(self, method: str, target: str, body: bytes, upgrade: str = "") -> bytes:
-        """The bytes of a request, whose body is JSON or empty."""
+        """Encode a request. `body` is JSON or empty."""
         headers = [("Host", self._host)]
         if self._authorization is not None:
             headers.append(("Authorization", self._authorization))
@@ -44,7 +44,7 @@ class Exchange:
         return b"".join(part or b"" for part in parts)
 
     def receive(self, data: bytes) -> Iterator[bytes]:
-        """What of the answer's body `data` has; empty `data` is the end of the connection. Raises ProtocolError."""
+        """Parse received bytes, and yield chunks of the response body. Empty `data` is EOF. Raises ProtocolError."""
         try:
             self._connection.receive_data(data)
             while True:
@@ -67,7 +67,7 @@ class Exchange:
             raise ProtocolError(str(error)) from error
 
     def next(self) -> bool:
-        """Whether the connection can have another exchange, for which this is ready then."""
+        """Reset for the next request. Returns False if the connection cannot be reused."""
         if self._connection.our_state is not h11.DONE or self._connection.their_state is not h11.DONE:
             return False
         self._connection.start_next_cycle()
@@ -77,13 +77,13 @@ class Exchange:
 
 
 class Lines:
-    """Newline-delimited JSON, in pieces of any size."""
+    """An incremental parser for newline-delimited JSON."""
 
     def __init__(self) -> None:
         self._rest = b""
 
     def feed(self, data: bytes) -> list[dict[str, Any]]:
-        """The lines that `data` completes. Raises ProtocolError."""
+        """Add received bytes, and return the parsed complete lines. Raises ProtocolError."""
         *whole, self._rest = (self._rest + data).split(b"\n")
         try:
             return [json.loads(line) for line in whole if line]
@@ -92,5 +92,5 @@ class Lines:
 
 
 def basic(user: str, password: str) -> str:
-    """The Authorization header of an identity of scheme digest."""
+    """Return the HTTP Basic `Authorization` value, which the server treats as a digest login."""
     return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()

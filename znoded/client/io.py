@@ -1,4 +1,4 @@
-"""What the client asks of the program that it runs in. Everything else of it is the same under any event loop."""
+"""The event loop interface that lets the same client code run on asyncio and on Twisted."""
 
 from __future__ import annotations
 
@@ -9,82 +9,80 @@ from znoded.common.backoff import Backoff
 
 T = TypeVar("T")
 
-#: Between two looks at a `PolledSignal`, growing.
+#: The first and the longest polling interval of a `PolledSignal`.
 POLL_S, POLL_MOST_S = 0.001, 0.05
 
 
 class Signal(Protocol):
-    """Something that happens once, for any number of waiters."""
+    """A one-shot event that any number of tasks can wait for."""
 
     def set(self) -> None:
-        """Wake them; they may run before this returns."""
+        """Set the event and wake all waiters. They may run before this returns."""
 
     async def wait(self) -> object:
-        """Return when it is set."""
+        """Wait until the event is set."""
 
 
 class Stream(Protocol):
-    """A connection. Closing it ends a `read`, and may be repeated. A forked child cannot use or close it."""
+    """A TCP or TLS connection. A forked child can neither use nor close it."""
 
     async def read(self) -> bytes:
-        """Some bytes; none when the peer closed it. Raises OSError."""
+        """Wait for data and return it, or b"" at EOF. Raises OSError."""
 
     async def write(self, data: bytes) -> None:
-        """Send all of them, or queue them in memory. Raises OSError, or leaves that to `read`."""
+        """Send `data`, or buffer it in memory. A failure raises OSError, here or in a later `read`."""
 
     def is_closed(self) -> bool:
-        """Whether the peer closed it, as far as is known here; asked while nothing is to come."""
+        """Return whether the peer is known to have closed the connection. Call it only while no data is expected."""
 
     def close(self) -> None:
-        """Give it up."""
+        """Close the connection, which ends a pending `read`. It is safe to call twice."""
 
 
 class Io(Protocol):
-    """An event loop. Its awaitables are those that its own coroutines can await.
+    """The operations that the client needs from an event loop. The awaitables are native to that loop.
 
-    It may also have a method `signal()` that makes a `Signal`. Without one, the client does not multiplex.
+    It may also have a method `signal()` that creates a `Signal`. Without one, the client does not multiplex.
     """
 
     async def connect(self, host: str, port: int, tls: Any) -> Stream:
-        """A connection; with TLS if `tls` is not None (what that is, each loop says). Raises OSError."""
+        """Open a connection, with TLS unless `tls` is None. The type of `tls` depends on the loop. Raises OSError."""
 
     async def sleep(self, time_s: float) -> None:
-        """Return after so long."""
+        """Sleep for `time_s` seconds."""
 
     async def within(self, timeout_s: float, work: Coroutine[Any, Any, T]) -> T:
-        """The result of `work`. Raises TimeoutError, and cancels it, if there is none in time."""
+        """Await `work` and return its result. After `timeout_s`, cancel it and raise TimeoutError."""
 
     def now_s(self) -> float:
-        """A monotonic clock."""
+        """Return the monotonic time in seconds."""
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
-        """Run it beside; what is returned cancels it."""
+        """Run `work` as a background task, and return a function that cancels it."""
 
 
 class PolledSignal:
-    """A `Signal` for an `Io` that makes none."""
+    """A one-shot event whose waiters poll a flag: the fallback for an `Io` without `signal()`."""
 
     def __init__(self, io: Io) -> None:
         self._io = io
         self._is_set = False
 
     def set(self) -> None:
-        """Its waiters notice when they look next."""
         self._is_set = True
 
     async def wait(self) -> None:
-        """Return when it is set."""
         backoff = Backoff(POLL_S, POLL_MOST_S)
         while not self._is_set:
             await self._io.sleep(backoff.next())
 
 
 def has_signals(io: Io) -> bool:
-    """Whether it can wake a task without polling."""
+    """Return whether `io` has native events, and so can wake a task without polling."""
     return hasattr(io, "signal")
 
 
 def new_signal(io: Io) -> Signal:
-    """One that is not set."""
+    """Create an unset one-shot event: a native one if `io` supports that, else a polled one."""
     signal: Signal = cast(Any, io).signal() if has_signals(io) else PolledSignal(io)
     return signal

@@ -1,4 +1,4 @@
-"""The keep-alives of a client's sessions: those that fall due together share one request."""
+"""Sends session keep-alives, and batches those that are due at about the same time."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from znoded.common.forks import ForkError, Origin
 if TYPE_CHECKING:
     from znoded.client.client import Client
 
-#: So many sessions send a request each.
+#: Up to this many sessions, keep-alives are not batched.
 FEW_SESSIONS = 8
-#: With more, a keep-alive waits this share of its session's timeout for others, up to so many in one request.
+#: How long a batch collects keep-alives, as a fraction of the session timeout, and its maximum number of sessions.
 DELAY_SHARE, BATCH_SESSIONS = 0.01, 1000
-#: A request names at most so many keys of locks.
+#: The maximum number of lock keys in a batch.
 BATCH_KEYS = 1000
 
 
 class Batch:
-    """One request. When `done` is set, `alive` has the confirmed secrets and `missing` the keys that are gone."""
+    """A batch of keep-alives. After `done`, `alive` has the live sessions' secrets, and `missing` the deleted keys."""
 
     def __init__(self, done: Signal, until_s: float) -> None:
         self.done = done
@@ -38,7 +38,7 @@ class Batch:
 
 
 class KeepAlives:
-    """Those of one client in one process."""
+    """Sends the keep-alives for all sessions of one client in one process."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -51,10 +51,10 @@ class KeepAlives:
     async def send(
         self, secret: str, timeout_ms: int, tenant: str | None, keys: list[str], within_s: float
     ) -> set[str]:
-        """Keep a session alive, and return which of its `keys` are gone. Raises ApiError, Unavailable.
+        """Keep a session alive, and return the lock keys that no longer exist. Raises ApiError, Unavailable.
 
-        A batch only confirms. The session's own request decides about any that it does not confirm, so a server of
-        version 0.4 and a session in another cell need nothing else.
+        If a batch does not confirm the session, a request for this session alone decides. That fallback also covers
+        servers of version 0.4, and a session in another cluster behind a proxy.
         """
         io = self._client.io
         until_s = io.now_s() + within_s
@@ -70,7 +70,7 @@ class KeepAlives:
                 await batch.done.wait()
             except BaseException:
                 batch.cancelled_count += 1
-                if batch.cancelled_count == len(batch.secrets):  # it could reconnect a client that is closed
+                if batch.cancelled_count == len(batch.secrets):  # an unneeded batch could reconnect a closed client
                     self._stop_collecting(key, batch)
                     batch.cancel()
                 raise
@@ -80,7 +80,7 @@ class KeepAlives:
         return set(answer.get("missing", ()))
 
     async def _call(self, path: str, fields: Fields, keys: list[str], within_s: float) -> Fields:
-        """Send one request. A server before 0.6 refuses `keys`, and then confirms only the sessions."""
+        """Send a keep-alive request. If the server rejects `keys`, as before 0.6, resend it without them."""
         self._origin.check("this keep-alive")
         if keys:
             try:

@@ -1,6 +1,7 @@
-"""The lock-delays of a session that the client has lost, but the cluster may have kept through an outage.
+"""Preserves lock-delays when the client gives up a session that the cluster may have kept through an outage.
 
-Closing it would free its locks while the application is at work. So it is left to expire, which starts their delays.
+A lock-delay blocks a lock for a time after its holder's session expires. Closing the session would free its locks at
+once, while the application may still be working. So the session is left to expire, which starts the delays.
 """
 
 from __future__ import annotations
@@ -19,16 +20,19 @@ if TYPE_CHECKING:
 
 
 class LockDelays:
-    """Finds the delays of one session's locks, and ends them when the application leaves a lock."""
+    """Looks up the lock-delays of a lost session's locks, and ends each early when the application releases it."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
         self._origin = Origin()
-        #: The keys that were left to expire. If the session had expired before, a delay is not the client's to end.
+        #: The keys that this client left to expire. If the session had already expired, it must not end their delays.
         self.keys: set[str] = set()
 
     async def find_ms(self, key: str) -> int:
-        """Wait for the cluster, and return the delay of this holder's key. An unreadable one counts as the longest."""
+        """Return the lock-delay of the lock held through `key`, and remember the key if a delay applies.
+
+        It retries until the cluster responds. An unreadable setting counts as the maximum, and a deleted key gives 0.
+        """
         delay_ms = MAX_DELAY_MS
         with suppress(ApiError):
             setting = await self._get(DELAY_ROOT.decode() + key.rpartition("/")[0])
@@ -47,7 +51,7 @@ class LockDelays:
             await self._client.io.sleep(MAX_PAUSE_S)
 
     async def free(self, path: str, fields: Fields, keys: list[str]) -> Fields:
-        """Send a release or a close. If the session was left to expire, delete what the server keeps of `keys`."""
+        """Send a lock release or a session close. If the session was left to expire, end the lock-delays of `keys`."""
         try:
             return await self._client.call(path, fields)
         except ApiError as error:
@@ -57,6 +61,7 @@ class LockDelays:
             raise
 
     async def _delete_kept(self, key: str) -> None:
+        """End a lock-delay early, by deleting the placeholder that the server keeps for `key`."""
         lock, _, name = key.rpartition("/")
-        with suppress(ApiError):  # it is gone, or goes with the delay
+        with suppress(ApiError):  # the placeholder is already gone, or is deleted when the delay ends
             await self._client.delete(f"{lock}/{KEPT.decode()}{name}")

@@ -1,4 +1,4 @@
-"""Locks, and elections, which are locks: what is held always comes with its token."""
+"""Acquires and releases locks, each with a fencing token. An election is a lock too."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from znoded.client.sessions import Session
     from znoded.client.txn import Txn
 
-#: What tells that no contender of this attempt is in line. Others may come from a member that did not know of one.
+#: The error codes that prove the contender is not queued. Other errors may come from a member that is unaware of it.
 NOT_IN_LINE = frozenset(("lock_timeout", "lock_lost", "session_expired"))
 MAY_HAVE_EXPIRED = {
     "code": "session_expired",
@@ -34,7 +34,7 @@ OnStanding = Callable[["Held", Standing], object]
 
 
 class Held:
-    """A lock that is held, with the fencing token that goes with every write it guards; an async context manager."""
+    """A held lock, with the fencing `token` to send with each guarded write. `async with` releases it on exit."""
 
     def __init__(self, client: Client, session: Session, lock: str, key: str, token: int) -> None:
         self.session = session
@@ -49,21 +49,21 @@ class Held:
 
     @property
     def standing(self) -> Standing:
-        """Whether the lock is held, as far as can be known at this moment. LOST once it was released."""
+        """The lock's state as far as the client knows: SAFE, JEOPARDY or LOST. A released lock is LOST."""
         keys, standing = self.session.held_keys, self.session.standing
         if standing is Standing.LOST or self.key not in keys:
             return Standing.LOST
         return Standing.JEOPARDY if self.key in keys.unconfirmed else standing
 
     async def wait_until_safe(self) -> bool:
-        """Wait while the lock is in jeopardy; whether it is safe then."""
+        """Wait while the lock is in jeopardy. Return True if it is then safe, and False if it is lost."""
         while (standing := self.standing) is Standing.JEOPARDY:
             self._changed = self._changed or new_signal(self._client.io)
             await self._changed.wait()
         return standing is Standing.SAFE
 
     def check(self) -> None:
-        """Raises LockLost if another may have the lock. That it does not is no promise: the token is what protects."""
+        """Raise LockLost if another client may hold the lock. Passing is no guarantee: only the token protects."""
         if self.session.origin.is_inherited:
             raise LockLost(f"{self.lock} belongs to the process from which this one was forked")
         if self.session.is_lost or self._client.io.now_s() >= self.session.lost_at_s:
@@ -72,6 +72,7 @@ class Held:
             raise LockLost(f"{self.lock} was released, or its holder's key was deleted")
 
     def _report(self) -> None:
+        """Call `on_standing` if the lock's state has changed, and wake `wait_until_safe`."""
         reported, self._reported = self._reported, self.standing
         if self.on_standing and self._reported is not reported and not self.session.origin.is_inherited:
             try:
@@ -83,17 +84,17 @@ class Held:
             changed.set()
 
     def guard(self, txn: Txn) -> Txn:
-        """Let a transaction be done only while the lock is held, which is decided where it is applied.
+        """Make `txn` conditional on this lock still being held when the server applies it.
 
-        It does not succeed when the lock was released, and is refused with session_expired when the session is over: a
-        lock-delay may keep the contender for longer. Raises ValueError for a transaction in another session.
+        After a release, the comparison fails. After the session ends, the commit raises session_expired, even if a
+        lock-delay keeps the contender for longer. Raises ValueError if `txn` belongs to another session.
         """
         return txn.in_session(self.session).when_create_revision(self.key, "=", self.token)
 
     async def release(self) -> bool:
-        """Give it back: whether it was held still. False too if a request that broke off had given it back.
+        """Release the lock, and return whether it was still held. False also if an interrupted attempt released it.
 
-        If it raises or is cancelled, the release goes on in the background.
+        If this raises or is cancelled, the release continues in the background.
         In a forked child it does nothing, and returns False.
         """
         if self.session.origin.is_inherited:
@@ -119,7 +120,7 @@ class Held:
         except (ApiError, Unavailable):
             if error is None:
                 raise
-            # What went wrong under the lock is what its user has to hear of.
+            # Do not mask the exception from the `async with` block.
             log.exception("%s is not released yet; retrying in the background", self.lock)
 
 
@@ -131,7 +132,10 @@ async def acquire(
     tries_first: bool,
     on_standing: OnStanding | None,
 ) -> Held:
-    """Wait in the queue until the lock is held and safe, at whichever member; one contender, one place in the queue."""
+    """Wait until the lock is held and safe. Retries reuse one contender id, and so keep their queue position.
+
+    With `tries_first`, begin with a non-blocking attempt. On failure, leave the queue in the background.
+    """
     fields = {**fields, "contender": secrets.token_hex(16)}
     deadline_s = client.io.now_s() + timeout_s
     sent: list[Call] = []
@@ -146,7 +150,7 @@ async def acquire(
                 sent.clear()
         answer = answer or await _ask(client, session, fields, deadline_s, sent)
         held = Held(client, session, fields["lock"], answer["key"], answer["token"])
-        if not await held.wait_until_safe():  # the answer may be older than the session's end
+        if not await held.wait_until_safe():  # the session may have ended since the response was sent
             raise ApiError(410, MAY_HAVE_EXPIRED) if session.is_lost else ApiError(409, KEY_DELETED)
     except BaseException as error:
         if answer:
@@ -160,19 +164,22 @@ async def acquire(
 
 
 def _has_left(error: BaseException, sent: list[Call]) -> bool:
-    """Whether an acquire's error shows that none of its requests has left a contender in the queue."""
+    """Return whether a failed acquire's `error` proves that none of the `sent` requests is still queued."""
     if not isinstance(error, ApiError) or error.details.get("withdrawn") is False:
         return False
     return error.code in NOT_IN_LINE or len(sent) == 1
 
 
 def _clean_up(client: Client, session: Session, request: Callable[[], Awaitable[Fields]]) -> Cleanup:
-    """Repeat a request until the session is closed, which frees all that it had."""
+    """Retry `request` in the background until it succeeds or the session is closed, which frees all its locks."""
     return Cleanup(client.io, session.origin, request, lambda: not session.is_closing)
 
 
 async def _ask(client: Client, session: Session, fields: Fields, deadline_s: float, sent: list[Call]) -> Fields:
-    """Ask, and ask again when superseded: by an earlier request that broke off, which gives up when it loses."""
+    """Send `lock/acquire`, and return the response.
+
+    Resend it if an earlier, interrupted attempt arrives late and supersedes it. That attempt gives up when it loses.
+    """
     while True:
         try:
             return await client.call("lock/acquire", fields, wait_until_s=deadline_s, sent=sent)
@@ -186,9 +193,9 @@ async def _ask(client: Client, session: Session, fields: Fields, deadline_s: flo
 
 
 async def _withdraw(client: Client, session: Session, fields: Fields, sent: list[Call]) -> Fields:
-    """Leave the queue, unless the members confirm that nothing is left there.
+    """Remove an abandoned contender from the lock's queue, unless the members confirm that it is already gone.
 
-    It waits for the earlier requests to end, since one that it overtook would take the lock for nobody.
+    First wait for the `sent` requests to end: one that ran after the withdrawal would take the lock for nobody.
     """
     if all([await call.is_withdrawn() for call in sent]) or session.origin.is_inherited:
         return {}
@@ -198,7 +205,8 @@ async def _withdraw(client: Client, session: Session, fields: Fields, sent: list
     except ApiError as error:
         if error.code != "bad_request":
             raise
-    # At a server before 0.6, an acquire that does not wait takes the contender's place, and leaves it or gets the lock.
+    # A server before 0.6 cannot release by contender id. There a non-blocking acquire takes over the contender, and
+    # either leaves the queue or gets the lock.
     exclusive = {name: value for name, value in fields.items() if name != "shared"}
     answer = await _ask(client, session, exclusive, client.io.now_s(), [])
     return await client.call("lock/release", {**release, "token": answer["token"]})

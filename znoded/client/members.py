@@ -1,4 +1,4 @@
-"""The addresses of the members, in the forms in which a program may give them."""
+"""Parses the member addresses that an application passes to the client."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _ADDRESS = re.compile(r"(?:\[([\w:.%-]+)\]|([\w.-]+)):([0-9]{1,5})")
 
 
 def parse_members(members: Members) -> list[Member]:
-    """Each host and port. Raises ValueError."""
+    """Return the (host, port) of each member. Raises ValueError if there is none, or an address is malformed."""
     if not members:
         raise ValueError("members is empty; give the address of at least one")
     parsed: list[Member] = []

@@ -12,15 +12,15 @@ from znoded.client.http import ProtocolError
 from znoded.client.io import Io, Signal, Stream, new_signal
 from znoded.common import multiplex
 
-#: Silence is counted in so many reads that time out, so that one stall of this process is not taken for it.
+#: The silence timeout is split over this many reads, so that one stall of this process does not trigger it.
 SILENT_READS = 3
 
 
 class Link:
-    """One connection for any number of calls. It has tasks only while it connects or has open calls."""
+    """A multiplexed connection to a member. It runs background tasks only while it connects or has open calls."""
 
     def __init__(self, io: Io, upgrade: Callable[[], Awaitable[Stream | None]]) -> None:
-        """`upgrade` connects, and gives None if the member does not multiplex."""
+        """Start connecting by calling `upgrade`, which returns None if the member does not multiplex."""
         self.io = io
         #: The kind of calls that it carries while it is not idle.
         self.channel = ""
@@ -30,9 +30,9 @@ class Link:
         self._is_connecting = True
         self._decoder = multiplex.Decoder()
         self._numbers = count(1)
-        #: Those that have not had their last frame.
+        #: The calls that still await their final frame, by call number.
         self._calls: dict[int, SharedCall] = {}
-        #: The callers that wait for the connection, and the calls that are not closed.
+        #: The number of callers waiting for the connection, plus the calls that are not closed.
         self._users = 0
         self._unsent: list[bytes] = []
         self._is_reading = self._is_writing = self._is_retired = False
@@ -41,14 +41,14 @@ class Link:
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing would be ahead of a new call."""
+        """Whether no call uses the connection or waits for it."""
         return not self._users and not self._calls
 
     def is_usable(self) -> bool:
-        """Whether a new call can use it.
+        """Return whether a new call can use this connection. Drop it if it is idle, and too old or closed.
 
-        A request on a connection that the member has closed is never received, but nobody could tell from what comes of
-        it, and a transaction could not be sent again. So an idle one is checked first.
+        A request on a connection that the member has closed never arrives, but the client cannot tell that from the
+        error, and so could not retry a transaction.
         """
         is_old = self.io.now_s() - self._used_s >= IDLE_MOST_S
         if self.is_idle and (is_old or (self._stream is not None and self._stream.is_closed())):
@@ -56,7 +56,7 @@ class Link:
         return self._failure is None
 
     async def connected(self, timeout_s: float) -> bool:
-        """Whether the member multiplexes. Raises OSError, ProtocolError, TimeoutError."""
+        """Wait until connected; return whether the member multiplexes. Raises OSError, ProtocolError, TimeoutError."""
         if self._is_connecting:
             self._users += 1
             try:
@@ -68,24 +68,24 @@ class Link:
         return self._failure is None
 
     def open(self, on_close: Callable[[], None]) -> SharedCall:
-        """A new call."""
+        """Open a new call on this connection."""
         self._users += 1
         return SharedCall(self, next(self._numbers), on_close)
 
     def retire(self) -> None:
-        """Close it as soon as it has no user."""
+        """Close the connection as soon as no call uses it."""
         self._is_retired = True
         if not self._users:
             self._fail(ConnectionError("the connection is closed"))
 
     def keep(self) -> None:
-        """Undo `retire`."""
+        """Keep the connection open, cancelling an earlier `retire`."""
         self._is_retired = False
 
-    # ---- for its calls
+    # ---- used by SharedCall
 
     def start(self, call: SharedCall, request: bytes) -> None:
-        """Send a request, and read until every call has ended."""
+        """Send a call's request, and start the reader task unless it is running."""
         self._calls[call.number] = call
         self.write(call.number, multiplex.REQUEST, request)
         if not self._is_reading:
@@ -101,12 +101,12 @@ class Link:
                 self.io.spawn(self._write())
 
     def closed(self) -> None:
-        """A call is closed."""
+        """Record that a call was closed. A retired connection closes with its last call."""
         self._users -= 1
         if self._is_retired:
             self.retire()
 
-    # ---- its tasks
+    # ---- background tasks
 
     async def _connect(self, upgrade: Callable[[], Awaitable[Stream | None]]) -> None:
         failure: Exception = ConnectionError("connecting was cancelled")
@@ -174,7 +174,7 @@ class _NoUpgrade(ProtocolError):
 
 
 def _copy(failure: Exception) -> Exception:
-    """One exception that is raised in thousands of tasks would collect all their tracebacks."""
+    """Copy a connection error. A single instance raised in thousands of tasks would collect all their tracebacks."""
     if not isinstance(failure, OSError | ProtocolError):
         return failure
     copy = type(failure)(*failure.args)
@@ -183,7 +183,7 @@ def _copy(failure: Exception) -> Exception:
 
 
 class SharedCall:
-    """A `Call` on a link."""
+    """One request and its response on a multiplexed connection."""
 
     def __init__(self, link: Link, number: int, on_close: Callable[[], None]) -> None:
         self.number = number
@@ -230,14 +230,14 @@ class SharedCall:
         return False
 
     def received(self, status: int, data: bytes, *, is_last: bool) -> None:
-        """A frame has come."""
+        """Buffer the payload of a response frame, and wake the reader."""
         self.status = status
         self._received.append(data)
         self._is_open = not is_last
         self._wake()
 
     def failed(self, failure: Exception) -> None:
-        """The connection is gone."""
+        """Fail the call because its connection was lost."""
         self._failure = failure
         self._is_open = False
         self._wake()

@@ -1,4 +1,4 @@
-"""Plain HTTP, with a connection for each call: for servers of version 0.4, and proxies that pass on no upgrade."""
+"""A pool of plain HTTP connections, one per call: for 0.4 servers, and HTTP proxies that do not forward upgrades."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from znoded.client.calls import IDLE_MOST_S
 from znoded.client.http import Exchange
 from znoded.client.io import Io, Stream
 
-#: So many connections are kept for the next calls.
+#: The maximum number of idle connections kept for reuse.
 IDLE_CONNECTIONS = 16
 
 
@@ -22,7 +22,7 @@ class Pool:
         self._is_retired = False
 
     async def open(self, timeout_s: float, on_close: Callable[[], None]) -> PlainCall:
-        """A new call. An idle connection is checked as a link is. Raises OSError, TimeoutError."""
+        """Open a call on an idle connection that is still usable, or on a new one. Raises OSError, TimeoutError."""
         while self._idle:
             stream, exchange, since_s = self._idle.pop()
             if self._io.now_s() - since_s < IDLE_MOST_S and not stream.is_closed():
@@ -31,21 +31,21 @@ class Pool:
         return PlainCall(self, *await self._connect(timeout_s), on_close)
 
     def keep(self, stream: Stream, exchange: Exchange) -> None:
-        """Keep a connection for the next call if it can have one, or close it."""
+        """Return a connection to the pool, or close it if it cannot be reused or the pool is full."""
         if not self._is_retired and len(self._idle) < IDLE_CONNECTIONS and exchange.next():
             self._idle.append((stream, exchange, self._io.now_s()))
         else:
             stream.close()
 
     def retire(self) -> None:
-        """Keep no connection any more."""
+        """Close the idle connections, and stop pooling those that are returned later."""
         self._is_retired = True
         while self._idle:
             self._idle.pop()[0].close()
 
 
 class PlainCall:
-    """A `Call` on a connection of its own."""
+    """One request and its response on a dedicated HTTP connection."""
 
     def __init__(self, pool: Pool, stream: Stream, exchange: Exchange, on_close: Callable[[], None]) -> None:
         self._pool = pool

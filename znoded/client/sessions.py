@@ -1,4 +1,4 @@
-"""A session that keeps itself alive."""
+"""Client sessions: sends keep-alives in the background, and detects jeopardy and loss."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from znoded.common.tenure import GRACE_S, Standing, Tenure
 if TYPE_CHECKING:
     from znoded.client.client import Client
 
-#: It is kept alive so many times within its timeout.
+#: The number of keep-alives per session timeout.
 KEEP_ALIVES = 3
 #: How long `close` waits for a session that was lost before, so that a program can exit during an outage.
 CLOSE_LOST_TIMEOUT_S = 1.5
@@ -29,10 +29,10 @@ log = logging.getLogger("znoded.client")
 
 
 class Session:
-    """A session, kept alive beside whatever else is done, as an async context manager or until `close`.
+    """A session that is kept alive in the background until `close`, or the end of its `async with` block.
 
-    `secret` opens it, `id` names it to others. `lost_at_s` is when it may be over at the earliest, on the io's clock:
-    counted from before the last request that was answered, so that the member cannot have heard of it any later.
+    `secret` authorizes requests in the session; `id` is public. `lost_at_s` is the earliest time at which it may end,
+    on the `io` clock. It counts from the send time of the last answered request, since the member received that later.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class Session:
         survive_outage: bool = False,
         grace_s: float | None = None,
     ) -> None:
-        """`asked_s` is when it was asked for. `keep_alives` is what it shares with the client's other sessions."""
+        """Start keeping the session alive. `asked_s` is the send time of the request that last confirmed it."""
         self.secret = secret
         self.id = id
         self.timeout_ms = timeout_ms
@@ -65,40 +65,40 @@ class Session:
         self.lock_delays = LockDelays(client)
         self._stop_delaying: Callable[[], object] | None = None
         self.origin = Origin()
-        #: Called once if the session is lost: whatever was held in it may be held by another.
+        #: Callbacks that run once if the session is lost. Other clients may then hold its locks.
         self.on_lost: list[Callable[[], None]] = []
         self._stop_watching = client.io.spawn(self._report_jeopardy())
         self._stop = client.io.spawn(self._keep_alive(asked_s))
 
     @property
     def standing(self) -> Standing:
-        """Whether the cluster has confirmed it recently. LOST after `close`, and in a forked child."""
+        """The session's state: SAFE if recently confirmed, else JEOPARDY or LOST. LOST after `close` or in a fork."""
         return Standing.LOST if self.origin.is_inherited else self._tenure.standing(self._client.io.now_s())
 
     @property
     def is_lost(self) -> bool:
-        """Whether it has ended, or this client has given it up. That is final."""
+        """Whether the session has ended, or this client has given it up. That is final."""
         return self.standing is Standing.LOST
 
     @property
     def is_closing(self) -> bool:
-        """Whether the cluster is being told to end it, or has been."""
+        """Whether the request to close the session has been started, or has completed."""
         return self._closing is not None
 
     def leave(self, key: str) -> None:
-        """Note that the application has left the lock with this key. A lost session is closed after the last one."""
+        """Record that the application released the lock with this key. A lost session is closed after its last lock."""
         self.held_keys.remove(key)
         if self._stop_delaying and not any(self.held_keys):
             self._close()
 
     def require_own(self) -> None:
-        """Raises ForkError in a forked child."""
+        """Raise ForkError if called in a forked child, since the session belongs to the parent."""
         self.origin.check(f"the session {self.id}", "open a session in this process")
 
     async def close(self) -> None:
-        """End it: what it held is free. In a forked child it does nothing.
+        """Close the session, which frees its locks and ephemeral keys. In a forked child it does nothing.
 
-        If no member answers in time, it returns, and goes on in the background.
+        If no member responds in time, it returns and keeps retrying in the background.
         """
         if self.origin.is_inherited:
             return
@@ -111,7 +111,7 @@ class Session:
             await (self._client.io.within(CLOSE_LOST_TIMEOUT_S, closed) if was_lost else closed)
 
     def _end(self) -> None:
-        """Tell the application."""
+        """Mark the session as lost locally, run the `on_lost` callbacks and notify its locks."""
         self._tenure.end()
         self._stop_watching()
         callbacks, self.on_lost = self.on_lost, []
@@ -123,7 +123,7 @@ class Session:
         self.held_keys.doubt_all()
 
     def _close(self) -> Cleanup:
-        """Tell the cluster, which may have kept the session through an outage."""
+        """Start closing the session at the cluster, which may have kept it through an outage."""
         stop_delaying, self._stop_delaying = self._stop_delaying, None
         if stop_delaying:
             stop_delaying()
@@ -134,7 +134,10 @@ class Session:
         return await self.lock_delays.free("session/close", {"session": self.secret}, list(self.lock_delays.keys))
 
     async def _close_after_delays(self) -> None:
-        """Let the session expire if a lock has a delay. Close it later even so: any request in it keeps it alive."""
+        """Close a lost session, but first give it time to expire and its lock-delays time to pass, if it has any.
+
+        The close is still needed then, because any request in the session keeps it alive.
+        """
         with suppress(ForkError):
             delays_ms = [await self.lock_delays.find_ms(key) for key in list(self.held_keys)]
             if any(delays_ms):
@@ -168,7 +171,7 @@ class Session:
             if self.is_lost:
                 return
             asked_s, keys = io.now_s(), self.held_keys.due()
-            # From this request, not from its answer: one that was slow has left less time for the next.
+            # Count from the request, not from its response: a slow response leaves less time for the next request.
             due_s = asked_s + interval_s
             left_s = max(min(self._tenure.ends_s - asked_s, timeout_s - interval_s), 0.001)
             try:

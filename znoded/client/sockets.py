@@ -1,4 +1,4 @@
-"""What the connections of every event loop need from the operating system."""
+"""Socket handling shared by all event loops: TCP keepalive, polling, and cleanup after a fork."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from weakref import WeakSet
 
 from znoded.common.forks import Origin, after_fork, disown_sockets
 
-#: A connection on which nothing comes for 10 s is asked whether its other end is there, three times 5 s apart. So who
-#: waits for long at a member that vanished without a word asks another one. macOS names the first TCP_KEEPALIVE.
+#: TCP keepalive options: after 10 s of silence, send three probes 5 s apart. So a long wait fails over if its member
+#: vanishes without closing the connection. macOS calls the first option TCP_KEEPALIVE.
 KEEP_ALIVE = {"TCP_KEEPIDLE": 10, "TCP_KEEPALIVE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
 
 _descriptors: WeakSet[Descriptor] = WeakSet()
 
 
 class Descriptor:
-    """The socket of a connection. `fileno` gives its number, or -1 once it is closed."""
+    """Enables TCP keepalive on a socket, and tracks it for cleanup after a fork. `fileno` returns -1 once closed."""
 
     def __init__(self, fileno: Callable[[], int]) -> None:
         self.fileno = fileno
@@ -28,14 +28,14 @@ class Descriptor:
         try:
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for name, value in KEEP_ALIVE.items():
-                if hasattr(socket, name):  # elsewhere it is the system's own time
+                if hasattr(socket, name):  # otherwise the system default applies
                     connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
         finally:
             connection.detach()
 
     def is_readable(self) -> bool:
-        """Whether bytes or the end are there to be read. The event loop may not have looked yet."""
-        if sys.platform == "win32" or not hasattr(select, "poll"):  # nor have all builds for macOS
+        """Return whether the socket has data or EOF pending, even if the event loop has not noticed yet."""
+        if sys.platform == "win32" or not hasattr(select, "poll"):  # some macOS builds lack poll too
             return bool(select.select([self.fileno()], [], [], 0)[0])
         poll = select.poll()
         poll.register(self.fileno(), select.POLLIN)
@@ -43,7 +43,7 @@ class Descriptor:
 
 
 def drop_inherited() -> None:
-    """Disown the sockets that belong to the parent process."""
+    """In a forked child, drop the sockets inherited from the parent, without disturbing the parent's connections."""
     if inherited := [descriptor for descriptor in _descriptors if descriptor.origin.is_inherited]:
         _descriptors.difference_update(inherited)
         disown_sockets(descriptor.fileno for descriptor in inherited)

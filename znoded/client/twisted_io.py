@@ -1,4 +1,4 @@
-"""The client under Twisted: call `Deferred.fromCoroutine` with what it has, or await it in a coroutine of yours."""
+"""Runs the HTTP API client on Twisted. Await its coroutines, or wrap them with `Deferred.fromCoroutine`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class TwistedStream(Protocol):
-    """A connection of Twisted. What comes while nobody reads waits in the network."""
+    """Implements the client's `Stream` interface with Twisted. The transport pauses between reads, for backpressure."""
 
     def __init__(self) -> None:
         self._received: list[bytes] = []
@@ -32,7 +32,7 @@ class TwistedStream(Protocol):
 
     def connectionMade(self) -> None:
         transport: Any = self.transport
-        tcp = getattr(transport, "transport", transport)  # below TLS
+        tcp = getattr(transport, "transport", transport)  # unwrap a TLS transport
         self._descriptor = Descriptor(tcp.getHandle().fileno)
 
     def dataReceived(self, data: bytes) -> None:
@@ -54,7 +54,6 @@ class TwistedStream(Protocol):
         (transport.pauseProducing if is_paused else transport.resumeProducing)()
 
     async def read(self) -> bytes:
-        """Some bytes; none when the peer closed it."""
         if not self._received and not self._has_ended:
             self._pause(False)
             self._reader = Deferred()
@@ -63,38 +62,33 @@ class TwistedStream(Protocol):
         return data
 
     async def write(self, data: bytes) -> None:
-        """Queue them."""
         transport: Any = self.transport
         if not self._has_ended and not self._descriptor.origin.is_inherited:
             transport.write(data)
 
     def is_closed(self) -> bool:
-        """Whether the peer closed it."""
         return self._has_ended or self._descriptor.is_readable()
 
     def close(self) -> None:
-        """Give it up."""
         transport: Any = self.transport
         if not self._descriptor.origin.is_inherited:
             transport.abortConnection()
 
 
 class TwistedSignal:
-    """A `Signal` whose waiters run within `set`."""
+    """A one-shot event built on Deferreds. `set` runs the waiters synchronously."""
 
     def __init__(self) -> None:
         self._is_set = False
         self._waiting: dict[Deferred[None], None] = {}
 
     def set(self) -> None:
-        """Wake them."""
         self._is_set = True
         for waiter in list(self._waiting):
             if not waiter.called:
                 waiter.callback(None)
 
     async def wait(self) -> None:
-        """Return when it is set."""
         if self._is_set:
             return
         waiter: Deferred[None] = Deferred()
@@ -106,13 +100,13 @@ class TwistedSignal:
 
 
 class TwistedIo:
-    """A reactor."""
+    """Implements the client's `Io` interface on a Twisted reactor."""
 
     def __init__(self, reactor: Any) -> None:
         self._reactor = reactor
 
     async def connect(self, host: str, port: int, tls: Any) -> TwistedStream:
-        """A connection; `tls` is what `twisted.internet.ssl.optionsForClientTLS` gives."""
+        """Open a connection. `tls` is None, or the result of `twisted.internet.ssl.optionsForClientTLS`."""
         endpoint: Any = HostnameEndpoint(self._reactor, host, port)
         if tls is not None:
             endpoint = wrapClientTLS(tls, endpoint)
@@ -125,28 +119,24 @@ class TwistedIo:
         return stream
 
     async def sleep(self, time_s: float) -> None:
-        """Return after so long."""
         await deferLater(self._reactor, time_s)
 
     async def within(self, timeout_s: float, work: Coroutine[Any, Any, T]) -> T:
-        """The result of `work`, or TimeoutError."""
         try:
             return await Deferred.fromCoroutine(work).addTimeout(timeout_s, self._reactor)
         except DeferredTimeout:
             raise TimeoutError(f"timed out after {timeout_s:g} s") from None
 
     def now_s(self) -> float:
-        """Not the reactor's clock, which is the time of day: set back, it would keep an expired session alive."""
+        """Return a monotonic time. The reactor's wall clock, if set back, would make an expired session look alive."""
         return elapsed_s()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> Callable[[], None]:
-        """Run it beside; what is returned cancels it."""
         running = Deferred.fromCoroutine(work)
         running.addErrback(lambda failure: failure.trap(CancelledError) and None)
         return running.cancel
 
     def signal(self) -> TwistedSignal:
-        """A new one."""
         return TwistedSignal()
 
 
@@ -159,7 +149,7 @@ def twisted_client(
     patience_s: float = 30.0,
     max_plain_waits: int = PLAIN_WAITS,
 ) -> Client:
-    """A client for coroutines of Twisted; see `Client` for the parameters."""
+    """Create a client for Twisted. See `Client` for the parameters."""
     return Client(
         TwistedIo(reactor), members, user=user, tls=tls, patience_s=patience_s, max_plain_waits=max_plain_waits
     )

@@ -1,4 +1,4 @@
-"""A transaction, put together step by step:
+"""Builds a transaction by method chaining:
 
 await Txn(client).when_version("/a", "=", 3).set("/a", b"x").otherwise().get("/a").commit()
 """
@@ -20,7 +20,7 @@ Acl = Sequence[Mapping[str, Any]]
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """`succeeded`: the compares held. The results are a key with its item, or None, for each op, in their order."""
+    """A transaction's outcome: whether all comparisons held, and a (key, item or None) per operation, in order."""
 
     succeeded: bool
     results: tuple[tuple[str, Item | None], ...]
@@ -28,10 +28,10 @@ class Committed:
 
 
 class Txn:
-    """Compares, what is done when they all hold, and what otherwise."""
+    """A transaction builder: comparisons, the operations to run if all hold, and those to run otherwise."""
 
     def __init__(self, client: Client, session: Session | None = None) -> None:
-        """`session`: whose ephemeral keys are created, and without which nothing is done."""
+        """Create an empty transaction. A `session` owns the ephemeral keys it creates, and must be alive at commit."""
         self._client = client
         self._session = session
         self._compares: list[dict[str, Any]] = []
@@ -40,33 +40,33 @@ class Txn:
         self._ops = self._then
 
     def in_session(self, session: Session) -> Self:
-        """Do nothing if this session is over. Raises ValueError if it is in another one already."""
+        """Bind the transaction to `session`, so it fails if that has ended. Raises ValueError if bound to another."""
         if self._session not in (None, session):
             raise ValueError("the transaction belongs to a different session")
         self._session = session
         return self
 
-    # ---- compares; `relation` is one of = != < >
+    # ---- comparisons; `relation` is one of = != < >
 
     def when_value(self, key: str, relation: str, value: bytes) -> Self:
-        """Only if the value stands so to this one, as bytes. A key that is not there has another value than any."""
+        """Add a condition that compares the key's value with `value`, bytewise. A missing key equals no value."""
         self._compares.append({"target": "value", "key": key, "is": relation, "value": encoded(value)})
         return self
 
     def when_version(self, key: str, relation: str, number: int) -> Self:
-        """Only if the version stands so to this one. A key that is not there has -1."""
+        """Add a condition that compares the key's version with `number`. A missing key has version -1."""
         return self._when("version", key, relation, number)
 
     def when_create_revision(self, key: str, relation: str, number: int) -> Self:
-        """Only if the revision that created it stands so to this one. A key that is not there has 0."""
+        """Add a condition that compares the key's creation revision with `number`. A missing key has 0."""
         return self._when("create_revision", key, relation, number)
 
     def when_mod_revision(self, key: str, relation: str, number: int) -> Self:
-        """Only if the revision that set it last stands so to this one. A key that is not there has 0."""
+        """Add a condition that compares the key's last-modified revision with `number`. A missing key has 0."""
         return self._when("mod_revision", key, relation, number)
 
     def when_absent(self, key: str) -> Self:
-        """Only if there is no such key."""
+        """Add the condition that the key does not exist."""
         return self.when_create_revision(key, "=", 0)
 
     def _when(self, target: str, key: str, relation: str, number: int) -> Self:
@@ -76,18 +76,18 @@ class Txn:
     # ---- ops
 
     def otherwise(self) -> Self:
-        """The ops that follow are done when a compare does not hold."""
+        """Start the else branch: operations added after this run only if a comparison fails."""
         self._ops = self._else
         return self
 
     def get(self, key: str) -> Self:
-        """Read it."""
+        """Add an operation that reads a key."""
         return self._op("get", key)
 
     def put(
         self, key: str, value: bytes, *, ephemeral: bool = False, parents: bool = False, acl: Acl | None = None
     ) -> Self:
-        """Set it, or create it. With `ephemeral` it goes with the session: any other existing key is `key_exists`."""
+        """Set or create a key. With `ephemeral`, an existing key that the session does not own gives `key_exists`."""
         # Servers before 0.6 refuse the field even if it is false.
         return self._op("put", key, value=encoded(value), ephemeral=ephemeral or None, parents=parents, acl=acl)
 
@@ -101,16 +101,16 @@ class Txn:
         parents: bool = False,
         acl: Acl | None = None,
     ) -> Self:
-        """Create it; it must not be there."""
+        """Add an operation that creates a key, which must not exist."""
         flags = {"ephemeral": ephemeral, "sequential": sequential, "parents": parents}
         return self._op("create", key, value=encoded(value), **flags, acl=acl)
 
     def set(self, key: str, value: bytes, version: int = -1) -> Self:
-        """Set it; it must be there, with this version if it is not -1."""
+        """Add an operation that sets an existing key. Its version must match, unless `version` is -1."""
         return self._op("set", key, value=encoded(value), version=version)
 
     def delete(self, key: str, version: int = -1) -> Self:
-        """Delete it; it must be there, with this version if it is not -1."""
+        """Add an operation that deletes an existing key. Its version must match, unless `version` is -1."""
         return self._op("delete", key, version=version)
 
     def _op(self, op: str, key: str, **fields: Any) -> Self:
@@ -118,7 +118,11 @@ class Txn:
         return self
 
     async def commit(self) -> Committed:
-        """Carry it out. Raises ApiError for an op that is refused; Unavailable, and it may have been carried out."""
+        """Send the transaction, and return its outcome.
+
+        Raises ApiError if an operation is rejected. After Unavailable, or ApiError with outcome_unknown, the
+        transaction may have been applied.
+        """
         fields: dict[str, Any] = {"compare": self._compares, "then": self._then, "else": self._else}
         if self._session is not None:
             self._session.require_own()

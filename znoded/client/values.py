@@ -1,4 +1,4 @@
-"""What answers are made of."""
+"""The data types that the client returns, and their decoding from JSON."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ Fields = Mapping[str, Any]
 
 
 def encoded(value: bytes) -> str:
-    """A value as JSON has it."""
+    """Encode a value as base64, for JSON."""
     return base64.b64encode(value).decode()
 
 
 def decoded(value: str | None) -> bytes:
-    """A value, as bytes; no value is empty."""
+    """Decode a base64 value from JSON. None becomes empty bytes."""
     return base64.b64decode(value or "")
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A key with its value. `session` is the public id of the session whose ephemeral key it is."""
+    """A key with its value and metadata. `session` is the public id of an ephemeral key's owner."""
 
     key: str
     value: bytes
@@ -35,13 +35,13 @@ class Item:
 
     @classmethod
     def of(cls, fields: Fields) -> Item:
-        """From the schema Item."""
+        """Create an Item from its JSON object."""
         return cls(**{**fields, "value": decoded(fields["value"])})
 
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """Some items as of a revision, and whether there are more."""
+    """One page of a range read at `revision`. `more` says whether further pages follow."""
 
     items: tuple[Item, ...]
     more: bool
@@ -59,7 +59,7 @@ class Child:
 
     @classmethod
     def of(cls, fields: Fields) -> Child:
-        """From the schema Child."""
+        """Create a Child from its JSON object."""
         item = fields["item"]
         return cls(fields["name"], fields["key"], fields["child_count"], None if item is None else Item.of(item))
 
@@ -87,14 +87,14 @@ class Event:
 
     @classmethod
     def of(cls, fields: Fields) -> Event:
-        """From the schema Event."""
+        """Create an Event from its JSON object."""
         value = fields["value"]
         return cls(**{**fields, "value": None if value is None else decoded(value)})
 
 
 @dataclass(frozen=True, slots=True)
 class Events:
-    """All changes of one revision, on what is watched."""
+    """All changes that one revision made to the watched keys."""
 
     revision: int
     events: tuple[Event, ...]
@@ -102,14 +102,14 @@ class Events:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """All changes up to this revision were told."""
+    """A watch's progress notification: all changes up to `revision` have been delivered."""
 
     revision: int
 
 
 @dataclass(frozen=True, slots=True)
 class Leader:
-    """Who leads an election: its value and its epoch, as of a revision. Nobody leads where `epoch` is None."""
+    """The leader of an election at `revision`. `epoch` is None if there is no leader."""
 
     revision: int
     epoch: int | None

@@ -1,4 +1,4 @@
-"""Addresses as HOST:PORT: parsing and printing, which hosts they may name, and where to listen for one."""
+"""Parses, formats and compares HOST:PORT addresses, and builds Twisted endpoint strings."""
 
 from __future__ import annotations
 
@@ -6,26 +6,26 @@ import ipaddress
 import re
 from typing import NamedTuple
 
-#: Hosts that stand for all interfaces of a machine, and tell nobody where it is.
+#: The wildcard hosts. A server can listen on them, but they do not tell a client where to connect.
 EVERY_INTERFACE = ("0.0.0.0", "[::]")
 HOST_CHARACTERS_MOST = 255
 PORT_MOST = 65_535
 
 _LABEL = r"[0-9A-Za-z_](?:[0-9A-Za-z_-]{0,61}[0-9A-Za-z_])?"
-#: What a host in front of `:PORT` matches: a DNS name, or an IPv6 address in brackets. Docker Compose and Swarm put
-#: underscores into names.
+#: The pattern for the host before `:PORT`: a DNS name, or an IPv6 address in brackets. Underscores are allowed, because
+#: Docker Compose and Swarm put them into names.
 HOST = rf"(?:(?=.{{1,{HOST_CHARACTERS_MOST}}}:){_LABEL}(?:\.{_LABEL}){{0,126}}\.?|\[[0-9A-Fa-f:.]{{2,45}}\])"
 
 
 class Address(NamedTuple):
-    """A host and a port, as `socket` takes them. An IPv6 host has brackets only in the text, which `str` gives."""
+    """A (host, port) pair for `socket`. An IPv6 host is stored without brackets; `str` adds them."""
 
     host: str
     port: int
 
     @classmethod
     def parse(cls, text: str) -> Address:
-        """Raises ValueError if the port is no number. The host is not checked."""
+        """Parse HOST:PORT, without validating the host. Raises ValueError if the port is not a number."""
         host, _, port = text.rpartition(":")
         return cls(host.strip("[]"), int(port))
 
@@ -34,41 +34,41 @@ class Address(NamedTuple):
 
 
 def bracketed(host: str) -> str:
-    """A host as it stands in front of `:PORT`."""
+    """Put brackets around an IPv6 address; return any other host unchanged."""
     return f"[{host}]" if ":" in host else host
 
 
 def host_of(address: str) -> str:
-    """The host of a HOST:PORT text, without brackets. Text without a host, such as a socket's path, stays as it is."""
+    """Return the host of HOST:PORT, without brackets. Text with no host, such as a socket path, is returned as is."""
     return address.rpartition(":")[0].strip("[]") or address
 
 
 def with_port(address: str, port: int) -> str:
-    """A HOST:PORT text with another port. The host stays as it was written, for text that is stored."""
+    """Replace the port of HOST:PORT. The host keeps its exact spelling, since the result may be stored."""
     return f"{address.rpartition(':')[0]}:{port}"
 
 
 def is_wildcard(address: str) -> bool:
-    """Whether the host of a HOST:PORT text stands for every interface."""
+    """Return whether the host of HOST:PORT is `0.0.0.0` or `[::]`."""
     return address.rpartition(":")[0] in EVERY_INTERFACE
 
 
 def dialled(address: str, peer: str) -> str:
-    """Where clients connect for an address of the member at `peer`, whose host replaces a wildcard."""
+    """Return a member's `address` for clients to connect to: a wildcard host is replaced by the host of `peer`."""
     return with_port(peer, Address.parse(address).port) if is_wildcard(address) else address
 
 
 def listens_at(own: str, address: str) -> bool:
-    """Whether a member whose line says `own` is the one at `address`. With a wildcard host, the port decides."""
+    """Return whether a member's configured address, `own`, matches `address`. A wildcard host matches any host."""
     if is_wildcard(own):
         return own.rpartition(":")[2] == address.rpartition(":")[2]
     return own.lower() == address.lower()
 
 
 def listener_key(address: str, peer: str) -> str:
-    """What identifies the listener at `address` of the member at `peer`: no two in a cluster can have the same.
+    """Return a key for detecting duplicate listeners in a cluster. `peer` is the listening member's peer address.
 
-    Every machine has a wildcard and a loopback address of its own, so these count as the member's host.
+    Every machine has its own wildcard and loopback addresses, so those are replaced by the member's host.
     """
     address, peer = address.lower(), peer.lower()
     host, port = Address.parse(address)
@@ -77,24 +77,24 @@ def listener_key(address: str, peer: str) -> str:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only this machine reaches a host."""
+    """Return whether `host` is `localhost` or a loopback IP address."""
     return host == "localhost" or (is_ip_address(host) and ipaddress.ip_address(host.strip("[]")).is_loopback)
 
 
 def endpoint_at(port: str, interface: str = "") -> str:
-    """The endpoint string of a port on an interface, else on all. An IPv6 address may stand in brackets."""
+    """Return the Twisted endpoint string to listen on `interface`, or on all. An IPv6 address may have brackets."""
     address = interface.strip("[]")
     kind = "tcp6" if ":" in address else "tcp"
     return f"{kind}:{port}" + (":interface=" + address.replace(":", r"\:") if address else "")
 
 
 def is_port(text: str) -> bool:
-    """Whether this is a port to listen on, of which 0 is any that is free."""
+    """Return whether `text` is a valid port to listen on. That includes 0, which means any free port."""
     return re.fullmatch("[0-9]{1,5}", text) is not None and int(text) <= PORT_MOST
 
 
 def is_ip_address(host: str) -> bool:
-    """Whether a host is no name, which might lead to no interface of this machine."""
+    """Return whether `host` is a literal IP address. A DNS name might not resolve to any local interface."""
     try:
         ipaddress.ip_address(host.strip("[]"))
     except ValueError:

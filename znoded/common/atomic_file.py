@@ -1,4 +1,4 @@
-"""Atomic replacement of a file: after a crash it has its old content or its new one, whole."""
+"""Atomic file replacement: after a crash, the file has either all of its old content or all of its new content."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from znoded.common.platforms import IS_POSIX, UNSUPPORTED, fsync
 
 
 class FileOperations(Protocol):
-    """The steps of a replacement. Storage has its own, `Files`, through which tests inject faults."""
+    """The file system calls that `replacing` needs. Raft's storage passes its `Files`, where tests inject faults."""
 
     def create(self, path: str) -> int: ...
     def sync(self, descriptor: int) -> None: ...
@@ -24,7 +24,7 @@ class FileOperations(Protocol):
 
 @contextmanager
 def replacing(files: FileOperations, path: str, temporary: str) -> Iterator[int]:
-    """The descriptor of `temporary`, which durably becomes `path` if the block succeeds, and is removed if not."""
+    """Create `temporary` and yield its descriptor. On success, fsync and rename it to `path`; on error, remove it."""
     descriptor = files.create(temporary)
     try:
         try:
@@ -42,9 +42,9 @@ def replacing(files: FileOperations, path: str, temporary: str) -> Iterator[int]
 
 @contextmanager
 def atomic_file(path: str | os.PathLike[str], mode: int = 0o600, *, temporary: str = "") -> Iterator[BinaryIO]:
-    """A file outside storage, to be written as `replacing` does. Raises OSError.
+    """Yield a file that atomically replaces `path` if the block succeeds. For files outside Raft's storage.
 
-    It has `mode`, less the umask, from its creation on. A symbolic link at `path` is replaced, not followed.
+    It is created with `mode`, less the umask. A symbolic link at `path` is replaced, not followed. Raises OSError.
     """
     temporary = temporary or os.path.join(os.path.dirname(path), f".znoded-{os.urandom(8).hex()}")
     with (
@@ -75,7 +75,7 @@ class _PortableFiles(NamedTuple):
         os.unlink(path)
 
     def sync_directory(self, path: str) -> None:
-        """Skipped where it cannot be done: on Windows, in a write-only directory, on some network file systems."""
+        """Fsync a directory if possible. Windows, write-only directories and some network file systems refuse."""
         try:
             if IS_POSIX:
                 fsync_directory(path or os.curdir)
@@ -85,7 +85,7 @@ class _PortableFiles(NamedTuple):
 
 
 def fsync_directory(path: str) -> None:
-    """Return when the names in a directory are on the device. Raises OSError."""
+    """Fsync a directory, so that its entries are durable. Raises OSError."""
     descriptor = os.open(path, os.O_RDONLY | getattr(os, "O_DIRECTORY", 0))
     try:
         fsync(descriptor)

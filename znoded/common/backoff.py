@@ -7,7 +7,7 @@ from math import inf
 
 
 class Backoff:
-    """A delay that doubles from `first` up to `maximum`. With `random`, up to half of each is taken off, as jitter."""
+    """A delay that doubles from `first` up to `maximum`. `random` adds jitter, which shortens it by up to half."""
 
     def __init__(self, first: float, maximum: float, random: Callable[[], float] = lambda: 0.0) -> None:
         self._first, self._maximum, self._random = min(first, maximum), maximum, random
@@ -16,12 +16,15 @@ class Backoff:
         self._until = -inf
 
     def next(self) -> float:
-        """The delay to wait now. The one after it is twice as long."""
+        """Return the current delay with jitter, and double the delay for the next call."""
         delay, self.delay = self.delay, min(2 * self.delay, self._maximum)
         return delay * (1 - self._random() / 2)
 
     def is_due(self, now: float) -> bool:
-        """Whether the last delay is over; if so, the next one begins. After `maximum` more, that is the first again."""
+        """Return whether the current delay has elapsed, and if so start the next, longer delay.
+
+        If the delay ended more than `maximum` ago, start again from `first`.
+        """
         if now < self._until:
             return False
         if now > self._until + self._maximum:

@@ -1,14 +1,14 @@
-"""Name the empty files by which the installer tells a member whether it may bootstrap an empty cluster.
+"""The names of the marker files by which the installer tells a member whether it may bootstrap an empty cluster.
 
-The installer carries this module, so it imports nothing of znoded.
+The installer embeds this module, so it imports nothing from znoded.
 
-Releases 0.6 and 0.7 start as if these files were not there, and remove none. But their `znoded restore` takes a data
-directory with a mark for not empty, so remove the marks before it.
+Releases 0.6 and 0.7 ignore the markers at startup, and never remove them. But their `znoded restore` treats a data
+directory with a marker as not empty, so remove the markers before running it.
 """
 
-#: Relative to the directory of the configuration file. The member was installed, so having no data may mean a loss.
+#: Marks a member as installed, so missing data may mean data loss. Relative to the configuration file's directory.
 DEPLOYED_RECORD = "installed/deployed"
-#: In the data directory, until the member is in a cluster. It is newly installed and has had no data to lose.
+#: Marks a newly installed member, which has never had data. In the data directory until the member is in a cluster.
 FIRST_START = "first-start"
-#: In the data directory, until the member is in a cluster. The operator asked for an empty tree.
+#: Marks that the operator asked for an empty tree. In the data directory until the member is in a cluster.
 BOOTSTRAP = "bootstrap"

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-#: So that a machine whose clock is behind accepts a new certificate.
+#: How far a new certificate is backdated, so that a machine whose clock is behind accepts it.
 BACKDATED = timedelta(hours=1)
 CA_CONSTRAINTS = x509.BasicConstraints(ca=True, path_length=0)
 END_CONSTRAINTS = x509.BasicConstraints(ca=False, path_length=None)
@@ -32,7 +32,7 @@ def issue(
     with_key_ids: bool = False,
     key: ec.EllipticCurvePrivateKey | None = None,
 ) -> Pair:
-    """A certificate for `key` or a new one, by default valid for a day. Without an issuer it is self-signed."""
+    """Issue a certificate for `key` or a new key, by default valid for a day. With no issuer it is self-signed."""
     key, now = key or ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
     if isinstance(subject, str):
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)])
@@ -48,7 +48,7 @@ def issue(
 
 
 def renewed(old: x509.Certificate, issuer: Pair, until: datetime) -> x509.Certificate:
-    """The same certificate for the same key, with a new serial number and lifetime."""
+    """Reissue a certificate for the same key, with a new serial number and validity period."""
     builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), x509.random_serial_number())
     builder = builder.not_valid_before(datetime.now(UTC) - BACKDATED).not_valid_after(until)
     for extension in old.extensions:

@@ -9,14 +9,15 @@ from typing import Generic, NamedTuple, TypeVar
 
 Item = TypeVar("Item")
 
-#: No item waits for more than this of each other flow, or a flood would keep an operator from emptying the tree.
+#: Caps the cost by which an item is scheduled, so it waits for at most this much of each other flow. Otherwise a flood
+#: of writes could keep an operator from emptying the tree.
 MAX_TURN_COST = 256 << 10
-#: The next item of its flow waits for the rest of its cost, up to this.
+#: Caps the cost that a flow is charged for an item. The part above MAX_TURN_COST delays the flow's next item.
 MAX_CHARGED_COST = 16 << 20
 
 
 class _Head(NamedTuple):
-    """The first item of a flow, on the queue's clock. `cost` is None until it is known."""
+    """The heap entry for a flow's first item, with virtual start and finish times. `cost` is None until computed."""
 
     finish: float
     key: bytes
@@ -25,15 +26,15 @@ class _Head(NamedTuple):
 
 
 class FairQueue(Generic[Item]):
-    """The items of one flow keep their order. A flow that adds little waits little, however many others there are.
+    """A queue that serves its flows equally by cost, each in FIFO order. A light flow overtakes heavy ones.
 
-    `cost_of` is called once for each item, when it is about to leave: its cost may depend on those before it.
+    `cost_of` is called once per item, just before it is dequeued, since its cost may depend on earlier items.
     """
 
     def __init__(self, cost_of: Callable[[Item], int]) -> None:
         self._cost_of = cost_of
         self._count = 0
-        self._clock = 0.0  # what a flow has had that was always waiting
+        self._clock = 0.0  # virtual time: the cost served so far to a flow that was always backlogged
         self._flows: dict[bytes, deque[tuple[int, Item]]] = {}
         self._heads: list[_Head] = []  # a heap
 
@@ -41,14 +42,14 @@ class FairQueue(Generic[Item]):
         return self._count
 
     def __iter__(self) -> Iterator[Item]:
-        """Flow by flow."""
+        """Iterate over the queued items, grouped by flow rather than in dequeue order."""
         return (item for queue in self._flows.values() for _, item in queue)
 
     def has_flow(self, key: bytes) -> bool:
         return key in self._flows
 
     def add(self, key: bytes, item: Item, assumed_cost: int) -> None:
-        """Queue an item. `assumed_cost` gives its place until `cost_of` is called."""
+        """Append an item to the flow `key`. It is scheduled by `assumed_cost` until `cost_of` is called."""
         if key not in self._flows:
             self._flows[key] = deque()
             self._add_head(key, self._clock, assumed_cost)
@@ -56,7 +57,7 @@ class FairQueue(Generic[Item]):
         self._count += 1
 
     def next_cost(self) -> int:
-        """The cost of what `pop` would return."""
+        """Return the cost of the item that `pop` would return next."""
         while (head := self._heads[0]).cost is None:
             cost = self._cost_of(self._flows[head.key][0][1])
             heapreplace(self._heads, _Head(head.start + min(cost, MAX_TURN_COST), head.key, head.start, cost))

@@ -16,18 +16,17 @@ from znoded import __version__
 
 
 def build_id(version: str) -> str:
-    """What a release has in `srvr` in the place of ZooKeeper's commit."""
+    """Return the hash of a znoded version, which `srvr` shows where ZooKeeper shows its Git commit."""
     return hashlib.sha1(f"znoded {version}".encode(), usedforsecurity=False).hexdigest()
 
 
-#: Stands for this release in the version text of `srvr`, where ZooKeeper has its commit.
 BUILD_ID = build_id(__version__)
-#: `srvr` has only a hash of the version, so the minor and patch numbers below this are tried.
+#: `srvr` shows only a hash of the version. To reverse it, all minor and patch numbers below this limit are tried.
 _VERSION_PART_LIMIT = 50
 
 
 def release_in(srvr: bytes) -> tuple[int, ...]:
-    """The version of znoded in an answer to `srvr`; empty for any other server."""
+    """Return the znoded version in a `srvr` response, or an empty tuple if the server is not znoded."""
     found = re.search(rb"-([0-9a-f]{40})", srvr)
     return _versions_by_build_id().get(found[1].decode(), ()) if found else ()
 
@@ -39,7 +38,7 @@ def _versions_by_build_id() -> dict[str, tuple[int, ...]]:
 
 
 class Level(IntEnum):
-    """Each level includes the ones before it."""
+    """A feature level: the commands, peer frames and tables that a cluster may use. Each includes all lower levels."""
 
     #: znoded 0.1, which does not know about levels.
     BASE = 1
@@ -58,7 +57,7 @@ class Level(IntEnum):
 
 #: The highest level that this version supports.
 CURRENT = max(Level)
-#: Not every release adds a level: 0.7 has none of its own.
+#: The release that introduced each level. Not every release adds one: 0.7 does not.
 FIRST_RELEASES: dict[int, str] = {
     Level.BASE: "0.1",
     Level.ONE_ENGINE: "0.2",
@@ -70,7 +69,7 @@ FIRST_RELEASES: dict[int, str] = {
 
 
 def first_release(level: int) -> str:
-    """Name the oldest release that supports the level, after the word "znoded". A newer server's level is unknown."""
+    """Return the oldest release that supports `level`, for messages: "0.4", or "with feature level N" if unknown."""
     return FIRST_RELEASES.get(level, f"with feature level {level:d}")
 
 
@@ -79,7 +78,7 @@ class UpgradeNeeded(Exception):
 
     @classmethod
     def for_level(cls, user: str, level: int, version: str) -> UpgradeNeeded:
-        """`user` needs feature level `level`, which znoded `version` supports."""
+        """Create the error that says to upgrade to `version`. `user` names the thing that needs `level`."""
         return cls(
             f"{user} needs feature level {level}, and znoded {__version__} supports levels up to {CURRENT:d}; "
             f"upgrade this member to znoded {version} or later"

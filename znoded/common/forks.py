@@ -1,4 +1,4 @@
-"""What the libraries need to survive a fork. Threads, sockets, sessions and locks stay with the parent."""
+"""Fork safety for the client libraries. Threads, sockets, sessions and locks belong to the parent process."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from contextlib import suppress
 
 
 class ForkError(RuntimeError):
-    """An object is used in a forked process, and works only in the process that made it."""
+    """A forked child used an object that works only in the process that created it."""
 
 
 class Origin:
-    """The process in which an object was made.
+    """Records which process created an object, to detect its use after a fork.
 
     It compares process ids, because some servers, such as uWSGI, fork without running Python's hooks.
     """
@@ -26,16 +26,16 @@ class Origin:
         return os.getpid() != self._pid
 
     def check(self, what: str, remedy: str = "make a new one after the fork") -> None:
-        """Raises ForkError in any other process."""
+        """Raise ForkError if called in a forked child. `what` names the object in the message."""
         if self.is_inherited:
             raise ForkError(f"{what} belongs to process {self._pid}, from which this one was forked: {remedy}")
 
 
 def disown_sockets(filenos: Iterable[Callable[[], int]]) -> None:
-    """Replace the parent's sockets, each given by its `fileno`, with dead ones.
+    """In a forked child, point the descriptors of inherited sockets at a dead socket. Pass their `fileno` methods.
 
-    The server must see the connection close when the parent closes it. And an event loop that closed the real socket
-    here would shut it down for the parent, or remove it from the poller that they share.
+    The server must see the connection close when the parent closes it. And an event loop that closed the real socket in
+    the child would shut it down for the parent, or remove it from their shared poller.
     """
     dead, peer = socket.socketpair()
     with dead, peer:
@@ -45,6 +45,6 @@ def disown_sockets(filenos: Iterable[Callable[[], int]]) -> None:
 
 
 def after_fork(hook: Callable[[], object]) -> None:
-    """Call `hook` in each forked child, for good. It must not block: another thread may have held any lock."""
+    """Register `hook` to run in every forked child. It must not block: another thread may have held any lock."""
     if register := getattr(os, "register_at_fork", None):  # Windows does not fork
         register(after_in_child=hook)

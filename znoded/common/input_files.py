@@ -1,6 +1,6 @@
-"""Reads the files that operators write: each with a size limit, and text as editors and shells on any system save it.
+"""Reads files that operators provide, with size limits, and in the text encodings that editors and shells produce.
 
-The `strerror` of an OSError is the cause.
+When a function raises OSError, `strerror` explains what is wrong with the file.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ import tomllib
 import unicodedata
 
 MAX_TEXT_BYTES = 1 << 20
-#: For keys, certificates and stores.
+#: The size limit for keys, certificates and key stores.
 MAX_STORE_BYTES = 16 << 20
 
-#: By how a file begins: with a byte order mark, or with two ASCII characters.
+#: Detects UTF-16 and UTF-32 from a file's first bytes: a byte order mark, or two ASCII characters.
 _WIDE_ENCODINGS = {
     rb"\xff\xfe\0\0|\0\0\xfe\xff": "UTF-32",
     rb"\xff\xfe|\xfe\xff": "UTF-16",
@@ -25,7 +25,7 @@ _WIDE_ENCODINGS = {
 
 
 def read_bytes(path: str, max_bytes: int) -> bytes:
-    """The whole content of a file. Raises OSError."""
+    """Read a whole file. Raises OSError, also if it is larger than `max_bytes`."""
     if "\0" in path:
         raise OSError(errno.EINVAL, "the path has a NUL character", path)
     with open(path, "rb") as file:
@@ -36,7 +36,7 @@ def read_bytes(path: str, max_bytes: int) -> bytes:
 
 
 def read_text(path: str, *, fallback: str = "utf-8", max_bytes: int = MAX_TEXT_BYTES) -> str:
-    """The text of a file, as `decode` gives it. Raises OSError."""
+    """Read a text file, detecting its encoding with `decode`. Raises OSError."""
     content = read_bytes(path, max_bytes)
     try:
         return decode(content, fallback)
@@ -45,7 +45,7 @@ def read_text(path: str, *, fallback: str = "utf-8", max_bytes: int = MAX_TEXT_B
 
 
 def read_tables(path: str) -> dict[str, object]:
-    """The tables of a TOML file. Raises ValueError with the cause."""
+    """Read and parse a TOML file. Raises ValueError if it is unreadable or invalid."""
     text = ""
     try:
         text = read_text(path)
@@ -53,12 +53,12 @@ def read_tables(path: str) -> dict[str, object]:
     except OSError as error:
         fault = "is not TOML" if error.errno == errno.EILSEQ else "cannot be read"
         raise ValueError(f"the file {fault}: {error.strerror}") from error
-    except (ValueError, RecursionError) as error:  # those of TOML are ValueErrors
+    except (ValueError, RecursionError) as error:  # TOMLDecodeError is a ValueError
         raise ValueError(f"the file is not TOML: {error}{_odd_character(text, error)}") from error
 
 
 def _odd_character(text: str, error: Exception) -> str:
-    """Names the character at a syntax error if it looks like another or like none, as in text from a web page."""
+    """Return a hint naming the character at a TOML error if it is not printable ASCII, as in pasted text, else ""."""
     at = re.search(r"at line (\d+), column (\d+)", str(error))
     character = text.split("\n")[int(at[1]) - 1][int(at[2]) - 1 :][:1] if at else ""
     if character.isascii() and character.isprintable():
@@ -67,7 +67,7 @@ def _odd_character(text: str, error: Exception) -> str:
 
 
 def decode(content: bytes, fallback: str = "utf-8") -> str:
-    """UTF-8, UTF-16 or UTF-32, else the `fallback` encoding. Raises ValueError with the cause.
+    """Decode text as UTF-8, UTF-16 or UTF-32, or failing that as `fallback`. Raises ValueError with the cause.
 
     Byte order marks at the start of a line are dropped: files that were joined with `cat` have several.
     """
@@ -87,7 +87,7 @@ def decode(content: bytes, fallback: str = "utf-8") -> str:
 
 
 def read_pem_or_der(path: str, max_bytes: int = MAX_STORE_BYTES) -> bytes:
-    """The content of a file with keys, certificates or revocation lists. Raises OSError."""
+    """Read a file of keys, certificates or revocation lists. Raises OSError, also for UTF-16 or truncated PEM."""
     content = read_bytes(path, max_bytes)
     if wide := _wide_encoding(content):
         raise OSError(errno.EILSEQ, f"it is {wide} text; save it as ASCII or UTF-8", path)
@@ -97,8 +97,8 @@ def read_pem_or_der(path: str, max_bytes: int = MAX_STORE_BYTES) -> bytes:
 
 
 def secret_text(secret: bytes) -> bytes:
-    """A secret without the traces of how its file was saved. One that is not text stays as it is."""
-    is_split = len(secret) % 2 == 1 and _wide_encoding(secret)  # stripping took half of a final line end
+    """Normalize a secret from a file: convert it to UTF-8 and strip each line. A binary secret is unchanged."""
+    is_split = len(secret) % 2 == 1 and _wide_encoding(secret)  # an earlier strip cut a UTF-16 newline in half
     try:
         text = decode(secret.removesuffix(b"\0") if is_split else secret)
     except ValueError:

@@ -72,7 +72,7 @@ class KazooHandler(Protocol):
 
 
 class KazooLike(Protocol):
-    """A `KazooClient`."""
+    """The attributes and methods of `KazooClient` that znoded uses."""
 
     handler: KazooHandler
     hosts: Sequence[tuple[str, int]]
@@ -109,7 +109,7 @@ class KazooLike(Protocol):
     @property
     def client_id(self) -> tuple[int, bytes] | None: ...
 
-    # Attributes, because a forked process replaces them.
+    # These two methods are declared as attributes, because a forked child replaces them.
     start_async: Callable[[], Any]
     close: Callable[[], None]
 

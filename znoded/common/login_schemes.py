@@ -1,6 +1,6 @@
-"""The login schemes: one row for each, with all that the server and the client commands need to know of it.
+"""The table of authentication schemes (digest, sasl, x509, ip and others), shared by the server and the CLI.
 
-An identity is a scheme and an id. `access/auth.py` gives identities to clients, and `tree/acl.py` matches them.
+An identity is a scheme and an id. `access/auth.py` assigns identities to clients, and `tree/acl.py` matches them.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from typing import NamedTuple
 from znoded.common.feature_level import Level
 
 _OCTET = re.compile(rb"[+-]?[0-9]{1,10}")
-_IPV6 = re.compile(rb"[0-9A-Fa-f:]+")  # ZooKeeper takes neither scopes nor dotted ends
+_IPV6 = re.compile(rb"[0-9A-Fa-f:]+")  # ZooKeeper accepts neither scope ids nor embedded IPv4
 _PRINCIPAL = re.compile(rb"[^/@]*(?:/[^/@]*)?@[^/@]*")  # a part may be empty
-# There must be one way only to read a name: else a long wrong one takes for ever. Hence the possessive repetitions, of
-# single characters only: those of groups are wrong in Python 3.11 before 3.11.5 (its issue 106052). The keywords are
-# those that Java knows.
+# The X.509 name pattern must be unambiguous, or a long invalid name causes catastrophic backtracking. Possessive
+# quantifiers are used only on single characters: on groups they are broken before Python 3.11.5 (CPython issue 106052).
+# The keywords are those that Java accepts.
 _X509_KEYWORD = (
     rb"CN|C|L|ST?|OU?|T|IP|STREET|DC|DNQ(?:UALIFIER)?|SURNAME|GIVENNAME|INITIALS|GENERATION|EMAIL(?:ADDRESS)?|UID"
     rb"|SERIALNUMBER"
@@ -31,7 +31,7 @@ _X509_NAME = re.compile(rb"%s(?:[,;+]%s)*" % (_X509_ATTRIBUTE, _X509_ATTRIBUTE),
 
 
 class Match(Enum):
-    """Which identities an ACL entry stands for."""
+    """How the id in an ACL entry is matched against a client's identities."""
 
     EQUAL = auto()
     ANYONE = auto()
@@ -40,38 +40,38 @@ class Match(Enum):
 
 
 class Scheme(NamedTuple):
-    """The traits of a scheme. All that decides what an ACL means is fixed once its level is released."""
+    """An authentication scheme. Fields that affect the meaning of an ACL must never change after a release."""
 
     name: bytes
-    #: Whether an id may stand in a stored ACL or a tenant's role. None: no id of this scheme may.
+    #: Validates an id for a stored ACL or a tenant's role. None if the scheme is not allowed there.
     is_valid: Callable[[bytes], bool] | None = None
     #: What an id looks like, for messages.
     form: str = ""
-    #: The feature level from which ACLs and roles may have it.
+    #: The feature level from which ACLs and roles may use the scheme.
     level: Level = Level.BASE
     match: Match = Match.EQUAL
     #: The id that matches every entry of the scheme.
     wildcard: bytes = b""
-    #: It counts as authenticated: the ACL entry `auth` stands for it.
+    #: Whether its identities count as authenticated, so that the ACL entry `auth` expands to them.
     is_user: bool = False
-    #: The server checks who gets an id. So requiring it keeps somebody out, and `auth.superusers` may name one.
+    #: Whether the server verifies logins. Only then can it keep clients out, or appear in `auth.superusers`.
     is_verified: bool = False
-    #: The id is USER:HASH. The hash is shown only in an ACL, to a client with the right ADMIN.
+    #: Whether ids are USER:HASH. The hash is shown only in an ACL, to a client with the ADMIN permission.
     has_hash: bool = False
-    #: If the scheme has to be configured: the attribute of `Config` that is then true, the key to set, and in words.
+    #: For an optional scheme: the `Config` attribute that enables it, the key to set, and a description for messages.
     enabled_by: str = ""
     setting: str = ""
     needs: str = ""
-    #: The field of `TreeOptions` without which an ACL may not have it.
+    #: The `TreeOptions` flag that must be set before an ACL may use the scheme.
     acl_option: str = ""
 
     @property
     def text(self) -> str:
-        """The name as the configuration and the command line have it."""
+        """The scheme's name as a string, as used in the configuration and on the command line."""
         return self.name.decode()
 
     def is_enabled(self, config: object) -> bool:
-        """Whether a client can get an identity of this scheme under a `Config`."""
+        """Return whether `config`, a `Config`, lets clients authenticate with this scheme."""
         return not self.enabled_by or bool(attrgetter(self.enabled_by)(config))
 
 
@@ -89,7 +89,7 @@ def _is_x509_name(acl_id: bytes) -> bool:
 
 
 def parse_network(acl_id: bytes) -> tuple[int, int, int] | None:
-    """The number, the width in bits and the bits that count of `address` or `address/bits`; None if it is neither."""
+    """Parse `address` or `address/bits` into (address as an int, width in bits, prefix length); None if invalid."""
     text, slash, bits_text = acl_id.partition(b"/")
     address = parse_address(text)
     if address is None or (slash and not _OCTET.fullmatch(bits_text)):
@@ -100,7 +100,7 @@ def parse_network(acl_id: bytes) -> tuple[int, int, int] | None:
 
 
 def parse_address(text: bytes) -> tuple[int, int] | None:
-    """An address as a number and its width in bits (32 or 128), or None."""
+    """Parse an IP address into (address as an int, width of 32 or 128 bits); None if invalid."""
     octets = text.split(b".")
     if len(octets) == 4 and all(_OCTET.fullmatch(octet) and 0 <= int(octet) <= 255 for octet in octets):
         return int.from_bytes(bytes([int(octet) for octet in octets]), "big"), 32
@@ -143,22 +143,22 @@ WORLD = Scheme(b"world", lambda name: name == b"anyone", "anyone", match=Match.A
 AUTH = Scheme(b"auth")
 #: Its one identity, `acl.SUPER`, passes every ACL.
 SUPERUSER = Scheme(b"super")
-#: A login with the operator token, which gives `acl.SUPER`; and the sender of an operator's reconfig.
+#: The scheme of a login with the operator token, which grants `acl.SUPER`, and of an operator's reconfig request.
 OPERATOR = Scheme(b"operator")
 
 SCHEMES = {scheme.name: scheme for scheme in (DIGEST, SASL, X509, IP, WORLD, AUTH, SUPERUSER, OPERATOR)}
-#: By their names as text, those that `auth.superusers` may have, and those that `auth.require` may.
+#: The schemes allowed in `auth.superusers` and in `auth.require`, by name.
 VERIFIED = {scheme.text: scheme for scheme in SCHEMES.values() if scheme.is_verified}
 REQUIRABLE = VERIFIED | {scheme.text: scheme for scheme in SCHEMES.values() if scheme.is_user or scheme is IP}
 _UNKNOWN = Scheme(b"")
 
 
 def scheme_of(name: bytes | None) -> Scheme:
-    """The row of a name; one without any trait for an unknown name, as an ACL from ZooKeeper can have."""
+    """Look up a scheme by name. An unknown name, as an ACL from ZooKeeper can have, gives an all-defaults Scheme."""
     return SCHEMES.get(name or b"", _UNKNOWN)
 
 
 def forms_of(schemes: Iterable[Scheme]) -> str:
-    """The identities of two or more schemes, for a message: "sasl:NAME or x509:SUBJECT"."""
+    """Describe the id formats of two or more schemes, for a message: "sasl:NAME or x509:SUBJECT"."""
     *others, last = (f"{scheme.text}:{scheme.form}" for scheme in schemes)
     return f"{', '.join(others)} or {last}"

@@ -1,4 +1,4 @@
-"""The frames in which many API calls share one connection. The server and the client both use this module."""
+"""The frame format that multiplexes many HTTP API calls over one connection, shared by the server and the client."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ REQUEST, CANCEL, CREDIT = 1, 2, 3
 #: Kinds of frames from the server. Any other kind is an HTTP status, and ends its call.
 LINES, HEARTBEAT = 4, 5
 
-#: A stream is paused while so many of its bytes are not confirmed by a CREDIT frame.
+#: The flow control window: a stream pauses once this many bytes are not yet acknowledged by a CREDIT frame.
 WINDOW_BYTES = 64 * 1024
 #: The server sends a heartbeat this often while a call is open.
 HEARTBEAT_S = 1.0
-#: A client gives up a connection that has open calls and is silent for so long.
+#: A client drops a connection with open calls after receiving nothing for this long.
 SILENCE_S = 6.0
 
 _HEADER = struct.Struct(">QHI")
 
 
 class Frame(NamedTuple):
-    """`payload` is None if the decoder skipped it."""
+    """A decoded frame. `call` is the id of its call; `payload` is None if the decoder skipped it for its size."""
 
     call: int
     kind: int
@@ -35,12 +35,12 @@ class Frame(NamedTuple):
 
 
 def encode(call: int, kind: int, payload: bytes = b"") -> bytes:
-    """The bytes of a frame."""
+    """Encode one frame for the call with the id `call`."""
     return _HEADER.pack(call, kind, len(payload)) + payload
 
 
 class Decoder:
-    """Frames, from bytes in pieces of any size. A payload whose size `takes` refuses is skipped, not buffered."""
+    """An incremental frame decoder. A payload that `accepts_size` rejects is skipped, not buffered."""
 
     def __init__(self, takes: Callable[[int], bool] = lambda _size_bytes: True) -> None:
         self._takes = takes
@@ -49,11 +49,11 @@ class Decoder:
 
     @property
     def buffered_bytes(self) -> int:
-        """The size of the incomplete frame."""
+        """The number of bytes buffered for an incomplete frame."""
         return len(self._buffer)
 
     def feed(self, data: bytes) -> Iterator[Frame]:
-        """The frames that `data` completes."""
+        """Add received bytes, and yield each complete frame."""
         buffer = self._buffer
         buffer += data
         while True:

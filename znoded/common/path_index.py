@@ -10,20 +10,20 @@ from collections.abc import Iterable
 
 
 class _Node:
-    """`label` leads here from the parent: one or more components, each with a slash behind it."""
+    """A radix tree node. `label` is the edge from its parent: one or more path components, each ending in a slash."""
 
     __slots__ = ("children", "label", "path")
 
     def __init__(self, label: bytes, path: bytes | None = None, children: dict[bytes, _Node] | None = None) -> None:
         self.label = label
-        #: None where paths only branch.
+        #: The path stored here, or None if the node is only a branch point.
         self.path = path
-        #: By the first component of their labels.
+        #: The child nodes, by the first component of their labels.
         self.children = children
 
 
 class PathIndex:
-    """Any bytes may be added, but only a path that begins with a slash is above anything."""
+    """A set of paths with fast lookup of a path's ancestors. Paths without a leading slash are ignored."""
 
     def __init__(self, paths: Iterable[bytes] = ()) -> None:
         self._root = _Node(b"/")
@@ -31,10 +31,10 @@ class PathIndex:
             self.add(path)
 
     def at_or_above(self, path: bytes) -> list[bytes]:
-        """`path`, which begins with a slash, and its ancestors, as far as they are in the set, from the root down."""
+        """Return the paths in the set that equal the absolute `path` or are its ancestors, from the root down."""
         node, key, at = self._root, path + b"/", 1
         found = [] if node.path is None else [node.path]
-        while node.children:  # `_descend` without its list: every write may come by
+        while node.children:  # `_descend` inlined without its list, since this may run for every write
             child = node.children.get(key[at : key.find(b"/", at)])
             if child is None or not key.startswith(child.label, at):
                 break
@@ -45,7 +45,6 @@ class PathIndex:
         return found
 
     def add(self, path: bytes) -> None:
-        """Add a path, unless it is there."""
         if not path.startswith(b"/"):
             return
         nodes, rest = self._descend(path)
@@ -66,7 +65,6 @@ class PathIndex:
         self.add(path)
 
     def discard(self, path: bytes) -> None:
-        """Remove a path, if it is there."""
         nodes, _ = self._descend(path)
         node = nodes.pop()
         if node.path != path:
@@ -82,7 +80,7 @@ class PathIndex:
             node.label, node.path, node.children = node.label + child.label, child.path, child.children
 
     def _descend(self, path: bytes) -> tuple[list[_Node], bytes]:
-        """The nodes on the way to `path`, and the components that are left over."""
+        """Walk from the root towards `path`. Return the nodes visited and the unmatched rest of the path."""
         nodes, key, at = [self._root], path if path == b"/" else path + b"/", 1
         while children := nodes[-1].children:
             child = children.get(key[at : key.find(b"/", at)])

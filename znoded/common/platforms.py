@@ -1,4 +1,4 @@
-"""What differs between Linux, macOS and Windows. It imports on all three."""
+"""Platform checks, and clocks, fsync and file locks that differ by system. Importable on Linux, macOS and Windows."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import signal
 import sys
 import time
 
-#: How a kernel, a file system or a sandbox says that it does not offer a call. None of them reports lost data.
+#: The errnos by which a kernel, file system or sandbox reports an unsupported call. None of them means data loss.
 UNSUPPORTED = frozenset((errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.EPERM, errno.ENOTTY))
 
 try:
@@ -20,39 +20,39 @@ else:
 
 
 class UnsupportedPlatform(RuntimeError):
-    """Something needs another operating system. The message is one line."""
+    """A feature is not available on this operating system. The message is one line."""
 
 
 def needs_posix(what: str) -> UnsupportedPlatform:
-    """For code that compares `sys.platform` itself, so that mypy knows the platform behind it."""
+    """Return the error that `what` needs Linux or macOS, for callers that test `sys.platform` themselves for mypy."""
     return UnsupportedPlatform(f"{what} needs Linux or macOS; on Windows, use WSL")
 
 
 def require_posix(what: str) -> None:
-    """Raises UnsupportedPlatform on Windows."""
+    """Raise UnsupportedPlatform on Windows. `what` names the feature in the message."""
     if not IS_POSIX:
         raise needs_posix(what)
 
 
 def has_linux_processes() -> bool:
-    """Whether /proc and Linux's own calls are there. A chroot or an emulation can have only the name."""
+    """Return whether /proc and Linux's system calls are available. A chroot or an emulated Linux may lack them."""
     has_calls = hasattr(os, "pipe2") and hasattr(signal, "sigwaitinfo")
     return IS_POSIX and sys.platform == "linux" and has_calls and os.path.isdir("/proc/self")
 
 
 def needs_linux(what: str) -> UnsupportedPlatform:
-    """As `needs_posix`."""
+    """Return the error that the feature `what` needs Linux."""
     return UnsupportedPlatform(f"{what} needs Linux, with /proc mounted")
 
 
 def require_linux(what: str) -> None:
-    """Raises UnsupportedPlatform on any other system."""
+    """Raise UnsupportedPlatform unless this is Linux with /proc. `what` names the feature in the message."""
     if not has_linux_processes():
         raise needs_linux(what)
 
 
 def elapsed_s() -> float:
-    """A monotonic clock that goes on while the machine sleeps, as a session's timeout does."""
+    """Return a monotonic time that includes system suspend, since a session's timeout keeps running then."""
     # Linux has CLOCK_BOOTTIME for that. On macOS CLOCK_MONOTONIC counts sleep, and `time.monotonic` does not.
     # Windows has neither, and there `time.monotonic` counts it.
     if sys.platform != "win32" and hasattr(time, "clock_gettime"):
@@ -63,7 +63,7 @@ def elapsed_s() -> float:
 
 
 def fsync(descriptor: int) -> None:
-    """As `os.fsync`, which on macOS leaves the data in the drive's cache."""
+    """Flush a file to stable storage. macOS needs F_FULLFSYNC: its fsync leaves data in the drive's cache."""
     if sys.platform != "win32" and IS_POSIX and (full_fsync := getattr(fcntl, "F_FULLFSYNC", None)):
         try:
             fcntl.fcntl(descriptor, full_fsync)
@@ -75,14 +75,14 @@ def fsync(descriptor: int) -> None:
 
 
 def lock_file(descriptor: int) -> None:
-    """Lock a file until the descriptor is closed. Raises BlockingIOError if another has the lock."""
+    """Lock a file exclusively until the descriptor is closed. Raises BlockingIOError if it is already locked."""
     if sys.platform == "win32" or not IS_POSIX:
         raise needs_posix("a file lock")
     fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
 def lock_byte(descriptor: int, offset: int, *, release: bool = False) -> None:
-    """Lock one byte of a file for this process, but not for its children. Raises OSError if another has it."""
+    """Lock or unlock one byte of a file; children do not inherit the lock. Raises OSError if it is held elsewhere."""
     if sys.platform == "win32" or not IS_POSIX:
         raise needs_posix("a file lock")
     fcntl.lockf(descriptor, fcntl.LOCK_UN if release else fcntl.LOCK_EX | fcntl.LOCK_NB, 1, offset)

@@ -1,36 +1,36 @@
-"""How sure a holder can be of its lock: safe, in jeopardy, lost. No I/O: the time comes in as an argument.
+"""Decides on the client whether a lock is safe, in jeopardy or lost. No I/O: the time is passed in.
 
-The server ends a session that it has not heard for the session timeout, and then the lock is another's. The holder
-knows only what was answered. So it counts from the moment at which it sent the last request that was answered: before
-that moment plus the timeout nobody else can have the lock. After it somebody may, but a cluster that was down has
-expired no session. So a holder that pauses in jeopardy can wait the whole grace period for the cluster's answer.
+The server expires a session after one session timeout without contact, and another client may then take its lock. The
+holder knows only which requests were answered, so it counts from the send time of the last answered request. Until that
+time plus the timeout, nobody else can have the lock. Later somebody may, but a cluster expires no session while it is
+down. So a holder that pauses its work in jeopardy can wait the whole grace period for a response.
 """
 
 from __future__ import annotations
 
 from enum import Enum
 
-#: Silence for this part of the session timeout is jeopardy, even if no connection broke.
+#: The fraction of the session timeout without a confirmation after which jeopardy begins, even while connected.
 SILENCE = 1 / 2
 #: The default grace period.
 GRACE_S = 45.0
 
 
 class Standing(Enum):
-    """What a holder is told."""
+    """The state of a lock or session as its holder sees it: safe, in jeopardy or lost."""
 
     #: The lock is held.
     SAFE = "safe"
-    #: The lock is not confirmed, and the grace period is running: pause. SAFE or LOST follows.
+    #: The lock is unconfirmed and the grace period is running, so the holder should pause. SAFE or LOST follows.
     JEOPARDY = "jeopardy"
     #: The lock is not held any more. This is final.
     LOST = "lost"
 
 
 class Tenure:
-    """The standing of one lease over time. All times are in seconds of one clock.
+    """Tracks whether one lease is safe, in jeopardy or lost. All times are in seconds, on the same clock.
 
-    Without `survive_outage`, the lease is also lost as soon as its session may have expired.
+    The lease is lost when the grace period ends or, without `survive_outage`, as soon as its session may have expired.
     """
 
     def __init__(self, heard_s: float, session_timeout_s: float, grace_s: float, survive_outage: bool = False) -> None:
@@ -44,26 +44,26 @@ class Tenure:
 
     @property
     def session_timeout_s(self) -> float:
-        """The timeout under which the last answered request was sent."""
+        """The session timeout that applied to the last answered request."""
         return self._session_timeout_s
 
     @property
     def grace_s(self) -> float:
-        """How long a jeopardy may last."""
+        """The grace period: how long the lease may stay in jeopardy before it is lost."""
         return self._grace_s
 
     @property
     def certain_until_s(self) -> float:
-        """Until when the lock is held, unless `contact_lost` starts a grace period that ends sooner."""
+        """The time until which the lock is surely held. `contact_lost` may shorten it by starting the grace period."""
         return min(self._heard_s + self._session_timeout_s, self._grace_ends_s)
 
     @property
     def ends_s(self) -> float:
-        """When it is lost unless contact is made before."""
+        """The time at which the lease is lost unless the server confirms it first."""
         return self._grace_ends_s if self._survive_outage else self.certain_until_s
 
     def standing(self, now_s: float) -> Standing:
-        """What holds now. Once this was LOST it stays so."""
+        """Return the lease's state at `now_s`. LOST is final."""
         if self._has_ended or now_s >= self.ends_s:
             self._has_ended = True
             return Standing.LOST
@@ -71,17 +71,17 @@ class Tenure:
         return Standing.JEOPARDY if self._contact_lost_s is not None or is_silent else Standing.SAFE
 
     def changes_in_s(self, now_s: float) -> float:
-        """How long the standing stays what it is if nothing happens."""
+        """Return the seconds until the lease's next deadline: the start of jeopardy, or its loss."""
         next_s = self.ends_s if now_s >= self._silent_s else min(self._silent_s, self.ends_s)
         return max(0.0, next_s - now_s)
 
     def contact_lost(self, now_s: float) -> None:
-        """The connection broke."""
+        """Record that the connection broke, which puts the lease in jeopardy."""
         if self._contact_lost_s is None:
             self._contact_lost_s = now_s
 
     def heard(self, sent_s: float, now_s: float) -> None:
-        """A request sent at `sent_s` was answered: the lock was held then. Too late if the lease is lost."""
+        """Record that a request sent at `sent_s` confirmed the lock. Ignored if the lease is already lost."""
         if self.standing(now_s) is Standing.LOST:
             return
         self._heard_s = max(self._heard_s, sent_s)
@@ -90,18 +90,21 @@ class Tenure:
             self._contact_lost_s = None
 
     def session_heard(self, sent_s: float, now_s: float) -> None:
-        """As `heard`, but only of the session, not of the lock's znodes. A jeopardy goes on, with a new grace."""
+        """Record that the session was confirmed, but not the lock's znodes.
+
+        A lease in jeopardy stays in jeopardy, but its grace period restarts.
+        """
         if self.standing(now_s) is Standing.JEOPARDY:
             self._contact_lost_s = self._jeopardy_s
             self._heard_s = max(self._heard_s, sent_s)
             self._session_timeout_s = self._granted_s
 
     def granted(self, session_timeout_s: float) -> None:
-        """The connection was granted another timeout, which counts from what is answered there on."""
+        """Record a renegotiated session timeout. It takes effect with the next confirmation."""
         self._granted_s = session_timeout_s
 
     def end(self) -> None:
-        """The lock was released, or is known to be gone."""
+        """Mark the lease as lost, because the lock was released or is known to be gone."""
         self._has_ended = True
 
     @property

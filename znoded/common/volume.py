@@ -1,27 +1,27 @@
-"""Any directory of a member may be the root of a volume, which is never quite empty."""
+"""Lists a member's directories while ignoring entries such as `lost+found`, since each may be a volume's root."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterable
 
-#: What a file system, a file server or Windows puts there. So do names that begin with a dot, such as `.snapshot`.
+#: Entries that a file system, a file server or Windows creates. Dot files, such as `.snapshot`, are ignored too.
 _OF_THE_VOLUME = frozenset(
     {"lost+found", "#recycle", "#snapshot", "@eaDir", "~snapshot", "$RECYCLE.BIN", "System Volume Information"}
 )
 
-#: In a data directory: see `member/monitors.py`. It is no data, and so hidden like the volume's own files.
+#: Marks the data directory of a member that is catching up (`member/monitors.py`). The dot hides it from `contents_of`.
 CATCHING_UP_FILE = ".catching-up"
-#: In a data directory: the log goes there too. `log.dir` would not outlive the container, and is only imported from.
+#: Marks a data directory that also holds the log. `log.dir` would not outlive the container, and is only imported from.
 KEEP_LOG_FILE = ".keep-log-here"
 
 
 def contents_of(path: str) -> set[str]:
-    """The names in a directory, without those that belong to its volume. Raises OSError."""
+    """List a directory, without dot files and system entries such as `lost+found`. Raises OSError."""
     return {name for name in os.listdir(path) if not name.startswith(".")} - _OF_THE_VOLUME
 
 
 def paths_in(path: str, folders: Iterable[str]) -> list[str]:
-    """The contents of those of the folders that exist, as paths from `path`. Raises OSError."""
+    """List the given subfolders of `path`, as paths relative to it. Missing folders are skipped. Raises OSError."""
     present = [folder for folder in folders if os.path.isdir(os.path.join(path, folder))]
     return [os.path.join(each, name) for each in present for name in sorted(contents_of(os.path.join(path, each)))]

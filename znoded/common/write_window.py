@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-#: Applied writes count half as much after this time. It is also about how long a full window takes to apply: a quarter
-#: of the shortest default lease.
+#: The half-life of the count of recently applied writes. It is also about how long a full window takes to apply: a
+#: quarter of the shortest default lease.
 HALF_LIFE_S = 0.5
 #: The share of the recently applied writes that may be in flight. Below 1, so that a slow round trip shrinks the window
 #: even if all its writes are applied at once.
@@ -17,9 +17,9 @@ GAIN = 0.5
 
 
 class WriteWindow:
-    """A limit that grows as writes are applied, and decays to `minimum`, so a burst after a quiet time starts small.
+    """An adaptive limit on writes in flight. It grows with throughput, and decays to `minimum` when idle.
 
-    The unit is the caller's: a number of writes, or their cost.
+    So a burst after an idle period starts small. The caller chooses the unit: a number of writes, or their cost.
     """
 
     def __init__(self, minimum: int, clock_s: Callable[[], float]) -> None:
@@ -30,7 +30,10 @@ class WriteWindow:
         self._recently_applied = 0.0
 
     def update(self, total_applied: int) -> int:
-        """Return the window's size. What was applied since the last call counts as if it was applied right after it."""
+        """Update the window from the running total of applied writes, and return its new size.
+
+        Writes applied since the previous call decay as if they were applied right after that call.
+        """
         now_s = self._clock_s()
         self._recently_applied += total_applied - self._total_applied
         self._recently_applied *= 0.5 ** ((now_s - self._updated_s) / HALF_LIFE_S)

@@ -1,8 +1,9 @@
-"""Fencing at the resource: whoever guards it remembers the highest token and rejects lower ones.
+"""Guards that protect a resource from stale lock holders: they store the highest fencing token and reject lower ones.
 
-See docs/develop/fencing.md.
+They need neither Kazoo nor a server, since the tokens come with the requests. See docs/develop/fencing.md.
 
-It needs neither Kazoo nor a server: the tokens come with the requests.
+`in_process.py` keeps the tokens in memory. For a database, begin at `sql.py`: it validates the token (`tokens.py`),
+adapts the caller's connection (`connections.py`), and runs that database's statements (`dialects.py`).
 """
 
 from znoded.common.forks import ForkError

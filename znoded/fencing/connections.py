@@ -1,4 +1,4 @@
-"""Run a statement on the connection of any driver or framework. None is imported: each is known by its methods.
+"""Runs SQL on the connection of any driver or framework. Drivers are recognized by duck typing, never imported.
 
 All of this is written as coroutines. For a blocking connection they never suspend, so they need no event loop.
 """
@@ -10,17 +10,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
-#: Turns what a connection's method returned into its result: `awaited` or `immediate`.
+#: Turns the return value of a driver's method into its result: `awaited` or `immediate`.
 Resolve = Callable[[Any], Awaitable[Any]]
 
 
 async def awaited(result: Any) -> Any:
-    """The result of a call on an asynchronous connection, which has plain methods too."""
+    """Await `result` if it is awaitable, else return it. Asynchronous drivers have synchronous methods too."""
     return await result if inspect.isawaitable(result) else result
 
 
 async def immediate(result: Any) -> Any:
-    """The result of a call on a blocking connection."""
+    """Return a blocking driver's `result` unchanged. Raises TypeError if it is awaitable."""
     if inspect.isawaitable(result):
         with suppress(AttributeError):
             result.close()  # type: ignore[attr-defined]  # or Python warns that it was never awaited
@@ -29,12 +29,12 @@ async def immediate(result: Any) -> Any:
 
 
 def text_of(value: object) -> str:
-    """A value as text. A driver may be configured to return bytes."""
+    """Convert a column value to `str`. A driver may be configured to return bytes."""
     return bytes(value).decode() if isinstance(value, bytes | bytearray | memoryview) else str(value)
 
 
 class Statements:
-    """Runs statements in whatever transaction the connection has. `cursor` is that of the DB-API, if one is used."""
+    """Runs SQL in a connection's current transaction, for any driver. `cursor` is the DB-API cursor, if any."""
 
     def __init__(
         self, run: Callable[..., Any], rows: Callable[[Any], Any], resolve: Resolve, cursor: Any = None
@@ -45,23 +45,23 @@ class Statements:
         self._resolve = resolve
 
     async def run(self, statement: str, *arguments: Any) -> Any:
-        """Returns what the driver does."""
+        """Execute a statement, and return the driver's raw result."""
         return await self._resolve(self._run(statement, *arguments))
 
     async def rows(self, query: str, *arguments: Any) -> list[tuple[Any, ...]]:
-        """The rows of a query whose columns have different names."""
+        """Run a query, and return its rows as tuples. Column names must be distinct, as a driver may return dicts."""
         rows = await self._resolve(self._rows(await self.run(query, *arguments)))
         return [tuple(row.values() if isinstance(row, Mapping) else row) for row in rows or ()]
 
     async def value(self, query: str, *arguments: Any) -> Any:
-        """The value that a query of one column and at most one row returns; None if there is no row."""
+        """Run a query for a single value, and return it, or None if there is no row."""
         rows = await self.rows(query, *arguments)
         return rows[0][0] if rows else None
 
 
 @asynccontextmanager
 async def statements_on(connection: Any, resolve: Resolve) -> AsyncIterator[Statements]:
-    """Raises TypeError if it is not a connection, a session or a cursor."""
+    """Wrap a database connection, session or cursor as `Statements`. Raises TypeError for any other object."""
     if hasattr(connection, "get_bind"):  # a session of SQLAlchemy
         connection = await resolve(connection.connection())
     if hasattr(connection, "exec_driver_sql"):  # a connection of SQLAlchemy
@@ -92,7 +92,7 @@ async def statements_on(connection: Any, resolve: Resolve) -> AsyncIterator[Stat
 
 
 def _on_cursor(cursor: Any, resolve: Resolve) -> Statements:
-    """An unbuffered cursor must be read to its end. An application's wrapper may only have `fetchone`."""
+    """Wrap a DB-API cursor. Fetch all rows, as an unbuffered cursor requires, even if a wrapper has only `fetchone`."""
 
     def rows(_: object) -> Any:
         return cursor.fetchall() if hasattr(cursor, "fetchall") else list(iter(cursor.fetchone, None))

@@ -1,10 +1,10 @@
-"""The guard's SQL for SQLite from 3.24, PostgreSQL from 9.5, MariaDB and MySQL.
+"""The fencing guard's SQL for SQLite from 3.24, PostgreSQL from 9.5, MariaDB and MySQL.
 
-The database itself is asked what it is and whether a transaction is open. Drivers and frameworks may be wrong about
-that, or not say. Statements have no parameters, because placeholders depend on the driver and on its configuration. A
-token is an integer, and `literal` encodes a name so that no setting of the connection changes how it is read.
+The dialect and the transaction state are queried from the database, since drivers and frameworks may report them
+wrongly or not at all. Statements have no parameters, because placeholders depend on the driver and its configuration. A
+token is an integer, and `literal` encodes a name so that no connection setting changes how it is read.
 
-A name of another type than `str` is stored as the driver would store it as a parameter. Release 0.4 wrote such rows.
+A name that is not a `str` is stored as the driver would store it as a parameter, to match rows from release 0.4.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from znoded.fencing.connections import Statements, text_of
 from znoded.fencing.errors import SNAPSHOT_ADVICE, OutsideTransaction, StaleSnapshot
 from znoded.fencing.transaction_state import NOTE_VARIABLE, Counts, Note
 
-#: Only SQLite does not convert the text to compare it, and only MariaDB and MySQL run the comment.
-#: ROW_COUNT() is negative after a statement that returned rows or failed, so only a check's first statement can ask.
+#: Detects the database: '1' = 1 is false only in SQLite, and only MariaDB and MySQL execute the comment.
+#: ROW_COUNT() is negative after a statement that returned rows or failed, so this must be a check's first statement.
 _WHICH_DIALECT = (
     "SELECT CASE WHEN '1' = 1 THEN 1 ELSE 0 END AS dialect"
     f" /*! , ROW_COUNT() < 0 AND @@error_count = 0 AS follows_read, {NOTE_VARIABLE} AS note */"
 )
-_COLUMNS = "(object VARCHAR(1024) NOT NULL PRIMARY KEY, token BIGINT NOT NULL)"  # SQLite's keys may be NULL else
+_COLUMNS = "(object VARCHAR(1024) NOT NULL PRIMARY KEY, token BIGINT NOT NULL)"  # SQLite allows NULL keys by default
 _NO_TRANSACTION = "begin a transaction first: the token check and the write must be atomic"
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_./-]*")
 _Binary = bytes | bytearray | memoryview
@@ -36,34 +36,35 @@ _OLD_SNAPSHOT = f"the transaction's snapshot is older than the last accepted wri
 #: Error numbers of MariaDB and MySQL: a row is newer than the snapshot; a partition, trigger or CHECK refuses a row.
 _RECORD_CHANGED = 1020
 _ROW_REFUSED = (1526, 1644, 3819, 4025)
-#: The characters or digits of a counter's key. Text is cut to fit its column, but not so far that keys collide.
+#: The usual and the minimum length of a counter row's key. It is cut to fit its column, but shorter keys could collide.
 _COUNTER_KEY_WIDTH, _MIN_COUNTER_KEY_WIDTH = 10, 8
 _NO_KEY, _NUMERIC_KEY = 0, -1
-#: For so many checks, a counter shows which value it started from. Another start matches with odds of 2 ** -40.
+#: A counter's start value is recognized for this many checks. A wrong start value matches with odds of 2 ** -40.
 _RECENT_CHECKS = 1 << 20
 
 
 class Dialect(Protocol):
-    """The guard's table in one kind of database. A `name` is what `literal` returned."""
+    """The operations on the token table, for one kind of database. Each `name` is an SQL expression from `literal`."""
 
     async def literal(self, object_name: object) -> str:
-        """An SQL expression for the object's key. Raises TypeError."""
+        """Return the object's name as an SQL expression. Raises TypeError for an unsupported type."""
 
     async def create_table(self) -> None:
         """Create the table unless it exists, even if others do so at the same time."""
 
     async def advance(self, name: str, token: int) -> int | None:
-        """Lock the object's row until the transaction ends, raise its token to this one, and return its token.
+        """Lock the object's row for the transaction, store `token` if it is higher, and return the stored token.
 
         Raises OutsideTransaction, and stores nothing, if the lock would not outlast the statement.
         Raises StaleSnapshot, or the database's own error, if the transaction misses a write that it must see.
         """
 
     async def read(self, name: str) -> int | None:
-        """The object's token; None if it has no row."""
+        """Return the object's stored token, or None if it has no row."""
 
 
 async def dialect_of(sql: Statements, table: str, strict: bool) -> Dialect:
+    """Detect which database the connection is to, and return its dialect."""
     ((dialect, *session),) = await sql.rows(_WHICH_DIALECT)
     if not session:
         return _PostgreSQL(sql, table) if int(dialect) else _SQLite(sql, table)
@@ -77,7 +78,7 @@ class _SQLite:
         self._table = table
 
     async def literal(self, object_name: object) -> str:
-        """Text is not in hexadecimal, which SQLite would read in the file's encoding. Only the quote is special."""
+        """Return the name as an SQL literal. Text is quoted, since SQLite would decode hex in the file's encoding."""
         if sqlite3 := sys.modules.get("sqlite3"):  # the application may have registered adapters
             object_name = sqlite3.adapt(object_name, sqlite3.PrepareProtocol, object_name)
         if isinstance(object_name, _Binary):
@@ -97,7 +98,10 @@ class _SQLite:
         return await self.read(name)
 
     async def _is_in_transaction(self) -> bool:
-        """The flag is SQLite's own. Prefer it: after a failed statement, a pool may roll back or reconnect."""
+        """Return whether a transaction is open, by SQLite's own flag or else by trying BEGIN.
+
+        The flag is preferred, because a pool may roll back or reconnect after a failed statement.
+        """
         if getattr(getattr(self._sql.cursor, "connection", None), "in_transaction", None) is True:
             return True
         try:
@@ -124,7 +128,10 @@ class _PostgreSQL:
         self._table = table
 
     async def literal(self, object_name: object) -> str:
-        """A plain literal takes the column's type. An expression needs its collation, or no index would be used."""
+        """Return the name as an SQL literal, or as a hex expression if it has special characters.
+
+        A literal takes the column's type. The expression needs an explicit collation, or no index would be used.
+        """
         if isinstance(object_name, _Binary):
             object_name = f"\\x{object_name.hex()}"
         elif self._sql.cursor is not None and not _has_own_text(object_name):
@@ -135,7 +142,7 @@ class _PostgreSQL:
         return f"convert_from(decode('{name.hex()}', 'hex'), 'UTF8') COLLATE \"default\""
 
     async def create_table(self) -> None:
-        """Despite IF NOT EXISTS, PostgreSQL fails a transaction that had to wait for another one to create it."""
+        """Create the table, ignoring the errors that a concurrent creation causes despite IF NOT EXISTS."""
         await self._sql.run(
             f"DO $$ BEGIN CREATE TABLE IF NOT EXISTS {self._table} {_COLUMNS};"
             " EXCEPTION WHEN unique_violation OR duplicate_table OR duplicate_object THEN NULL; END $$"
@@ -149,7 +156,7 @@ class _PostgreSQL:
         except Exception as error:
             if not _is_about_savepoint(error):
                 raise
-            with suppress(Exception):  # collect the results that a pipeline still owes
+            with suppress(Exception):  # drain a pipeline's pending results
                 await self._sql.value("SELECT 1")
             raise OutsideTransaction(_NO_TRANSACTION) from None
 
@@ -158,34 +165,41 @@ class _PostgreSQL:
 
 
 class _Layout(NamedTuple):
-    """The counters that a table admits: their keys' length, `_NUMERIC_KEY` or `_NO_KEY`, and a `_Counter.sign`."""
+    """Describes which counter rows fit the token table's column types.
+
+    `key_width` is the length of a counter's key, or `_NUMERIC_KEY`, or `_NO_KEY`. For `sign`, see `_Counter`.
+    """
 
     key_width: int
     sign: int
 
 
 class _Counter(NamedTuple):
-    """The row that changes with each check of an object. `sign` is that of its starts; 0 if they would not fit."""
+    """An extra row per object that changes with every token check, so that a stale snapshot can be detected.
+
+    `sign` is the sign of the values from `start`, or 0 if the column is too narrow for them.
+    """
 
     key: str
     value: int
     sign: int
 
     def start(self, last_token: int, last_value: int, token: int) -> int:
-        """The value at a token's first check: a hash of the state that the previous holder left."""
+        """Return the counter's initial value for a new token: a hash of the state that the previous holder left."""
         digest = hashlib.sha256(b"%d %d %d" % (last_token, last_value, token)).digest()
         return self.sign * (int.from_bytes(digest[:8]) >> 4)
 
 
 class _MariaDB:
-    """MariaDB and MySQL, where a transaction may lock and write a row that is newer than its snapshot.
+    """The dialect for MariaDB and MySQL, where a transaction may lock and write a row that is newer than its snapshot.
 
-    A snapshot has all writes of other holders if it has the caller's token, or the state that the previous holder
-    left. A token stays the same while its holder writes, so that state includes a counter in a second row. Where the
-    table admits no such row, each check rewrites the object's own, and MariaDB is asked whether the snapshot has it.
+    So the guard must detect stale snapshots itself. A snapshot has all writes of other lock holders if it shows the
+    caller's token, or the state that the previous holder left. A token stays the same while its holder writes, so that
+    state includes a counter in a second row. If the table cannot hold a counter row, each check rewrites the object's
+    own row, and asks MariaDB whether the snapshot has the latest version.
 
-    Unless a transaction read before its first check, it must see its own holder's writes too. While it has no snapshot,
-    a check takes none, so that it sees them without a retry.
+    A transaction must also see earlier writes with its own token, unless it read before its first check. If it has no
+    snapshot yet, a check avoids taking one, so that the transaction sees those writes without a retry.
     """
 
     def __init__(self, sql: Statements, table: str, strict: bool, follows_read: bool, note: Note) -> None:
@@ -197,16 +211,16 @@ class _MariaDB:
         self._may_have_snapshot = True
         schema, _, name = table.rpartition(".")
         self._in_catalog = f"table_schema = {repr(schema) if schema else 'DATABASE()'} AND table_name = '{name}'"
-        #: Turns innodb_snapshot_isolation off for a statement, if it is on. It would refuse the holder's own checks.
+        #: A statement prefix that turns off innodb_snapshot_isolation, if on. That would fail the holder's own checks.
         self._lenient = ""
 
     async def literal(self, object_name: object) -> str:
-        """It is compared as bytes, whatever the column's collation."""
+        """Return the name as a binary SQL expression, which is compared bytewise whatever the column's collation."""
         name = object_name if isinstance(object_name, _Binary) else _utf8(object_name)
         return f"CAST(x'{name.hex()}' AS BINARY)"
 
     async def create_table(self) -> None:
-        """A binary key, since the usual collations ignore case and trailing spaces."""
+        """Create the table if missing. Its key is binary, as the usual collations ignore case and trailing spaces."""
         if await self._is_innodb() is None:  # CREATE TABLE commits the open transaction, even if the table exists
             await self._sql.run(
                 f"CREATE TABLE IF NOT EXISTS {self._table}"
@@ -225,7 +239,7 @@ class _MariaDB:
         isolation = await self._variable("innodb_snapshot_isolation")
         if isolation == "ON" and await self._is_repeatable_read():
             self._lenient = "SET STATEMENT innodb_snapshot_isolation = OFF FOR "
-        # Before any read: in MySQL, even one of information_schema takes the snapshot.
+        # Lock the row before any read: in MySQL, even a read of information_schema takes the snapshot.
         if not await self._try(self._locking(name, 0)):
             await self._run(self._locking(name, token))
         layout = layout or await self._look_up_layout()
@@ -244,20 +258,24 @@ class _MariaDB:
             else:
                 await self._advance_without_counter(name, token, highest, can_ask=isolation is not None)
             if highest < token:
-                highest, counts = await self._read_latest(name), None  # the next check must not take it for a read
+                # Count again, so that the next check does not mistake this read for the application's.
+                highest, counts = await self._read_latest(name), None
         counts = counts or await self._notice_triggers(at_start)
         note = Note(self._table, counts.boundaries, counts.reads, self._read_first, self._may_have_snapshot, *layout)
         await note.store(self._sql)
         return highest
 
     async def _notice_triggers(self, at_start: Counts) -> Counts:
-        """Count again while there is no snapshot, since a trigger of the guard's table may have taken one."""
+        """Detect whether a trigger on the token table may have taken a snapshot. Return the statement counts."""
         counts = at_start if self._may_have_snapshot else await Counts.of(self._sql)
         self._may_have_snapshot |= counts.nested != at_start.nested
         return counts
 
     async def _examine_transaction(self, counts: Counts) -> _Layout | None:
-        """Find out what the transaction must see. Returns the table's layout if the check needs no snapshot."""
+        """Determine whether the transaction may already have a snapshot, and which writes it must see.
+
+        Returns the table's layout if there is certainly no snapshot yet, else None.
+        """
         note = self._note
         if note.rules_out_snapshot(counts) and note.table == self._table:
             self._read_first = self._may_have_snapshot = False
@@ -266,7 +284,8 @@ class _MariaDB:
         if (await Counts.of(self._sql)).shows_unused_transaction(counts):
             self._read_first = self._may_have_snapshot = False
             layout = await self._look_up_layout()
-            await self._sql.run("ROLLBACK TO SAVEPOINT fencing_savepoint")  # InnoDB joined later, so it starts anew
+            # InnoDB joined the transaction after the savepoint, so rolling back discards its snapshot.
+            await self._sql.run("ROLLBACK TO SAVEPOINT fencing_savepoint")
             return layout
         if note.boundaries == counts.boundaries:  # not the transaction's first check
             self._read_first = bool(note.read_first)
@@ -274,6 +293,7 @@ class _MariaDB:
         return None
 
     async def _advance_with_counter(self, name: str, token: int, highest: int, counter: _Counter) -> None:
+        """Store the token and update the counter row. Fail if that row shows that the snapshot is stale."""
         latest = highest, counter.value  # the token too, since release 0.5 counts no checks
         seen, seen_count = (await self.read(name), await self.read(counter.key)) if self._may_have_snapshot else latest
         if (seen, seen_count) != latest:
@@ -293,6 +313,7 @@ class _MariaDB:
         await self._run(self._setting(counter.key, counter.value + 1))
 
     async def _advance_without_counter(self, name: str, token: int, highest: int, can_ask: bool) -> None:
+        """Store the token, and fail on a stale snapshot. `can_verify`: the server has innodb_snapshot_isolation."""
         if not can_ask and await self._is_repeatable_read():
             raise ValueError(
                 f"{self._table} admits no counter row, so this server could lose an update under REPEATABLE READ:"
@@ -311,7 +332,7 @@ class _MariaDB:
         await self._rewrite(name, token)
 
     async def _refuse_snapshot(self, *keys: str) -> NoReturn:
-        """Raise StaleSnapshot, or with innodb_snapshot_isolation the server's error, which retry loops catch there."""
+        """Raise StaleSnapshot, or with innodb_snapshot_isolation the server's own error, which retry loops expect."""
         for key in keys:
             await self._sql.value(f"{_select(self._table, key)} FOR UPDATE")
         raise StaleSnapshot(_OLD_SNAPSHOT)
@@ -319,7 +340,7 @@ class _MariaDB:
     async def _look_up_layout(self) -> _Layout | None:
         """Read the table's layout from the catalog; None unless it is an InnoDB table with both columns.
 
-        Types and foreign keys are looked up, since a row that is tried in vain would leave gap locks.
+        Types and foreign keys are looked up, since a failed trial insert would leave gap locks.
         """
         rows = await self._sql.rows(
             "SELECT column_type, COALESCE(character_maximum_length, numeric_precision - COALESCE(numeric_scale, 0), 0),"
@@ -335,14 +356,17 @@ class _MariaDB:
         return _Layout(key_width, sign if token_type.startswith("bigint") else 0)
 
     async def _lock_counter(self, name: str, layout: _Layout) -> _Counter | None:
-        """Create or lock the object's counter; None if the table admits none."""
+        """Create or lock the object's counter row. Returns None if the table cannot hold one."""
         key = _counter_key(name, layout.key_width)
         if key is None or not await self._try(self._locking(key, 0)) or (value := await self._read_latest(key)) is None:
             return None
         return _Counter(key, value, layout.sign)
 
     def _locking(self, key: str, initial: int) -> str:
-        """SQL that creates or locks a row without changing it: a transaction always sees the rows that it changed."""
+        """Return SQL that creates a row, or locks an existing row without changing it.
+
+        A transaction always sees the rows that it changed, so a change would hide a stale snapshot.
+        """
         insert = f"INSERT INTO {self._table} (object, token) VALUES ({key}, {initial})"
         return f"{insert} ON DUPLICATE KEY UPDATE token = token"
 
@@ -350,7 +374,7 @@ class _MariaDB:
         return f"UPDATE {self._table} SET token = {value} WHERE object = {key}"
 
     async def _rewrite(self, name: str, token: int) -> None:
-        """Store the token in a new version of the row. The server skips an update that changes nothing."""
+        """Store the token as a new row version. That takes two updates, since the server skips a no-op update."""
         await self._run(self._setting(name, token - 1 if token > 1 else token + 1))
         await self._run(self._setting(name, token))
 
@@ -368,7 +392,7 @@ class _MariaDB:
         return True
 
     async def _read_latest(self, name: str) -> int | None:
-        """The row's value, whatever the transaction's snapshot."""
+        """Read the row's latest value with FOR UPDATE, bypassing the transaction's snapshot."""
         return _number(await self._sql.value(f"{self._lenient}{_select(self._table, name)} FOR UPDATE"))
 
     async def read(self, name: str) -> int | None:
@@ -378,20 +402,20 @@ class _MariaDB:
         return await self._variable("transaction_isolation", "tx_isolation") == "REPEATABLE-READ"
 
     async def _variable(self, *names: str) -> str | None:
-        """The session's value of the first of these variables that the server has."""
+        """Return the value of the first of these session variables that exists, or None."""
         for name in names:
             if rows := await self._sql.rows(f"SHOW VARIABLES LIKE '{name}'"):
                 return text_of(rows[0][1])
         return None
 
     async def _is_innodb(self) -> int | None:
-        """None if there is no such table."""
+        """Return whether the token table uses InnoDB, or None if it does not exist."""
         query = f"SELECT engine = 'InnoDB' AS is_innodb FROM information_schema.tables WHERE {self._in_catalog}"
         return _number(await self._sql.value(query))
 
 
 def _counter_key_width(column_type: str, width: int) -> int:
-    """The `_Layout.key_width` for such a column of names."""
+    """Return the length of a counter row's key that fits this `object` column, or `_NUMERIC_KEY` or `_NO_KEY`."""
     if re.match("int|bigint|decimal|double", column_type) and width >= _COUNTER_KEY_WIDTH:
         return _NUMERIC_KEY
     if not re.match("[a-z]*(char|binary|text|blob)", column_type) or width < _MIN_COUNTER_KEY_WIDTH:
@@ -400,7 +424,7 @@ def _counter_key_width(column_type: str, width: int) -> int:
 
 
 def _counter_key(name: str, width: int) -> str | None:
-    """The key of an object's counter, if one fits. Release 0.6 uses the same rows."""
+    """Return SQL for the key of an object's counter row, or None if none fits. Release 0.6 uses the same keys."""
     if width == _NO_KEY:
         return None
     if width == _NUMERIC_KEY:
@@ -409,7 +433,7 @@ def _counter_key(name: str, width: int) -> str | None:
 
 
 def _error_number(error: BaseException) -> object:
-    """The number of an error of MariaDB or MySQL, from any driver, also behind Django or SQLAlchemy."""
+    """Return the MariaDB or MySQL error number from any driver, even if Django or SQLAlchemy wrapped the error."""
     error = getattr(error, "orig", error)
     return getattr(error, "errno", None) or next(iter(error.args), None)
 
@@ -419,7 +443,7 @@ def _has_own_text(object_name: object) -> bool:
 
 
 def _utf8(object_name: object) -> bytes:
-    """A primary key is a natural name too, and stands for its text."""
+    """Encode an object's name as UTF-8. Integers and UUIDs, the usual primary keys, are converted to text."""
     if isinstance(object_name, str):
         return str.encode(object_name)
     if isinstance(object_name, int):
@@ -430,7 +454,10 @@ def _utf8(object_name: object) -> bytes:
 
 
 def _upsert(table: str, name: str, token: int) -> str:
-    """Raises the token. It rewrites an equal one too, so that PostgreSQL fails the checks of older snapshots."""
+    """Return SQL that stores `token` unless a higher token is stored.
+
+    It rewrites an equal token too, so that PostgreSQL fails the checks of transactions with older snapshots.
+    """
     return (
         f"INSERT INTO {table} AS known (object, token) VALUES ({name}, {token})"
         " ON CONFLICT (object) DO UPDATE SET token = excluded.token WHERE excluded.token >= known.token"
@@ -442,27 +469,27 @@ def _select(table: str, name: str) -> str:
 
 
 def _empty_write(table: str, name: str) -> str:
-    """For a layer that begins a transaction before a write, as sqlite3 does, or commits after one."""
+    """Return a no-op UPDATE. It triggers any implicit BEGIN before a write, as in sqlite3, or COMMIT after one."""
     return f"UPDATE {table} SET token = token WHERE object = {name} AND 1 = 0"
 
 
 async def _use_savepoint(sql: Statements, table: str, name: str) -> None:
-    """Fails unless one transaction spans the three statements."""
+    """Check that a transaction is open: set a savepoint, write and release it, which fails in autocommit mode."""
     await sql.run("SAVEPOINT fencing_savepoint")
     await sql.run(_empty_write(table, name))
     await sql.run("RELEASE SAVEPOINT fencing_savepoint")
 
 
 def _is_about_savepoint(error: Exception) -> bool:
-    """The word is in the server's message in any language, and drivers have no common place for error codes."""
+    """Return whether the error mentions "savepoint", as it does in any locale. Drivers expose no common error code."""
     return "savepoint" in _database_message(error).lower()
 
 
 def _database_message(error: BaseException) -> str:
-    """The driver's own message. That of SQLAlchemy also quotes the statement."""
+    """Return the driver's error message, without the statement that SQLAlchemy adds to it."""
     return str(getattr(error, "orig", error))
 
 
 def _number(value: int | str | bytes | None) -> int | None:
-    """A driver may be configured to return every value as text."""
+    """Convert a column value to int, keeping None. A driver may be configured to return every value as text."""
     return None if value is None else int(value)

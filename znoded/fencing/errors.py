@@ -1,4 +1,4 @@
-"""What a guard raises."""
+"""The exceptions that the fencing guards raise."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ SNAPSHOT_ADVICE = "roll back and retry the transaction with the same token, and 
 
 
 class StaleToken(Exception):
-    """A holder after this one has been here already. `object_name` is what was guarded, `highest` the token it had."""
+    """The token is lower than `highest`, which a later lock holder has already used for `object_name`."""
 
     def __init__(self, object_name: str, token: int, highest: int) -> None:
         super().__init__(f"token {token} for {object_name!r} is stale: token {highest} was already seen")
@@ -15,13 +15,13 @@ class StaleToken(Exception):
         self.highest = highest
 
     def __reduce__(self) -> tuple[type[StaleToken], tuple[str, int, int]]:
-        """Process pools and task queues pickle what a job raised."""
+        """Support pickling, which process pools and task queues apply to a job's exception."""
         return type(self), (self.object_name, self.token, self.highest)
 
 
 class StaleSnapshot(Exception):
-    """The transaction may not see a write that the guard accepted. The token is not stale: roll back and retry."""
+    """The transaction's snapshot may lack a write that the guard accepted. The token is valid: roll back and retry."""
 
 
 class OutsideTransaction(Exception):
-    """The token was checked outside of a transaction, so that the check would be over before the write."""
+    """The token was checked outside a transaction, so the check and the write would not be atomic."""

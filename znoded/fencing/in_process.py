@@ -1,4 +1,4 @@
-"""A guard for a resource that one process owns."""
+"""An in-memory fencing guard, for a resource that one process owns."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ class InProcessGuard:
 
     def __init__(self) -> None:
         self._highest: dict[str, int] = {}
-        self._users: dict[str, int] = {}  # the threads that are in the block of an object
+        self._users: dict[str, int] = {}  # the id of the thread that is inside `holding`, by object
         self._changed = threading.Condition()
         self._origin = Origin()
 
     @contextmanager
     def holding(self, object_name: str, token: Token) -> Iterator[None]:
-        """In the block, nobody else is let in to this object, and no older token will be after it.
+        """Check `token`, and lock the object for the `with` block. Lower tokens are rejected from then on.
 
-        A block may be in that of another object; threads that do so have to take the objects in one order. Raises
-        StaleToken, and RuntimeError in a block of the same object, which would wait for itself. Raises
-        TypeError or ValueError if the token is neither a whole number nor its decimal text.
+        Blocks for different objects may nest, if all threads take the objects in the same order. Raises StaleToken if a
+        higher token was seen, and RuntimeError if nested for the same object, which would deadlock. Raises TypeError or
+        ValueError if the token is neither a whole number nor its decimal text.
         """
         self._check_process()
         token = token_number(token)
@@ -52,7 +52,7 @@ class InProcessGuard:
                     self._changed.notify_all()
 
     def highest(self, object_name: str) -> int | None:
-        """The highest token seen; None if there was none."""
+        """Return the highest token accepted for the object, or None if there was none."""
         self._check_process()
         return self._highest.get(object_name)
 

@@ -1,7 +1,7 @@
-"""A guard in the database that it guards: one table, checked in the transaction of the write.
+"""Fencing guards for SQL databases. Tokens are kept in a table, and checked in the same transaction as the write.
 
-The check locks the object's row (in SQLite: the database) until the transaction ends, so checks and writes of one
-object come one after another. A guard has no state, so threads and forked processes may share it.
+The check locks the object's row (in SQLite: the database) until the transaction ends, which serializes the checks and
+writes of one object. A guard has no state, so threads and forked processes may share it.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ from znoded.fencing.tokens import Token, token_number
 T = TypeVar("T")
 
 _PARAMSTYLES = ("qmark", "numeric", "named", "format", "pyformat")
-#: How PostgreSQL, SQLite and MariaDB with innodb_snapshot_isolation refuse an old snapshot.
+#: The messages with which PostgreSQL, SQLite and MariaDB (with innodb_snapshot_isolation) reject a stale snapshot.
 _CONFLICT = re.compile("could not serialize access|database is locked|Record has changed since last read")
 _TABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(\.[A-Za-z_][A-Za-z0-9_]*)?")
 
 
 class FencingGuard:
-    """The highest token per object, in the table `table` of SQLite, PostgreSQL, MariaDB or MySQL.
+    """Rejects stale fencing tokens. It stores each object's highest token in SQLite, PostgreSQL, MariaDB or MySQL.
 
     A `connection` is a connection or cursor of the DB-API or of Django, or a Connection or Session of SQLAlchemy. Its
-    exceptions are let through. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
+    exceptions propagate. Any number of guards may use one table. `paramstyle` is not needed, and has no effect.
 
-    With `strict`, a transaction that read before its first check must see the writes of its own holder too.
+    With `strict`, a transaction that read before its first check must also see all earlier writes with the same token.
     """
 
     def __init__(self, paramstyle: str | None = None, table: str = "fencing_tokens", *, strict: bool = False) -> None:
@@ -38,13 +38,13 @@ class FencingGuard:
         self._table = _Table(table, strict, immediate)
 
     def create_table(self, connection: Any) -> None:
-        """Create the table unless it exists. The caller commits, except in MariaDB and MySQL, where DDL does."""
+        """Create the token table unless it exists. The caller must commit, except in MariaDB and MySQL."""
         _complete(self._table.create(connection))
 
     def check(self, connection: Any, object_name: str, token: Token) -> None:
-        """Let this token in, and no lower one from here on: in the caller's transaction, before its reads and writes.
+        """Check `token`, and record it as the object's highest. Call this in the transaction, before reads and writes.
 
-        Raises StaleToken if a higher one has been here: roll back. Raises OutsideTransaction if the database has no
+        Raises StaleToken if a higher token was seen: roll back. Raises OutsideTransaction if the database has no
         open transaction, where the check would guard nothing. Raises TypeError or ValueError if the token is neither a
         whole number nor its decimal text. Raises StaleSnapshot, or the database's serialization error, if the
         transaction's snapshot lacks a write that it must see: roll back and retry.
@@ -52,7 +52,7 @@ class FencingGuard:
         _complete(self._table.check(connection, object_name, token))
 
     def highest(self, connection: Any, object_name: str) -> int | None:
-        """The highest token let in; None if there was none."""
+        """Return the highest token accepted for the object, or None if there was none."""
         return _complete(self._table.highest(connection, object_name))
 
 
@@ -63,20 +63,20 @@ class AsyncFencingGuard:
         self._table = _Table(table, strict, awaited)
 
     async def create_table(self, connection: Any) -> None:
-        """See FencingGuard.create_table."""
+        """Create the token table unless it exists. See `FencingGuard.create_table`."""
         await self._table.create(connection)
 
     async def check(self, connection: Any, object_name: str, token: Token) -> None:
-        """See FencingGuard.check."""
+        """Check `token`, and record it as the object's highest. See `FencingGuard.check`."""
         await self._table.check(connection, object_name, token)
 
     async def highest(self, connection: Any, object_name: str) -> int | None:
-        """See FencingGuard.highest."""
+        """Return the highest token accepted for the object, or None if there was none."""
         return await self._table.highest(connection, object_name)
 
 
 class _Table:
-    """What both guards do."""
+    """The operations on the token table, shared by the blocking and the asynchronous guard."""
 
     def __init__(self, name: str, strict: bool, resolve: Resolve) -> None:
         if not _TABLE.fullmatch(name):
@@ -97,7 +97,7 @@ class _Table:
             try:
                 highest = await dialect.advance(await dialect.literal(object_name), token)
             except Exception as error:
-                if _CONFLICT.search(str(error)):  # it keeps its type, which applications' retry loops catch
+                if _CONFLICT.search(str(error)):  # keep the error's type, which applications' retry loops catch
                     error.add_note(SNAPSHOT_ADVICE)
                 raise
         if highest is None or highest < token:
@@ -115,7 +115,7 @@ class _Table:
 
 
 def _complete(coroutine: Coroutine[Any, Any, T]) -> T:
-    """The result of a coroutine that awaits only `immediate`, and so never suspends."""
+    """Run a coroutine that never suspends, without an event loop, and return its result."""
     try:
         coroutine.send(None)
     except StopIteration as done:

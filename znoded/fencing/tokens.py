@@ -1,4 +1,4 @@
-"""What a guard takes as a token. Tokens travel in headers, files and queues, where they easily become text."""
+"""Validates fencing tokens and converts them to integers. They often arrive as text, in headers, files or queues."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _SHOWN_CHARACTERS = 40
 
 
 def token_number(token: Token) -> int:
-    """The token as an integer. Raises TypeError or ValueError for anything but a whole number or its decimal text."""
+    """Convert a token to int. Raises TypeError or ValueError unless it is a whole number or its decimal text."""
     number = _whole_number(token)
     if number is None or not 0 <= number <= TOKEN_MAX:
         raise ValueError(f"a fencing token is a whole number from 0 to {TOKEN_MAX}, not {token!r:.{_SHOWN_CHARACTERS}}")

@@ -1,8 +1,8 @@
-"""Finds out what a transaction of MariaDB or MySQL did before a check.
+"""Detects whether a MariaDB or MySQL transaction may have taken its snapshot before a token check.
 
-InnoDB takes a transaction's snapshot at its first plain read, and does not say whether it has one. A check that read
-would take it before the next object is locked. So the guard goes by the session's statement counters, and each check
-leaves a note for the next one in a user variable.
+InnoDB takes the snapshot at the first plain read, and does not report whether it has one. A plain read in a check would
+take it too early, before the next object is locked. So the guard uses the session's statement counters, and each check
+saves its state for the next check in a user variable.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ _OWN_STATEMENTS = 2
 class Counts(NamedTuple):
     """How many statements of each kind a session has run."""
 
-    #: Those that begin or end a transaction.
+    #: Statements that begin or end a transaction.
     boundaries: int
-    #: Those that may take a snapshot.
+    #: Statements that may take a snapshot.
     reads: int
     savepoints: int
-    #: A savepoint counts here only if its transaction has used a table.
+    #: Savepoints set in a transaction that had already used a table.
     engine_savepoints: int
-    #: Those that the client did not send, such as a trigger's.
+    #: Statements that the client did not send, such as a trigger's.
     nested: int
 
     @classmethod
@@ -44,13 +44,13 @@ class Counts(NamedTuple):
         return cls(total(_BOUNDARIES), total(_READS), total("Com_savepoint"), total("Handler_savepoint"), nested)
 
     def shows_unused_transaction(self, before_savepoint: Counts) -> bool:
-        """Whether the savepoint between the two counts was set in a transaction that had used no table."""
+        """Return whether the savepoint since `before_savepoint` was set in a transaction that had used no table yet."""
         is_counted = self.savepoints > before_savepoint.savepoints
         return is_counted and self.engine_savepoints == before_savepoint.engine_savepoints
 
 
 class Note(NamedTuple):
-    """What a check knew at its end. The defaults match no transaction."""
+    """The state that a token check saves in a user variable for the next check. The defaults match no transaction."""
 
     table: str = ""
     boundaries: int = -1
@@ -58,7 +58,7 @@ class Note(NamedTuple):
     #: Whether the application read before the transaction's first check.
     read_first: int = False
     may_have_snapshot: int = True
-    #: The table's layout, since MySQL takes a snapshot to look it up.
+    #: The table's layout, cached because MySQL takes a snapshot to look it up.
     key_width: int = 0
     sign: int = 0
 
@@ -72,5 +72,5 @@ class Note(NamedTuple):
         await sql.run(f"SET {NOTE_VARIABLE} = '{self.table} {numbers}'")
 
     def rules_out_snapshot(self, now: Counts) -> bool:
-        """Whether the last check left no snapshot, and no statement since then can have taken one."""
+        """Return whether the transaction surely has no snapshot: the last check left none, and nothing read since."""
         return not self.may_have_snapshot and now.reads == self.reads + _OWN_STATEMENTS

@@ -1,4 +1,4 @@
-"""The command line of install.sh, which passes the server's name and the paths before the user's options."""
+"""The installer's command line. install.sh passes the server's name and the paths, and then the user's options."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class _Command:
         given = self._given
         program = Program() if given.task == "remove" else read_program(self._paths, given.program, self._wheels)
         machine = inspect(self._name, self._paths, program, given.restore or "")
-        if given.run and machine.deployment:  # the plan goes by the directory's file, which a restore changes
+        if given.run and machine.deployment:  # the planner checks the operator's copy, which a restore changes
             return replace(machine, deployment=Deployment())
         return machine
 
@@ -103,7 +103,7 @@ class _Command:
         return Options(Mode(given.task), given.force, bool(given.restore), given.bootstrap, given.join)
 
     def _describe(self) -> None:
-        """Print the state and the changes. The playbook of release 0.7 reads these words."""
+        """Print the server's state and pending changes, for --dry-run. The playbook of release 0.7 parses this."""
         if self._given.task in list(Mode):
             machine = self._facts()
             changes = plan_changes(machine, self._options)

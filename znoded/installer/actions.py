@@ -1,4 +1,4 @@
-"""Carries out the changes on this machine. If it is interrupted anywhere, a second run finishes them."""
+"""Applies the planned changes to this machine. After an interruption at any point, a second run completes them."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _UNKNOWN_OPTION = 2
 
 
 class Installation:
-    """Installs a bundle. Call `prepare`, any `restore`, `put_files` and `start`, in this order."""
+    """Installs a server's files. Call `prepare`, optionally `restore`, then `put_files` and `start`, in this order."""
 
     def __init__(self, paths: Paths, machine: Machine, mode: Mode, changes: Changes) -> None:
         self._paths, self._machine, self._mode, self._changes = paths, machine, mode, changes
@@ -42,7 +42,7 @@ class Installation:
         self._data = paths.etc / (files.configuration.data_dir or paths.state / "data")
 
     def prepare(self) -> None:
-        """Make the link to the program, the server's user and the directories."""
+        """Create the symlink to the program, the `znoded` user and the directories."""
         paths = self._paths
         if not paths.link.exists():
             attempt("mkdir", "-p", paths.link.parent)
@@ -62,7 +62,7 @@ class Installation:
         self._remove_marks()
         run("install", "-d", "-m", "750", paths.state, self._data)
         run("chown", "-R", str(os.getuid()), f"{self._data}/")
-        # Before the restore, so that a repeat recognizes the data at whatever point this run stops.
+        # Record the checksum first, so that a rerun recognizes the data wherever this run is interrupted.
         (paths.record / "restored").write_bytes(backup_checksum(backup))
         done = attempt(paths.program, "restore", backup, "--data-dir", self._data, "--replace", *options)
         run("chown", "-R", "znoded:znoded", paths.state, f"{self._data}/")
@@ -73,7 +73,7 @@ class Installation:
         print(f"{self._machine.name} is restored from {backup}.")
 
     def put_files(self) -> None:
-        """Install keys, unit and configuration, and record them."""
+        """Install the keys, the systemd unit and the configuration. Keep copies, to detect manual edits later."""
         paths, changes = self._paths, self._changes
         if changes.restart or changes.mark == BOOTSTRAP:
             (paths.record / "restart").touch()
@@ -114,7 +114,7 @@ class Installation:
         print(f"{name} is running, and starts at boot. Its log: journalctl -u znoded")
 
     def _put(self, name: str, content: bytes) -> None:
-        """Replace a file in one step, since a running server may read it at any time."""
+        """Atomically replace a file in the configuration directory, since a running server may read it at any time."""
         temporary = self._paths.etc / f"{name}.new"
         temporary.unlink(missing_ok=True)
         temporary.touch(0o640)
@@ -124,7 +124,7 @@ class Installation:
         temporary.replace(self._paths.etc / name)
 
     def _revocations(self) -> bytes:
-        """Return the ca.crl to install, with which an older bundle brings no revoked key back."""
+        """Return the bundle's ca.crl merged with the installed one, so that an older bundle cannot un-revoke a key."""
         paths, bundled = self._paths, read(self._paths.bundle / LIST_FILE)
         if not (further := pem.further_lists(read(paths.etc / LIST_FILE), bundled)):
             return bundled
@@ -154,11 +154,14 @@ class Installation:
             self._put(f"{paths.record.name}/{CONFIG_FILE}", new)
 
     def _check_paths(self) -> None:
-        """Refuse a path that would fail the start. The unit has no --strict, so that it starts earlier releases too."""
+        """Raise InstallError if `check-config --strict` finds a path that would keep the server from starting.
+
+        The unit itself does not use --strict, so that it can start earlier releases too.
+        """
         paths = self._paths
         if Path(f"{paths.unit}.d").exists():
-            return  # a drop-in may make further directories
-        paths.logs.mkdir(parents=True, exist_ok=True)  # systemd gives it to the server's user
+            return  # a systemd drop-in may create more directories
+        paths.logs.mkdir(parents=True, exist_ok=True)  # systemd chowns it to the server's user
         check = attempt(paths.program, "check-config", "--strict", paths.etc / CONFIG_FILE)
         if check.returncode not in (0, _UNKNOWN_OPTION):
             raise InstallError(
@@ -167,7 +170,7 @@ class Installation:
             )
 
     def _prepare_data(self) -> None:
-        """Leave the record by which the server refuses to bootstrap, and before it any mark that allows it once."""
+        """Write the marker that allows one bootstrap, if planned, and then the record that forbids any other."""
         if self._changes.mark:
             made = [each for each in (self._data, *self._data.parents) if not each.exists()]
             self._data.mkdir(0o750, parents=True, exist_ok=True)
@@ -177,7 +180,7 @@ class Installation:
         elif self._machine.data.cluster_id:
             self._remove_marks()  # releases before 0.8 leave them
         elif self._machine.data.is_seed:
-            run("chown", "-R", "znoded:znoded", f"{self._data}/")  # an interrupted restore leaves the files to root
+            run("chown", "-R", "znoded:znoded", f"{self._data}/")  # after an interrupted restore, root owns them
         (self._paths.etc / DEPLOYED_RECORD).touch()
 
     def _remove_marks(self) -> None:
@@ -186,13 +189,13 @@ class Installation:
 
 
 def stop(paths: Paths) -> None:
-    """Stop the server, also one that systemd keeps restarting."""
+    """Stop the server, even if systemd keeps restarting it."""
     if paths.unit.exists() or is_running():
         run("systemctl", "stop", "znoded")
 
 
 def remove(name: str, paths: Paths) -> None:
-    """Stop and disable the server, and set its files aside."""
+    """Stop and disable the server, and rename its data and configuration directories to `*.removed-TIME`."""
     run("systemctl", "disable", "--quiet", "--now", "znoded")
     suffix, data = time.strftime("removed-%Y%m%dT%H%M%S"), paths.state / "data"
     if data.exists() and not succeeds("mv", data, f"{data}.{suffix}"):

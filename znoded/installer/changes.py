@@ -1,4 +1,4 @@
-"""Decides what the installer changes on one machine, or refuses. Pure; a roll-out is planned with the same function."""
+"""Decides what the installer changes on a machine, and rejects unsafe changes. Pure; the roll-out planner shares it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Mode(StrEnum):
 
 @dataclass(frozen=True)
 class Options:
-    """The installer's options. With `join`, a roll-out has seen the cluster's data, so a member may start empty."""
+    """The installer's options. `join` lets a member start empty, because other members are known to have the data."""
 
     mode: Mode = Mode.UPDATE
     force: bool = False
@@ -33,7 +33,7 @@ class Options:
 
 @dataclass(frozen=True)
 class Changes:
-    """What the installer does. In any case it starts a server that does not run."""
+    """The changes that the installer will make on one machine. A stopped server is started in any case."""
 
     program: bool = False
     restore: bool = False
@@ -41,7 +41,7 @@ class Changes:
     configuration: bool = False
     unit: bool = False
     restart: bool = False
-    #: The file for the data directory that lets this member bootstrap.
+    #: The marker file to create in the data directory, which lets this member bootstrap; empty for none.
     mark: str = ""
     warnings: tuple[str, ...] = ()
 
@@ -51,7 +51,7 @@ class Changes:
 
 
 def plan_changes(machine: Machine, options: Options) -> Changes:
-    """Return what installing the bundle changes. Raises InstallError for a refusal."""
+    """Return the changes needed to install the machine's bundle. Raises InstallError if the installation is unsafe."""
     bundle, installed, record = machine.bundle, machine.installed, machine.record
     _check_program(machine, options.mode)
     if options.mode is not Mode.REPLACE:
@@ -84,7 +84,7 @@ def plan_changes(machine: Machine, options: Options) -> Changes:
 
 
 def check_identity(machine: Machine) -> None:
-    """Refuse a machine that has another server, or a member of another cluster than the bundle's."""
+    """Raise InstallError if the machine's files or data belong to a different server or cluster than the bundle."""
     if machine.has_other_server:
         raise InstallError(
             f"The machine has the files of another server than {machine.name}. Correct the host in cluster.toml. If "
@@ -103,14 +103,14 @@ def check_identity(machine: Machine) -> None:
 
 
 def is_older(bundle: Files, installed: Files) -> bool:
-    """Return whether the bundle's history lacks the installed version. One that was made anew may be older or newer."""
+    """Return whether the bundle is stale: its history lacks the installed version. False for unrelated histories."""
     if not installed.history or installed.history[-1] in bundle.history:
         return False
     return not bundle.history or bundle.history[0] in installed.history
 
 
 def takes_back_settings(machine: Machine) -> bool:
-    """Return whether the bundle is older only by the last change, and that was to nothing but settings."""
+    """Return whether installing the bundle would undo just the last update, and that changed only settings."""
     bundle, installed = machine.bundle, machine.installed
     if installed is None or not is_older(bundle, installed) or set(installed.history[-2:]).isdisjoint(bundle.history):
         return False
@@ -131,7 +131,7 @@ def _check_program(machine: Machine, mode: Mode) -> None:
 
 
 def _plan_data(machine: Machine, options: Options) -> tuple[bool, str]:
-    """Return whether to restore, and the mark for an empty data directory."""
+    """Return whether to restore a backup, and the name of the bootstrap marker file to create, or "" for none."""
     data = machine.installed_data if options.mode is Mode.KEYS else machine.data
     if data.has_tree and options.restore and not machine.is_restored:
         raise has_data(machine)
@@ -152,7 +152,7 @@ def _plan_data(machine: Machine, options: Options) -> tuple[bool, str]:
 
 
 def has_data(machine: Machine) -> InstallError:
-    """Return the refusal of a restore over a member's data."""
+    """Return the error for an attempt to restore over a member's existing data."""
     return InstallError(
         f"{machine.name} has data in {machine.bundle.configuration.data_dir}, so nothing was restored. To replace it, "
         "stop all members and move it away."
@@ -160,7 +160,7 @@ def has_data(machine: Machine) -> InstallError:
 
 
 def _objection(machine: Machine, installed: Files, mode: Mode) -> str:
-    """Return the first reason for a refusal that --force overrides, or an empty text."""
+    """Return the first reason to reject the installation that --force can override, or "" if there is none."""
     bundle = machine.bundle
     has_failed = machine.record.is_restart_due and not machine.is_running
     if is_older(bundle, installed) and not (has_failed and takes_back_settings(machine)):
@@ -195,7 +195,7 @@ def _trust_objection(machine: Machine, installed: Files, mode: Mode) -> str:
 
 
 def _knows_members(machine: Machine, installed: Files) -> bool:
-    """Return whether the bundle's list of members follows from the installed or the live one.
+    """Return whether the bundle's member list equals the installed or the live list, or is a later version of it.
 
     A changed list changes the membership at the next restart, so a stale one must not be installed.
     """
@@ -217,6 +217,6 @@ def _hand_edits(machine: Machine, installed: Files) -> str:
 
 
 def shown_settings(added: set[str], deleted: set[str]) -> list[str]:
-    """Return a difference of settings as lines for the operator, without the checksums of secrets."""
+    """Format added and deleted settings as diff lines, hiding the checksums of secrets."""
     lines = [*(f"+ {each}" for each in sorted(added)), *(f"- {each}" for each in sorted(deleted))]
     return [re.sub("= sha256:.*", "= ...", each) for each in lines]

@@ -1,7 +1,7 @@
-"""Keeps two installers, and two roll-outs, from changing a machine at the same time.
+"""Keeps two installers, or two roll-outs, from changing a machine at the same time.
 
-A roll-out claims its machines, and each of its steps checks and renews the claim. One that was killed renews nothing,
-so the next takes its claims over. If it was only slow, its next step then fails.
+A roll-out takes a lease, called a claim, on each machine, and every step checks and renews it. A killed roll-out stops
+renewing, so the next roll-out takes its claims over. If it was only slow, its next step then fails.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from znoded.installer.facts import Claim, InstallError
 from znoded.installer.system import Paths, read_lines
 
-#: A roll-out that has taken no step on any machine for so long counts as killed.
+#: A roll-out that has taken no step on any machine for this long is presumed dead.
 SILENCE_S = 60
 WAIT_S = SILENCE_S + 1
 LEFTOVER_AGE_S = 24 * 3600
@@ -26,15 +26,15 @@ _RELEASED = "released"
 
 
 class Claims:
-    """The claim on this machine, for the roll-out `run`. That is empty if the installer is run by hand."""
+    """Manages the lease that reserves this machine for one roll-out. `run` is its id, or empty for a manual install."""
 
     def __init__(self, paths: Paths, run: str) -> None:
         self._stage, self._run = paths.stage, run
         self._file = Path(f"{paths.stage}.claim")
-        self._locked_directory = paths.unit.parent  # it is there before the first installation and after a removal
+        self._locked_directory = paths.unit.parent  # exists before the first installation and after a removal
 
     def wait(self) -> Claim:
-        """Return the claim, once another roll-out has ended or has had the time to take a step."""
+        """Wait up to WAIT_S for any other roll-out or installer to finish, and return the machine's current claim."""
         deadline_s = time.monotonic() + WAIT_S
         while (self._holder() not in ("", self._run) or self._is_installing()) and time.monotonic() < deadline_s:
             time.sleep(0.5)
@@ -43,7 +43,10 @@ class Claims:
         return Claim(self._last_run(), is_recent or self._is_installing())
 
     def take(self, seen: str) -> None:
-        """Claim the machine if its last claim is still that of the run `seen`, and delete what killed runs left."""
+        """Reserve the machine for this roll-out, and delete the temporary files of killed roll-outs.
+
+        `seen` is the run id in the claim that the caller last saw. Raises InstallError if another run has replaced it.
+        """
         with self._exclusive():
             if self._last_run() not in (seen, self._run):
                 raise InstallError("Another roll-out has claimed this machine. Run this again when it has ended.")
@@ -61,7 +64,7 @@ class Claims:
 
     @contextmanager
     def step(self) -> Iterator[None]:
-        """Let one installer work at a time, and none for a roll-out that has lost its claim."""
+        """Hold the installer lock for the block, then renew the claim. Raises InstallError if the claim was lost."""
         with self._exclusive():
             if self._run and self._holder() != self._run:
                 raise InstallError("Another roll-out has taken this machine over. Run this again when it has ended.")

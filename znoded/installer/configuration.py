@@ -1,4 +1,4 @@
-"""Reads a znoded.toml as far as the installer needs it. `znoded check-config` says what is wrong with one."""
+"""Parses the parts of znoded.toml that the installer needs. Validation is left to `znoded check-config`."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ _PORT = re.compile(r"(?:^tcp6?:(?:port=)?|:(?=[0-9]+$))([0-9]+)")
 
 
 def as_installed(content: bytes, paths: Paths) -> bytes:
-    """Return a bundle's configuration with the unit's directories in place of relative ones."""
+    """Return the configuration with relative data and backup paths replaced by the installation's directories."""
     for key, path in (b"data_dir", paths.state / "data"), (b"destination", paths.backups):
         content = re.sub(rb"""(?m)^( *%s *= *)["'][^/][^"':\n]*["']""" % key, rb'\1"%s"' % bytes(path), content)
     return content
 
 
 def ports_of(listen: str | list[str]) -> tuple[int, ...]:
-    """Return the TCP ports in the value of a key `listen`."""
+    """Return the TCP ports in the value of a `listen` setting."""
     endpoints = listen if isinstance(listen, list) else [listen]
     return tuple(int(found[1]) for each in endpoints if (found := _PORT.search(str(each))))
 

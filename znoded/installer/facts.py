@@ -1,4 +1,4 @@
-"""What a machine reports about itself and about the bundle that it was given. Secrets appear only as checksums."""
+"""The data types in which a machine reports its state and the bundle to install. Secrets appear only as checksums."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ VOTER, LEARNER = "voter", "learner"
 
 
 class InstallError(Exception):
-    """A refusal or a failure. Its message is for the operator, and names the way on."""
+    """An installation or roll-out was rejected or failed. The message tells the operator what to do next."""
 
 
 @dataclass(frozen=True)
 class Member:
-    """A line of a list of members."""
+    """One entry in a cluster's member list."""
 
     number: int
     peer: str
@@ -25,20 +25,20 @@ class Member:
 
 
 def members_text(members: Iterable[Member]) -> str:
-    """Write a list of members as a bundle's history and the installer's record have it."""
+    """Serialize a member list to one line, in the format of a bundle's history and the installer's record."""
     return ",".join(f"{each.number}={each.peer}/{each.role}/{each.client}" for each in members)
 
 
 @dataclass(frozen=True)
 class Deployment:
-    """The file `deployed`: the cluster that a directory rolls out to. Releases before 0.8 left it empty."""
+    """The file `deployed`, which ties the operator's directory to one cluster. Releases before 0.8 left it empty."""
 
     cluster_id: str = ""
     peers: tuple[str, ...] = ()
 
     @classmethod
     def parse(cls, text: str) -> Deployment:
-        """Read the file. Text other than its JSON says only that the cluster has run."""
+        """Parse the file `deployed`. Invalid content gives the defaults, which say only that the cluster has run."""
         try:
             fields = json.loads(text)
             return cls(str(fields["cluster_id"]), tuple(map(str, fields["peers"])))
@@ -46,7 +46,10 @@ class Deployment:
             return cls()
 
     def check(self, name: str, cluster_id: str, peers: Iterable[str]) -> None:
-        """Refuse a server of another cluster. A restore or a recovery gives the same members a new id, which passes."""
+        """Raise InstallError if the server `name` belongs to a different cluster than the recorded one.
+
+        A different id passes if a peer address matches, since a restore or a recovery gives the same members a new id.
+        """
         if self.peers and cluster_id not in ("", self.cluster_id) and set(self.peers).isdisjoint(peers):
             raise InstallError(
                 f"{name} is in another cluster ({cluster_id}) than the one that this directory rolls out to, at "
@@ -56,10 +59,10 @@ class Deployment:
 
 @dataclass(frozen=True)
 class Configuration:
-    """What matters of a znoded.toml. Of a file that is not valid TOML, only `checksum` is known."""
+    """The parts of a znoded.toml that the installer uses. If the file is invalid, only `checksum` is set."""
 
     checksum: str = ""
-    #: All that needs a restart, as `key = value`. A server learns of the other members from its cluster.
+    #: The settings whose change needs a restart, as `key = value`. Not the other members: the cluster supplies those.
     settings: tuple[str, ...] = ()
     members: tuple[Member, ...] = ()
     #: The server's own peer address, and those of the other members. A proxy has only the latter.
@@ -79,7 +82,7 @@ SECRET_IN_FILE = "file"
 
 @dataclass(frozen=True)
 class Files:
-    """A server's files, in its bundle or as they are installed."""
+    """A summary of a server's configuration, systemd unit and certificates, either as bundled or as installed."""
 
     configuration: Configuration
     #: A line for each version of the bundle: a number, a checksum and `members_text`.
@@ -91,36 +94,36 @@ class Files:
     trusted: tuple[str, ...] = ()
 
     def trusts(self, other: Files) -> bool:
-        """Return whether a server with these files accepts the certificate in the other's."""
+        """Return whether a CA in these files issued the server certificate in `other`."""
         return not set(self.trusted).isdisjoint(other.issuers)
 
 
 @dataclass(frozen=True)
 class Record:
-    """What the installer wrote last, by which hand edits are found."""
+    """The installer's record of the files that it last wrote, used to detect manual edits."""
 
     configuration: Configuration = Configuration()
     unit: str = ""
     #: Each list of members that was installed, as `members_text`.
     member_lists: tuple[str, ...] = ()
-    #: The server has not started with the installed files yet.
+    #: Whether the server has yet to start with the installed files.
     is_restart_due: bool = False
-    #: The record is there that keeps the server from bootstrapping by itself.
+    #: Whether DEPLOYED_RECORD exists, which keeps the server from bootstrapping by itself.
     is_deployed: bool = False
 
 
 @dataclass(frozen=True)
 class Data:
-    """A member's data directory."""
+    """The state of a member's data directory."""
 
-    #: A server has used it, if only to wait.
+    #: Whether a server has ever started on it, even if it only waited for peers.
     exists: bool = False
     cluster_id: str = ""
     #: The member that owns it. Any member may start on the data of a standalone server.
     number: int | None = None
-    #: It has a restored or imported tree, which is in no cluster yet.
+    #: Whether it has a restored or imported tree that belongs to no cluster yet.
     is_seed: bool = False
-    #: The marks in it that let an empty member bootstrap.
+    #: The marker files in it that let an empty member bootstrap.
     marks: tuple[str, ...] = ()
 
     @property
@@ -130,26 +133,27 @@ class Data:
 
 @dataclass(frozen=True)
 class Program:
-    """The installed znoded, and the one that is to replace it."""
+    """The state of the installed znoded program, and of the version to install."""
 
     works: bool = True
-    #: The checksums of the installed source and of the given one; empty for none.
+    #: The checksums of the installed source and of the --program source; empty for none.
     installed: str = ""
     wanted: str = ""
-    #: The wheels of the given source are ready.
+    #: Whether the wheels for --program are built.
     is_built: bool = False
-    #: Why the installed program rejects the bundle's configuration, or else what it warns of.
+    #: The error, or else the warnings, from checking the bundle's configuration with the installed program.
     config_error: str = ""
     config_warnings: tuple[str, ...] = ()
 
     @property
     def changes(self) -> bool:
+        """Whether the program must be installed: a source was given, and the installed program differs or is broken."""
         return bool(self.wanted) and not (self.works and self.wanted == self.installed)
 
 
 @dataclass(frozen=True)
 class Claim:
-    """The last roll-out that claimed the machine. It is active until it ends, or has been silent for too long."""
+    """The latest roll-out's lease on a machine. It is active until it is released or times out."""
 
     run: str = ""
     is_active: bool = False
@@ -157,33 +161,33 @@ class Claim:
 
 @dataclass(frozen=True)
 class Machine:
-    """All facts of a machine. `name` is that of the bundle, such as member-1."""
+    """Everything that the installer reports about a machine. `name` is the server to install, such as member-1."""
 
     name: str
     bundle: Files
     installed: Files | None = None
-    #: The installed files are those of a server with another name.
+    #: Whether the installed files belong to a server with another name.
     has_other_server: bool = False
-    #: The bundle's keys, certificates and further files that are not installed, with its history.
+    #: The bundle's keys, certificates, history and other plain files that are not installed yet.
     new_files: tuple[str, ...] = ()
-    #: The installed CA files that have a CA which no bundle brought.
+    #: The installed CA files to which a CA was added by hand.
     edited_ca_files: tuple[str, ...] = ()
     record: Record = Record()
     #: The bundle's file `deployed`.
     deployment: Deployment | None = None
-    #: In the directory that the bundle names, and in the one that the installed configuration names.
+    #: The data directory in the bundle's configuration, and the one in the installed configuration.
     data: Data = Data()
     installed_data: Data = Data()
     has_backups: bool = False
-    #: Its data was restored from the backup that is given now.
+    #: Whether its data was already restored from the --restore backup.
     is_restored: bool = False
     program: Program = Program()
-    #: The unit is active. If a member's peer port is closed all the same, it is in a crash loop.
+    #: Whether the unit is active. If a member's peer port is closed nevertheless, it is in a crash loop.
     is_running: bool = False
     is_peer_port_closed: bool = False
-    #: The members of either configuration that listen. Only a machine without data looks.
+    #: The peers in either configuration that accept connections. Probed only if the machine has no data.
     running_peers: tuple[str, ...] = ()
-    #: The running cluster's `members_text`. The machine asks only if the bundle has another list than is installed.
+    #: The running cluster's `members_text`. Queried only if the bundled and the installed member lists differ.
     live_members: str = ""
     claim: Claim = Claim()
 
@@ -201,7 +205,7 @@ class Machine:
 
     @property
     def shows_earlier_run(self) -> bool:
-        """Whether anything here says that the cluster has run. An unfinished first installation does not."""
+        """Whether the machine shows that the cluster has run. An unfinished first installation does not count."""
         has_started = self.installed is not None and (self.record.is_deployed or not self.record.is_restart_due)
         is_used = self.data.has_tree or (has_started and not self.installed_data.marks)
         return is_used or self.has_backups or self.deployment is not None

@@ -1,4 +1,4 @@
-"""Collects the facts of this machine. It changes nothing."""
+"""Inspects this machine's files, data and service for the installer. It changes nothing."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ CONNECT_TIMEOUT_S = 5.0
 
 
 def inspect(name: str, paths: Paths, program: Program, backup: str) -> Machine:
-    """Return the facts for the bundle of the server `name`. `backup` is the one to restore, if any."""
+    """Collect the facts needed to install the server `name` here. `backup` is the backup to restore, if any."""
     content = as_installed(read(paths.bundle / CONFIG_FILE), paths)
     bundle = _files(name, paths.bundle, content, paths.bundle / UNIT_FILE)
     installed = _files(name, paths.etc, read(paths.etc / CONFIG_FILE), paths.unit)
@@ -79,18 +79,21 @@ def read_deployment(directory: Path) -> Deployment | None:
 
 
 def plain_files(paths: Paths) -> list[str]:
-    """Return the bundle's files that a running server reloads or does not read."""
+    """Return the names of the bundle's files that can be installed without a restart, such as keys and certificates."""
     files = (each for each in paths.bundle.glob("[!.]*") if each.suffix not in (".adopted", ".edited", ".new"))
     return sorted({each.name for each in files if each.is_file()} - {"install.sh", UNIT_FILE, CONFIG_FILE, DEPLOYED})
 
 
 def last_configuration(paths: Paths) -> bytes:
-    """Return the configuration as an installer last wrote it. That of release 0.6 kept no record."""
+    """Return the configuration as the installer last wrote it.
+
+    Release 0.6 kept no record, so this falls back to the bundle's `znoded.toml.adopted`.
+    """
     return read(paths.record / CONFIG_FILE) or as_installed(read(paths.bundle / f"{CONFIG_FILE}.adopted"), paths)
 
 
 def backup_checksum(backup: str) -> bytes:
-    """Return what identifies a backup: its URL, or the checksum of each of its files."""
+    """Return a fingerprint of a backup: its URL, or the checksums of its files."""
     if "://" in backup:
         return f"{backup}\n".encode()
     lines = []
@@ -135,7 +138,7 @@ def _data(data_dir: str, paths: Paths) -> Data:
 
 
 def _is_installed(name: str, paths: Paths) -> bool:
-    """Return whether a file of the bundle is installed. The revocation list may have further lists there."""
+    """Return whether a bundle's file is installed with the same content. The installed ca.crl may have extra lists."""
     new, old = read(paths.bundle / name), read(paths.etc / name)
     has_lists = name == LIST_FILE and set(pem.lists_as_pem(new).split()) <= set(old.split())
     return (paths.etc / name).exists() and (new == old or has_lists)
@@ -147,7 +150,7 @@ def _has_further_ca(name: str, paths: Paths) -> bool:
 
 
 def _dial(address: str) -> Exception | None:
-    """Open and close a connection, and return the error. An address without a host is this machine's."""
+    """Try a TCP connection, and return the error, or None on success. An empty host means this machine."""
     try:
         host, port = Address.parse(address)
         socket.create_connection((host or "127.0.0.1", port), CONNECT_TIMEOUT_S).close()
@@ -162,7 +165,7 @@ def _listening(peers: list[str]) -> tuple[str, ...]:
 
 
 def _live_members(name: str, installed: Configuration, paths: Paths) -> str:
-    """Ask the installed server for its cluster's members. Release 0.6 needs these options."""
+    """Query the installed server for its member list; "" on failure. Release 0.6 needs the explicit options."""
     login = [f"--tls-ca={paths.etc}/ca.crt", f"--tls-cert={paths.etc}/{name}.crt", f"--tls-key={paths.etc}/{name}.key"]
     with suppress(ValueError, LookupError, TypeError):
         address = with_port(installed.peer, installed.client_ports[0])

@@ -40,7 +40,7 @@ def _der_values(der: bytes) -> Iterator[bytes]:
 
 
 def lists_as_pem(content: bytes) -> bytes:
-    """Return a file of revocation lists as PEM with Unix line ends."""
+    """Convert revocation lists from DER or PEM to PEM with Unix line endings."""
     if re.match(rb"\x30[\x80-\x8f]", content):
         lines = re.findall(b".{1,64}", base64.b64encode(content))
         return b"\n".join([b"-----BEGIN X509 CRL-----", *lines, b"-----END X509 CRL-----\n"])
@@ -48,7 +48,10 @@ def lists_as_pem(content: bytes) -> bytes:
 
 
 def further_lists(installed: bytes, bundled: bytes) -> bytes:
-    """Return the installed lists that the bundle's do not replace: those with a further key, or of another program."""
+    """Return the installed revocation lists that must be kept, because the bundle's do not replace them.
+
+    Such a list revokes a key that the bundle's do not, or was written by another program.
+    """
     if not (_REVOKED_KEY.search(installed) or _REVOKED_KEY.search(bundled)):
         return b""
     lines = {b"", *lists_as_pem(bundled).splitlines()}

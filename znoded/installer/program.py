@@ -13,7 +13,7 @@ from znoded.installer.system import CONFIG_FILE, Paths, attempt, checksum, read,
 
 _RECORD = "source.sha256"
 _QUIET = ("--quiet", "--disable-pip-version-check")
-#: Outside the virtual environment, which may be about to be rebuilt.
+#: The system interpreter, outside the virtual environment, which may be about to be rebuilt.
 _PYTHON = os.path.realpath(sys.executable)
 
 
@@ -37,7 +37,7 @@ def _checksum_of(source: Path) -> str:
 
 
 def build(paths: Paths, source: Path, wheels: Path) -> None:
-    """Put the wheels of znoded and all its libraries into a new folder. The server may keep running."""
+    """Build wheels of znoded and its dependencies into the new folder `wheels`. The server may keep running."""
     _make_venv(paths.venv)
     with TemporaryDirectory(dir=wheels.parent) as folder:
         scratch = Path(folder)
@@ -58,8 +58,8 @@ def build(paths: Paths, source: Path, wheels: Path) -> None:
 
 
 def _try_wheels(paths: Paths, wheels: Path) -> None:
-    """Refuse a program that does not run here or rejects the bundle, before a server is stopped for it."""
-    trial = paths.venv / "trial"  # a temporary directory may be mounted without the right to execute
+    """Trial-install the wheels before the server is stopped. Raises InstallError unless their `check-config` passes."""
+    trial = paths.venv / "trial"  # a temporary directory may be mounted noexec
     install = [*_QUIET, "install", "--no-index", "--no-deps", "--no-compile", "--upgrade", f"--target={trial}"]
     program = ["env", f"PYTHONPATH={trial}", f"{paths.venv}/bin/python", "-Bm", "znoded"]
     try:
@@ -72,7 +72,7 @@ def _try_wheels(paths: Paths, wheels: Path) -> None:
 
 
 def _unpacked(source: Path, target: Path) -> Path:
-    """Return the checkout, the wheel or the folder of wheels in a znoded.tar."""
+    """Unpack `source` into `target` if it is a tar file. Return the path of the checkout, wheel or wheel folder."""
     if source.is_dir() or source.suffix == ".whl":
         return source
     target.mkdir()
@@ -86,7 +86,7 @@ def install_program(paths: Paths, wheels: Path, source_checksum: str) -> None:
     is_broken = not succeeds(paths.program, "check-config", "--help")
     record.unlink(missing_ok=True)
     if paths.program.exists() and not is_broken:
-        run(pip, *_QUIET, "uninstall", "--yes", "znoded")  # pip would keep other code of the same version
+        run(pip, *_QUIET, "uninstall", "--yes", "znoded")  # pip would skip a new build with the same version
     options = ["--no-index", "--no-deps", *["--force-reinstall"] * is_broken]
     run(pip, *_QUIET, "install", *options, *sorted(wheels.glob("*.whl")))
     run("sync", "--file-system", paths.venv)
@@ -94,7 +94,7 @@ def install_program(paths: Paths, wheels: Path, source_checksum: str) -> None:
 
 
 def _make_venv(venv: Path) -> None:
-    """Make the environment if it is missing, or if a new system Python has left it without its interpreter or pip."""
+    """Create the virtual environment, or repair it if a system Python upgrade broke its interpreter or pip."""
     if not all(succeeds(venv / "bin" / name, "--version") for name in ("python", "pip")):
         run("rm", "-rf", *venv.glob("bin/python*"), *venv.glob("lib/*/site-packages/pip-*.dist-info"))
         run(_PYTHON, "-m", "venv", venv)

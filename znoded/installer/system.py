@@ -1,4 +1,4 @@
-"""The paths of an installation, and how the installer reads files and runs the machine's commands."""
+"""The installation's paths, and helpers that read files and run commands."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CA_FILES = ("ca.crt", "metrics-clients.crt")
 
 
 class Paths(NamedTuple):
-    """The bundle's directory, and the paths at the top of install.sh."""
+    """The installer's paths: the bundle to install, and the destinations that are set at the top of install.sh."""
 
     bundle: Path
     program: Path
@@ -25,7 +25,7 @@ class Paths(NamedTuple):
     backups: Path
     unit: Path
     link: Path
-    #: What the names of a roll-out's temporary files begin with.
+    #: The path prefix of a roll-out's temporary files.
     stage: Path
 
     @property
@@ -34,7 +34,7 @@ class Paths(NamedTuple):
 
     @property
     def record(self) -> Path:
-        """The folder with the installer's record: see `Record`."""
+        """The folder in which the installer records the files that it last wrote. See `Record`."""
         return self.etc / "installed"
 
 
@@ -56,7 +56,7 @@ def checksum(content: bytes) -> str:
 
 
 def attempt(*command: str | Path) -> subprocess.CompletedProcess[str]:
-    """Run a command that may fail or be missing, and keep its output."""
+    """Run a command and capture its output, without raising. A missing command gives status 127."""
     try:
         return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace")
     except OSError as error:

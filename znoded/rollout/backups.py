@@ -8,7 +8,7 @@ LATEST = "before-upgrade.backup"
 
 
 def kept_name(existing: Collection[str], stamp: str) -> str:
-    """Return the unused name to which LATEST is moved before a new backup takes its place."""
+    """Return an unused, timestamped file name for the previous backup, so that a new one does not overwrite it."""
     name, number = f"before-upgrade-{stamp}.backup", 1
     while name in existing:
         number += 1

@@ -8,7 +8,7 @@ from znoded.rollout.state import Server, State
 
 
 def find_cluster(state: State) -> str:
-    """Return the id of the listed members' cluster; empty if they have none. Refuses members of another one."""
+    """Return the cluster id of the members in cluster.toml, or "" if none. Raises InstallError if ids conflict."""
     ids = {each.name: found for each in state.members if (found := _cluster_of(each))}
     if len(set(ids.values())) > 1:
         raise InstallError(
@@ -22,7 +22,7 @@ def find_cluster(state: State) -> str:
 
 
 def check_servers_without_data(state: State, cluster_id: str) -> None:
-    """Refuse a listed proxy or empty member of another cluster."""
+    """Raise InstallError if a proxy or an empty member in cluster.toml belongs to another running cluster."""
     for server in state.listed:
         if _is_used_elsewhere(server, state, cluster_id):
             if not cluster_id and not any(each.machine for each in state.members):
@@ -34,7 +34,7 @@ def check_servers_without_data(state: State, cluster_id: str) -> None:
 
 
 def is_in_cluster(server: Server, state: State, cluster_id: str) -> bool:
-    """Return whether an installed server is of this cluster. One that shows no id goes by its CA and its members."""
+    """Return whether an installed server belongs to this cluster: by its cluster id, or else by its CA and peers."""
     machine = server.machine
     if machine is None or machine.installed is None or machine.has_other_server:
         return False
@@ -48,7 +48,10 @@ def is_in_cluster(server: Server, state: State, cluster_id: str) -> bool:
 
 
 def start_options(state: State, cluster_id: str) -> Options:
-    """Return how members without data start. Refuses an empty tree that was not asked for."""
+    """Return the installer options that make members without data join, restore a backup or bootstrap.
+
+    Raises InstallError if a cluster that has run before would start empty without the operator asking for that.
+    """
     machines = [each.machine for each in state.members if each.machine]
     with_tree = [each for each in machines if each.data.has_tree]
     if state.restore and with_tree and not any(each.is_restored for each in with_tree):
@@ -77,26 +80,26 @@ def _cluster_of(server: Server) -> str:
 
 
 def _present_peers(state: State, cluster_id: str) -> set[str]:
-    """Return the peer addresses that the cluster and its members' installed files list."""
+    """Return the cluster's current peer addresses, from its live membership and its installed configurations."""
     own = [each for each in state.servers if cluster_id and _cluster_of(each) == cluster_id]
     peers = {line.peer for each in own for line in each.installed.members}
     return peers | {each.line.peer for each in state.clusters.get(cluster_id, {}).values()}
 
 
 def _former_peers(state: State, cluster_id: str) -> set[str]:
-    """Return the peer addresses that were ever installed on the cluster's members. A server may have missed a move."""
+    """Return every peer address that the members were ever configured with. A server may still use an old one."""
     own = [each.machine for each in state.members if cluster_id and each.machine and each.machine.cluster_id]
     lines = [line for each in own for text in each.record.member_lists for line in text.split(",")]
     return {line.partition("=")[2].partition("/")[0] for line in lines}
 
 
 def _is_used_elsewhere(server: Server, state: State, cluster_id: str) -> bool:
-    """Return whether a proxy or an empty member is installed for another cluster, and a member of that one runs."""
+    """Return whether a proxy or an empty member is installed for another cluster that still has a running member."""
     machine = server.machine
     if machine is None or machine.installed is None or machine.has_other_server:
         return False
     if not machine.bundle.trusts(machine.installed) and not state.force:
-        return False  # the installer's refusal says more
+        return False  # the installer rejects this with a more specific message
     return not is_in_cluster(server, state, cluster_id) and bool(
         server.serves or set(machine.running_peers) & set(server.installed.other_peers)
     )

@@ -11,23 +11,23 @@ from znoded.rollout.steps import Action, Step
 
 
 def has_line(member: LiveMember | None, line: Member) -> bool:
-    """Return whether a member is as cluster.toml lists it. A line without a client address leaves that as it is."""
+    """Return whether a live member matches its `line` in cluster.toml. An omitted client address matches any."""
     if member is None:
         return False
     return (member.line.peer, member.line.role) == (line.peer, line.role) and line.client in ("", member.line.client)
 
 
 def is_other_machine(server: Server, member: LiveMember) -> bool:
-    """Return whether a server is to take the place of this member, rather than being it under another address.
+    """Return whether `server` is a different machine that replaces `member`, not the same one at a new address.
 
-    One with data was replaced before, and its successor is up.
+    A server with data counts as different only if it was itself replaced earlier, and its successor is up.
     """
     was_replaced = member.is_up and not server.serves and member.line.peer != server.installed.peer
     return member.line.peer != server.wanted.peer and (was_replaced or not server.has_tree)
 
 
 def forecast(state: State) -> Membership:
-    """Return the membership to expect of a cluster that does not answer: that of its files."""
+    """Return the membership that the configuration files imply, for a cluster that does not respond."""
     installed = [each.installed.members for each in state.members if each.machine and each.machine.cluster_id]
     lines = next(filter(None, installed), [each.line for each in state.members if each.line])
     unretired = {each.number for each in state.servers if each.is_member}
@@ -35,9 +35,9 @@ def forecast(state: State) -> Membership:
 
 
 def check_hand_changes(state: State, live: Membership) -> None:
-    """Refuse to undo what somebody did with `znoded members`."""
+    """Raise InstallError if the roll-out would undo a manual change made with `znoded members`."""
     known = [each for each in state.servers if each.is_member and each.number in live]
-    if not any(each.machine for each in state.members):  # so no installer says whether the directory is stale
+    if not any(each.machine for each in state.members):  # then no installer can detect a stale cluster directory
         known = [each for each in known if not each.is_deleted or host_of(live[each.number].line.peer) in each.hosts]
     if unlisted := live.keys() - {each.number for each in known}:
         number = min(unlisted)
@@ -54,7 +54,7 @@ def check_hand_changes(state: State, live: Membership) -> None:
 
 
 def _was_deleted(number: int, state: State) -> bool:
-    """Return whether cluster.toml lacked this member in a roll-out that has not finished."""
+    """Return whether an earlier, unfinished roll-out had this member deleted from cluster.toml."""
     for server in state.members:
         if server.machine and any(each.number == number for each in server.installed.members):
             installed = server.machine.installed.history[:-1] if server.machine.installed else ()
@@ -67,16 +67,17 @@ def _was_deleted(number: int, state: State) -> bool:
 def change_members(
     state: State, live: Membership, started: Collection[str], moving: Collection[str]
 ) -> tuple[list[Step], set[int]]:
-    """Return the steps, and the voters after them. Refuses a change that would leave no quorum.
+    """Return the steps that change the membership, and the voters after them.
 
-    `started` are the servers that this plan starts first. The lines of `moving` ones change later, with their restarts.
+    `started` are the servers that this plan starts first. `moving` servers change address later, when they restart.
+    Raises InstallError if a step would leave no quorum.
     """
     voters = voters_of(live)
     up = {number for number, each in live.items() if each.is_up}
     steps: list[Step] = []
 
     def order(change: tuple[Server, Action]) -> tuple[bool, bool, bool]:
-        """Put gains first, then the loss of members that are down, then replacements."""
+        """Sort key: changes that cost no vote first. Within each group, down members first, then replacements."""
         server, action = change
         return _takes_vote(server, action), server.number in up, action is not Action.REPLACE
 

@@ -1,7 +1,8 @@
-"""Turns the state of the machines and the cluster into the steps of a roll-out, or a refusal.
+"""Computes the steps of a roll-out from the state of the machines and the cluster, or rejects an unsafe roll-out.
 
-Any step may be the last. So keys come first, then servers that are down, then the membership, and restarts last: each
-while the cluster is healthy. A plan rests on facts alone, never on what an earlier run meant to do.
+A roll-out may be interrupted after any step. So it installs keys first, then starts servers that are down, changes the
+membership, and restarts servers last, each while the cluster is healthy. A plan depends only on observed facts, never
+on what an earlier run intended.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _NEED_SUPERUSER = (Action.BACKUP, Action.ADD, Action.REPLACE, Action.REMOVE)
 
 
 def plan(state: State) -> Plan:
-    """Return the steps that bring the cluster to what cluster.toml describes. Raises InstallError for a refusal."""
+    """Return the steps that bring the cluster to what cluster.toml describes. Raises InstallError if that is unsafe."""
     for server in state.servers:
         if server.machine is None and server.is_selected and not server.is_deleted:
             raise InstallError(f"{server.name} has not answered. Repair or replace it, or --limit '!{server.name}'.")
@@ -29,7 +30,7 @@ def plan(state: State) -> Plan:
 
 
 class _Planner:
-    """Holds what the parts of one plan share."""
+    """Builds one roll-out plan, and holds the intermediate results."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -78,10 +79,10 @@ class _Planner:
     # ---- the servers
 
     def _is_down(self, server: Server) -> bool:
-        """Return whether it is certain that no quorum needs this server now, so that it may restart at any time."""
+        """Return whether the server is certainly not contributing to a quorum, so that it may restart at any time."""
         machine = self._machines[server.name]
         if server.is_member and not machine.installed_data.cluster_id:
-            return True  # even if it serves, as a proxy until it is added
+            return True  # an empty member may serve, but only as a proxy until it is added
         if server.serves:
             return False
         if not machine.is_running or machine.is_peer_port_closed:
@@ -95,7 +96,7 @@ class _Planner:
         return not is_up and is_quorum(sum(each.is_up for each in voters), len(voters))
 
     def _is_stranded(self, server: Server) -> bool:
-        """Return whether a proxy or an empty member waits for the wrong members. Only a start reads a new list."""
+        """Return whether a proxy or an empty member is stuck with an outdated member list, and so needs a restart."""
         machine, old = self._machines[server.name], set(server.installed.other_peers)
         if machine.cluster_id or server.serves or not (machine.is_running and old):
             return False
@@ -105,7 +106,10 @@ class _Planner:
         return is_new_cluster or old.isdisjoint((*server.wanted.other_peers, *machine.running_peers))
 
     def _plan_machine(self, name: str, machine: Machine) -> None:
-        """Decide as the machine's installer will. The one server that a setting broke may get the bundle before it."""
+        """Compute the installer's options and changes for one machine, as the installer itself will.
+
+        If a new setting broke just this server, it may roll back to its previous bundle.
+        """
         options = self._start
         is_only_revert = [each for each, other in self._machines.items() if takes_back_settings(other)] == [name]
         if is_only_revert and not self._servers[name].serves and machine.installed:
@@ -122,6 +126,7 @@ class _Planner:
         return (has_work or self._is_stranded(server)) and server not in self._serving
 
     def _moves(self, server: Server) -> bool:
+        """Return whether an existing member gets a new peer address without being replaced."""
         member = self._live.get(server.number)
         if server.line is None or member is None:
             return False
@@ -147,7 +152,7 @@ class _Planner:
             rounds.check_trust(with_data, self._live)
 
     def _operator(self, steps: list[Step]) -> str:
-        """Return the first operator who does not become a superuser only by this roll-out."""
+        """Choose the operator to run commands as: the first who does not need this roll-out to become a superuser."""
         wanted = {name for each in self._servers.values() for name in each.wanted.superusers}
         coming: set[str] = set()
         for server in (*self._serving_members, *self._leaving):
@@ -173,9 +178,10 @@ class _Planner:
     # ---- the steps
 
     def _with_claims(self, steps: list[Step]) -> Iterator[Step]:
-        """Claim one machine first, so that of two runs that begin together, one gets all machines.
+        """Yield `steps`, with CLAIM steps added that reserve the machines for this roll-out.
 
-        The installer checks the claim at each of its steps. Before a change of membership, a further claim does that.
+        One machine is claimed first, so that of two concurrent runs, one gets all machines. The installer checks the
+        claim in each of its steps. Membership changes bypass the installer, so a further CLAIM precedes each.
         """
         servers = [*self._servers.values(), *self._uninstalled]
         unclaimed = [each.name for each in servers if each.machine and each.machine.claim.run != self._state.run]
@@ -186,7 +192,7 @@ class _Planner:
             yield step
 
     def _prepare(self) -> Iterator[Step]:
-        """Do what changes no server. A download may take minutes, in which the facts go out of date."""
+        """Yield the preparatory steps, which change no server. Replan after a build, which may take minutes."""
         state = self._state
         programs = {name: machine.program for name, machine in self._machines.items()}
         build = step_for(Action.BUILD, (name for name, each in programs.items() if each.changes and not each.is_built))
@@ -198,7 +204,10 @@ class _Planner:
             yield Step(Action.RECORD)
 
     def _install_keys_and_start(self, started: list[str]) -> Iterator[Step]:
-        """Keys need no leader: expired or revoked ones may be why there is none."""
+        """Yield the steps that install keys, back up before an upgrade, and start the servers that are down.
+
+        Keys are installed without waiting for a leader: expired or revoked keys may be why there is none.
+        """
         yield from step_for(Action.KEYS, (each.name for each in self._serving if rounds.takes_keys(each)))
         programs = [self._machines[each.name].program for each in self._serving if each.is_member]
         is_upgrade = programs and all(each.wanted not in ("", each.installed) for each in programs)
@@ -213,9 +222,10 @@ class _Planner:
         yield from (Step(Action.WAIT_LEADER), Step(Action.REPLAN), *backup)
 
     def _restart_order(self, server: Server) -> tuple[int, ...]:
-        """Put first a member that an earlier run left sick or half moved, then proxies, then the other members.
+        """Return the sort key for restarts: members that are unhealthy or half moved, proxies, then the other members.
 
-        Of those, one that lacks the profiles' port is first. Then come moves: promotions first, and demotions last.
+        In the last group, members that lack the client port of the operators' profiles come first. Then come members
+        that change address, with promotions first and demotions last.
         """
         if not server.is_member:
             return 1, bool(server.serves)
@@ -226,9 +236,9 @@ class _Planner:
         return 2, has_port, not self._moves(server), not server.is_voter, member.line.role == VOTER
 
     def _update_serving(self, started: list[str], moving: list[str]) -> Iterator[Step]:
-        """Restart one server at a time, and none while another that may have the same fault does not answer."""
+        """Yield the rolling restart. Each server waits until the others that could share a fault are healthy."""
         pending = [each for each in self._serving if self._changes[each.name].restart or each.name in moving]
-        # Proxies come first, unless no member is at an address in their new files yet.
+        # Proxies come first, unless all members move: then no address in a proxy's new configuration works yet.
         all_move = len(moving) == len(self._state.members)
         pending.sort(key=lambda each: (all_move and not each.is_member, *self._restart_order(each)))
         yield from step_for(Action.WAIT_SERVING, () if all_move else started)

@@ -1,4 +1,4 @@
-"""Refuses the changes that serving members cannot take in one roll-out, and names the rounds that work."""
+"""Rejects changes that a running cluster cannot make in one roll-out. Each error explains how to split the change."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def loses_name(server: Server) -> bool:
 
 
 def takes_keys(server: Server) -> bool:
-    """Return whether a server gets new keys while it runs. Otherwise they come with its restart."""
+    """Return whether a server has new keys that can be installed while it runs, rather than at its restart."""
     machine = server.machine
     if machine is None or not machine.program.works or machine.program.config_error:
         return False
@@ -26,7 +26,7 @@ def takes_keys(server: Server) -> bool:
 
 
 def check_without_leader(running: Sequence[Server], with_data: Sequence[Server], live: Membership) -> None:
-    """Refuse a new address or secret for a member, if an election needs others that keep running without it."""
+    """With no leader, reject a member's new address or secret if peers needed for an election would not accept it."""
     known = {line for each in running for line in each.installed.members}
     voters = voters_of(live)
     needs_unlisted = not is_quorum(sum(each.number in voters for each in with_data), len(voters))
@@ -41,7 +41,7 @@ def check_without_leader(running: Sequence[Server], with_data: Sequence[Server],
 
 
 def check_joins(members: Sequence[Server], serving: Sequence[Server]) -> None:
-    """Refuse a new member that would find nobody at the addresses in its file, since members move after it joins."""
+    """Reject a new member if all existing members change address: it joins before they move, and would reach none."""
     joining = [each for each in members if each.machine and not each.has_tree]
     away = list(filter(_moves_at_restart, serving))
     if joining and away and len(joining) + len(away) == len(members):
@@ -59,7 +59,7 @@ def _moves_at_restart(server: Server) -> bool:
 
 
 def check_names(members: Sequence[Server], voters: set[int]) -> None:
-    """Refuse new addresses that would leave no quorum for the members, or for applications that have the old names."""
+    """Reject address changes that would cut off a quorum, for members or for clients that use the old host names."""
     moved = [each for each in members if each.number in voters and each.line and each.line.peer != each.installed.peer]
     if moved and len(voters) == 2:
         raise InstallError(
@@ -76,7 +76,7 @@ def check_names(members: Sequence[Server], voters: set[int]) -> None:
 
 
 def check_ports(serving: Sequence[Server]) -> None:
-    """Refuse to close all ports that a member's clients use."""
+    """Raise InstallError if a member would keep none of its current client ports."""
     for server in serving:
         old, new = server.installed.client_ports, server.wanted.client_ports
         if old and set(old).isdisjoint(new):
@@ -88,7 +88,7 @@ def check_ports(serving: Sequence[Server]) -> None:
 
 
 def check_secret(serving: Sequence[Server], new: str) -> None:
-    """Refuse a new secret of the members, since the first one that restarts with it could not come back."""
+    """Reject a change of the cluster secret, since the first member to restart with it could not rejoin."""
     for server in serving:
         old = server.installed.peer_secret
         may_be_same = old == new or (old and new and SECRET_IN_FILE in (old, new))
@@ -97,7 +97,7 @@ def check_secret(serving: Sequence[Server], new: str) -> None:
 
 
 def check_trust(with_data: Sequence[Server], live: Membership) -> None:
-    """Refuse a step of a new CA if the quorum needs both members that take it and members whose files are unknown."""
+    """Reject a CA rotation step if the quorum needs both updated members and members whose certificates are unknown."""
     voters = voters_of(live)
     known = voters & {each.number for each in with_data}
     unknown = {number for number in voters - known if live[number].is_up}

@@ -13,16 +13,16 @@ class Server:
     """A server that cluster.toml lists, or whose line was deleted."""
 
     name: str
-    #: The hosts in the certificate of its bundle.
+    #: The host names in the server's new certificate.
     hosts: tuple[str, ...]
-    #: A listed member's line.
+    #: The member's entry in cluster.toml; None for a proxy or a deleted member.
     line: Member | None = None
     is_deleted: bool = False
     #: False if --limit leaves it out.
     is_selected: bool = True
-    #: None if it is left out or cannot be reached.
+    #: The facts that its machine reported; None if it is left out or unreachable.
     machine: Machine | None = None
-    #: The id of the cluster whose clients it serves, if it has told the operator's machine so.
+    #: The id of the cluster that it serves clients for, as reported to the operator's machine; else empty.
     serves: str = ""
 
     @property
@@ -31,7 +31,7 @@ class Server:
 
     @property
     def is_voter(self) -> bool:
-        """Whether cluster.toml lists it as a voter."""
+        """Whether cluster.toml lists the server as a voter."""
         return self.line is not None and self.line.role == VOTER
 
     @property
@@ -49,7 +49,7 @@ class Server:
 
     @property
     def wanted(self) -> Configuration:
-        """The bundle's configuration; an empty one if the machine has not reported."""
+        """The configuration to install; an empty one if the machine has not reported."""
         return self.machine.bundle.configuration if self.machine else Configuration()
 
 
@@ -58,9 +58,9 @@ class LiveMember:
     """A member as its cluster reports it."""
 
     line: Member
-    #: It has the role of its line: a new voter votes only once it has caught up.
+    #: Whether it already has the role in `line`. A new voter votes only once it has caught up.
     has_role: bool = True
-    #: It is connected, and serves.
+    #: Whether it is connected and serving.
     is_up: bool = True
 
 
@@ -74,9 +74,9 @@ class State:
     servers: tuple[Server, ...]
     clusters: Mapping[str, Membership]
     operators: tuple[str, ...] = ("admin",)
-    #: The directory's file `deployed`.
+    #: The file `deployed` in the operator's cluster directory.
     deployment: Deployment | None = None
-    #: The directory's files are not generated from this cluster.toml yet, so the machines have seen trial bundles.
+    #: Whether the machines were sent trial bundles, because the real ones are not generated from this cluster.toml yet.
     is_preview: bool = False
     #: The id of this roll-out, and the playbook's variables.
     run: str = ""

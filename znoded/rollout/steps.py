@@ -1,4 +1,4 @@
-"""The output of a plan: its steps, in order."""
+"""The roll-out planner's output: a `Plan` of ordered steps."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from znoded.installer.changes import Changes, Options
 
 
 class Action(Enum):
-    """What a step does. The value is its title, in which {} stands for its servers."""
+    """The kind of a roll-out step. The value is the step's title, in which {} stands for its servers."""
 
     # The installer runs these, on all machines of the step at once.
     CLAIM = "claim {} for this roll-out"
@@ -35,13 +35,13 @@ class Action(Enum):
     WAIT_SERVING = "wait for {} to serve"
     WAIT_HEALTHY = "wait until the cluster is healthy"
 
-    #: The steps after this one are a forecast.
+    #: The steps after a REPLAN are only a forecast.
     REPLAN = "collect the facts again"
 
 
 @dataclass(frozen=True)
 class Step:
-    """An action and its servers. Those of WAIT_HEALTHY must also answer the operator's machine."""
+    """A roll-out action and its target servers. For WAIT_HEALTHY, those must respond to the operator's machine."""
 
     action: Action
     servers: tuple[str, ...] = ()
@@ -51,7 +51,7 @@ class Step:
 
 
 def step_for(action: Action, names: Iterable[str]) -> list[Step]:
-    """Return one step for these servers, or none if there are none."""
+    """Return a list with one step for these servers, or an empty list if `names` is empty."""
     servers = tuple(names)
     return [Step(action, servers)] if servers else []
 
@@ -61,12 +61,12 @@ class Plan:
     """The steps of a roll-out, and what they need. The roll-out ends at the first step that fails."""
 
     steps: tuple[Step, ...]
-    #: Commands go only to this cluster. It is empty for one that has yet to form.
+    #: The only cluster that commands may go to. Empty if the cluster has yet to bootstrap.
     cluster_id: str
     #: The operator whose profile the commands use.
     operator: str
     #: By server: the installer's options for START, RESTART and INSTALL, and what it changes with them.
     options: Mapping[str, Options]
     changes: Mapping[str, Changes]
-    #: What is left alone, and why.
+    #: Messages for the operator about the servers that the roll-out skips, and why.
     notes: tuple[str, ...]
