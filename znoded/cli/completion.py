@@ -1,4 +1,4 @@
-"""Shell completion that keeps a znode's name one inert argument. Any client chooses the names."""
+"""Shell completion that escapes znode names. Any client can choose a name, so the shell must not interpret it."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from collections.abc import Iterable
 from click.shell_completion import BashComplete, CompletionItem, FishComplete, add_completion_class, split_arg_string
 
 _SPECIAL = re.compile(r"[^\w/.+@%-]")
-#: These quote what they insert.
+#: The shells for which an inserted completion is quoted.
 _QUOTING_SHELLS = ("bash_complete", "zsh_complete", "fish_complete")
 
 
 class _Bash(BashComplete):
-    """Bash inserts a candidate as it is, and splits words at `:` and `=`, as in `--hosts=zk1:2181`."""
+    """Bash completion that escapes candidates, and rejoins words that bash split at `:` or `=` (`--hosts=zk1:2181`)."""
 
     #: The part of the current word that bash does not replace.
     _kept = ""
@@ -47,7 +47,7 @@ class _Bash(BashComplete):
 
 
 class _Fish(FishComplete):
-    """Click's script cuts a candidate at its first comma, which would name another znode."""
+    """Fish completion that allows commas. Click's script cuts a candidate at a comma, which names another znode."""
 
     source_template = FishComplete.source_template.replace('string split ","', 'string split --max 1 ","')
 
@@ -59,6 +59,6 @@ def register_shells() -> None:
 
 
 def safe_to_offer(paths: Iterable[str]) -> list[str]:
-    """Without the paths that would control the terminal, or that the running shell would not quote."""
+    """Return the paths that are safe as completions, sorted: printable, and quoted by the shell if they need it."""
     is_quoted = os.environ.get("_ZNODED_COMPLETE") in _QUOTING_SHELLS
     return sorted(path for path in paths if path.isprintable() and (is_quoted or not _SPECIAL.search(path)))

@@ -23,7 +23,7 @@ class ConnectionOption(click.Option):
 
 class _Formatter(click.HelpFormatter):
     def write_dl(self, rows: Iterable[tuple[str, str]], col_max: int = 30, col_spacing: int = 2) -> None:
-        """Write a section's rows, and those of connection options as a further section."""
+        """Write a help section's rows, moving the connection options to a separate section after it."""
         rows = list(rows)
         super().write_dl([row for row in rows if not isinstance(row, _ConnectionRow)], col_max, col_spacing)
         if connecting := [row for row in rows if isinstance(row, _ConnectionRow)]:
@@ -38,7 +38,7 @@ class _Context(click.Context):
 
 
 def use_help_sections(command: click.Command) -> None:
-    """Make the help of a command and of its subcommands list each `ConnectionOption` apart."""
+    """Make the help of a command and its subcommands list each `ConnectionOption` in a separate section."""
     command.context_class = _Context
     if isinstance(command, click.Group):
         for subcommand in command.commands.values():

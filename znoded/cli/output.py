@@ -1,6 +1,6 @@
-"""What subcommands print: tables with colour on a terminal, tab-separated lines in a pipe, or JSON.
+"""Output helpers for subcommands: coloured tables on a terminal, tab-separated lines in a pipe, or JSON.
 
-Names and values stay text: neither rich markup nor terminal escape sequences in them have any effect.
+Names and values are printed literally: rich markup and terminal escape sequences in them have no effect.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON."
 
 
 def stacked(*options: Callable[[Any], Any]) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-    """One decorator for several of click's, as if they were written above a command in this order."""
+    """Combine several click decorators into one, as if they were written above a command in this order."""
     return lambda command: reduce(lambda decorated, option: option(decorated), reversed(options), command)
 
 
@@ -41,19 +41,18 @@ class Coloured(NamedTuple):
 
 
 def is_terminal() -> bool:
-    """Whether a person reads standard output."""
     return sys.stdout.isatty()
 
 
 def printable(text: str, keep: str = "") -> str:
-    """`text` with its control and formatting characters escaped, except those in `keep`."""
+    """Return `text` with its control and formatting characters escaped, except those in `keep`."""
     if text.isprintable():
         return text
     return "".join(each if each.isprintable() or each in keep else ascii(each)[1:-1] for each in text)
 
 
 def print_line(text: str, colour: str = "") -> None:
-    """Print one line, escaped."""
+    """Print one line, with control characters escaped."""
     print(_styled(printable(text), colour))
 
 
@@ -69,7 +68,7 @@ def warn(text: str) -> None:
 
 @contextmanager
 def failing_on(kind: type[Exception]) -> Iterator[None]:
-    """Within the block, such an error ends the command with its message and status 1."""
+    """Turn an exception of type `kind` in the block into a click error, which prints its message and exits with 1."""
     try:
         yield
     except kind as error:
@@ -77,7 +76,7 @@ def failing_on(kind: type[Exception]) -> Iterator[None]:
 
 
 def print_table(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Aligned below `headings` on a terminal, and tab-separated without them in a pipe. None is shown as `-`.
+    """Print a table: aligned with `headings` on a terminal, tab-separated without them in a pipe. None prints as `-`.
 
     No cell is cut or wrapped, so that paths and ids can be copied. (rich's tables need minutes for 100,000 rows.)
     """
@@ -101,14 +100,14 @@ def print_table(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> No
 
 
 def print_wrapped(text: str, colour: str = "") -> None:
-    """As `print_line`; on a terminal it breaks between words."""
+    """Print text with control characters escaped, word-wrapped if the output is a terminal."""
     width = shutil.get_terminal_size().columns
     for line in textwrap.wrap(text, width, subsequent_indent="  ", break_on_hyphens=False) if is_terminal() else [text]:
         print_line(line, colour)
 
 
 def print_fitted(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """As `print_table`. Columns beyond the terminal's width go into further tables, behind the first column again."""
+    """Print a table, split into several if it is wider than the terminal. Each part repeats the first column."""
     table = list(rows)
     if not is_terminal():
         print_table(headings, table)
@@ -140,7 +139,7 @@ def _styled(text: str, colour: str) -> str:
 
 
 def as_text(value: bytes) -> str | None:
-    """A value as text; None if it is binary."""
+    """Decode a znode's value as UTF-8. Return None if it is binary."""
     try:
         return None if b"\0" in value else value.decode()
     except UnicodeDecodeError:
@@ -148,7 +147,7 @@ def as_text(value: bytes) -> str | None:
 
 
 def value_fields(value: bytes | None) -> dict[str, str | None]:
-    """A value in JSON: `value` for text and null, `value_base64` for anything else."""
+    """Return the JSON field for a znode's value: `value` for text and null, `value_base64` for binary data."""
     if value is None:
         return {"value": None}
     text = as_text(value)
@@ -156,7 +155,7 @@ def value_fields(value: bytes | None) -> dict[str, str | None]:
 
 
 def preview(value: bytes | None) -> str:
-    """The beginning of a value, for a table."""
+    """Return a short form of a znode's value for a table cell: truncated text, or the size of binary data."""
     if value is None:
         return "(null)"
     text = as_text(value)
@@ -166,7 +165,7 @@ def preview(value: bytes | None) -> str:
 
 
 def print_diff(old: bytes, new: bytes) -> None:
-    """Print the changed lines of a value, and of a binary one in hexadecimal."""
+    """Print a unified diff of two znode values. Binary values are shown in hexadecimal."""
     for line in islice(difflib.unified_diff(_lines(old), _lines(new), lineterm=""), 2, None):
         print_line(line.expandtabs(), {"+": "green", "-": "red"}.get(line[0], ""))
 
@@ -177,7 +176,7 @@ def _lines(value: bytes) -> list[str]:
 
 
 def time_text(time_ms: int) -> str:
-    """A time in ms since 1970, in ISO 8601 and UTC."""
+    """Format a Unix time in milliseconds as ISO 8601 in UTC."""
     try:
         return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     except (OverflowError, ValueError, OSError):
@@ -185,5 +184,5 @@ def time_text(time_ms: int) -> str:
 
 
 def session_text(session_id: int) -> str | None:
-    """A session id as the logs show it; None for 0, which is no session."""
+    """Format a session id in hexadecimal, as in the logs. Return None for 0, which means no session."""
     return f"0x{session_id & (1 << 64) - 1:x}" if session_id else None

@@ -19,7 +19,7 @@ from rich.progress import (
 
 @contextmanager
 def byte_progress(description: str, total_bytes: int | None) -> Iterator[Callable[[int], None]]:
-    """Shows a bar while the block runs. The block gets a function to call with each number of bytes that is done."""
+    """Show a progress bar during the block. Yield a callback that advances the bar by a number of bytes."""
     console = Console(stderr=True)
     if not console.is_terminal:  # older versions of rich print an empty line even for a bar that is disabled
         yield lambda _size_bytes: None
@@ -32,13 +32,13 @@ def byte_progress(description: str, total_bytes: int | None) -> Iterator[Callabl
 
 @contextmanager
 def count_progress(description: str, total: int | None, is_shown: bool = True) -> Iterator[Callable[[int], None]]:
-    """As `byte_progress`, for things that are counted. The bar disappears at the end."""
+    """Show a progress bar until the block ends. Yield a callback that advances the bar by a number of items."""
     console = Console(stderr=True)
     if not is_shown or not console.is_terminal or total in (0, 1):
         yield lambda _count: None
         return
     columns = TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn()
     with Progress(*columns, console=console, transient=True, redirect_stdout=False) as progress:
-        console.show_cursor()  # a command that is killed could not bring it back
+        console.show_cursor()  # a killed command could not restore a hidden cursor
         task = progress.add_task(description, total=total)
         yield lambda count: progress.advance(task, count)

@@ -1,4 +1,4 @@
-"""The types of options that give a duration: a plain number in the option's unit, or a text such as `90s` or `2h`."""
+"""Click parameter types for durations: a plain number in the option's unit, or a string such as `90s` or `2h`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ DAY_MS = 86_400_000
 
 
 class Seconds(click.FloatRange):
-    """Also refuses `nan`, which passes every comparison with the range's bounds."""
+    """A click type for a duration in seconds, such as `1.5` or `2h`. Rejects `nan`, which a range check lets pass."""
 
     name = "duration"
 
@@ -30,7 +30,7 @@ class Seconds(click.FloatRange):
 
 
 class Days(click.IntRange):
-    """Whole days."""
+    """A click type for a whole number of days, given as a number or as a duration such as `48h`."""
 
     name = "number of days"
 

@@ -1,4 +1,4 @@
-"""Makes Ctrl-C and SIGTERM end a command wherever they arrive, and lets it clean up."""
+"""Signal handling that makes Ctrl-C and SIGTERM reliably stop a command, and lets the command clean up."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-#: A wait without a timeout misses a signal that comes just before it, or that another thread receives.
+#: The timeout for blocking waits. An untimed wait misses a signal that arrives just before it, or in another thread.
 SIGNAL_CHECK_S = 0.2
 
 _received: list[int] = []
@@ -16,7 +16,7 @@ _received: list[int] = []
 
 @contextmanager
 def interrupted_by_sigterm() -> Iterator[None]:
-    """Within the block, SIGTERM raises KeyboardInterrupt, unless the caller had it ignored."""
+    """Make SIGTERM raise KeyboardInterrupt within the block, unless the signal is set to be ignored."""
     if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) == signal.SIG_IGN:
         yield
         return
@@ -30,15 +30,15 @@ def interrupted_by_sigterm() -> Iterator[None]:
 
 @contextmanager
 def no_lost_interrupts() -> Iterator[None]:
-    """Within the block, a KeyboardInterrupt that Python drops or replaces is raised again.
+    """Re-raise any KeyboardInterrupt that Python swallows or replaces within the block.
 
-    Python drops one in a finalizer. One that hits `Condition.wait` or a class statement can become a RuntimeError.
+    Python swallows it in a finalizer, and can turn it into a RuntimeError in `Condition.wait` or a class statement.
     """
     before = sys.unraisablehook
 
     def raise_at_next_call(_frame: object, event: str, _argument: object) -> None:
         if event in ("call", "c_call"):
-            raise KeyboardInterrupt  # which also removes this profile function
+            raise KeyboardInterrupt  # raising also uninstalls this profile function
 
     def on_unraisable(dropped: sys.UnraisableHookArgs) -> None:
         if dropped.exc_type is KeyboardInterrupt:
@@ -68,12 +68,12 @@ def killed_by_signals() -> Iterator[None]:
 
 
 def was_terminated() -> bool:
-    """Tells SIGTERM from Ctrl-C."""
+    """Return whether SIGTERM was received, as opposed to Ctrl-C."""
     return bool(_received)
 
 
 def raise_if_terminated() -> None:
-    """Raise KeyboardInterrupt after a SIGTERM. For a loop that never ends, in case a library has caught the first."""
+    """Raise KeyboardInterrupt if SIGTERM was received. For endless loops, where a library may have swallowed it."""
     if _received:
         raise KeyboardInterrupt
 

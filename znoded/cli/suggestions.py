@@ -1,4 +1,4 @@
-"""What a user may have meant by a command or a name that does not exist."""
+"""Suggests corrections ("Did you mean ...?") for mistyped commands and names."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import click
 
 #: Longer names take too long to compare.
 MAX_NAME_CHARACTERS = 100
-#: What zkCli, zkServer.sh, etcdctl, consul and the shell call our commands.
+#: A command's name in zkCli, zkServer.sh, etcdctl, consul or the shell -> its name in znoded.
 _OTHER_NAMES = {
     "add": "set",
     "agent": "serve",
@@ -31,7 +31,7 @@ _OTHER_NAMES = {
 
 
 def with_suggestion(error: click.UsageError) -> click.UsageError:
-    """The error of an unknown command in any group, with the likely names. Any other error stays as it is.
+    """Return a "No such command" error with likely command names added. Return any other error unchanged.
 
     Click suggests commands only in its latest releases, and never those that are loaded on demand.
     """
@@ -49,7 +49,7 @@ def with_suggestion(error: click.UsageError) -> click.UsageError:
 
 
 def similar_name(typed: str, names: Iterable[str]) -> str | None:
-    """The name that `typed` looks like a slip for. One that differs only in its numbers is another of a series."""
+    """Return the name that `typed` is probably a typo of, or None. Names that differ only in digits do not count."""
     import difflib
 
     series = re.sub(r"\d+", "0", typed)

@@ -1,8 +1,10 @@
-"""One typed configuration: read from TOML or from a ZooKeeper's zoo.cfg, checked as a whole, complete with defaults.
+"""Loads and validates a server's configuration, from TOML or from ZooKeeper's zoo.cfg.
 
-`load_toml`, `load_zoo_cfg` and `parse` give a `Config` or raise one `ConfigError` that lists everything wrong at once,
-each line with the key, the value and what would be right. Paths are made absolute.
-docs/reference/configuration.md and docs/reference/limits.md describe every key for operators.
+`loading.py` reads a file into nested tables (`zoo_cfg/` translates a zoo.cfg). `fields.py` and `values.py` convert the
+tables to a `Config`, with defaults and absolute paths, and `checks.py` looks for conflicting keys. One `ConfigError`
+lists all problems, each with the key, its value and what is expected. Start at `schema.py`, which declares every key.
+
+docs/reference/configuration.md and docs/reference/limits.md describe the keys for operators.
 """
 
 from znoded.config.loading import ConfigError, load_toml, load_zoo_cfg, parse

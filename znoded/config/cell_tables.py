@@ -1,4 +1,4 @@
-"""The tables of a proxy that follows several cells: `[proxy.cells.NAME]` and `[[proxy.routes]]`."""
+"""The configuration tables of a proxy in front of several clusters (cells): `[proxy.cells]` and `[[proxy.routes]]`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from znoded.config.tls_tables import CellTlsConfig
 from znoded.config.values import Problem, Reader, shown, wrong
 
 CELLS_MOST = 64
-#: In a route's condition it matches any name, which is then the route's tenant.
+#: A placeholder in a route's condition. It matches any name, and that name selects the tenant.
 ANY_TENANT = "{tenant}"
 #: A cell's name appears in URLs and metric labels.
 _CELL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
@@ -44,18 +44,18 @@ def _tenant(value: object, key: str, problems: list[Problem]) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class FollowedCell:
-    """One cell of a proxy. Without a secret or TLS of its own, it has those of the rest of the file."""
+    """A cluster that a proxy connects to. `secret_file` and `tls` default to the proxy-wide settings."""
 
     upstream: tuple[str, ...] = key(values.list_of(values.address, '["zk1.example.org:2888"]'))
     secret_file: str | None = key(values.secret_file, None)
     tls: CellTlsConfig | None = section(CellTlsConfig, optional=True)
-    #: Where other proxies can follow this cell.
+    #: The endpoint at which downstream proxies can follow this cell.
     listen: str | None = key(values.optional_endpoint, None)
 
 
 @dataclass(frozen=True, slots=True)
 class RouteConfig:
-    """A connection that meets all the conditions goes to `cell`, or to the cell of `tenant`."""
+    """A routing rule: a connection that meets all its conditions goes to `cell`, or to the cell that has `tenant`."""
 
     port: int | None = key(values.integer(1, PORT_MOST, ""), None)
     server_name: str | None = key(_server_name, None)
@@ -66,12 +66,12 @@ class RouteConfig:
 
     @property
     def patterns(self) -> list[str]:
-        """The conditions that name the tenant."""
+        """The conditions of this route that contain the `{tenant}` placeholder."""
         return [text for text in (self.server_name, self.certificate) if text and ANY_TENANT in text]
 
 
 def read_cells(value: object, key: str, problems: list[Problem]) -> dict[str, FollowedCell]:
-    """The reader of `proxy.cells`."""
+    """Parse the `[proxy.cells.NAME]` tables, appending any errors to `problems`."""
     cells = values.table_of(section_reader(FollowedCell), f"tables [{key}.NAME]")(value, key, problems) or {}
     expected = "a name of up to 63 letters, digits, hyphens and underscores"
     problems.extend(wrong(f"{key}.{name}", shown(name), expected) for name in cells if not _CELL_NAME.fullmatch(name))
@@ -81,7 +81,7 @@ def read_cells(value: object, key: str, problems: list[Problem]) -> dict[str, Fo
 
 
 def read_routes(value: object, key: str, problems: list[Problem]) -> tuple[RouteConfig, ...]:
-    """The reader of `proxy.routes`."""
+    """Parse the `[[proxy.routes]]` tables, appending any errors to `problems`."""
     if not isinstance(value, list) or not all(isinstance(route, dict) for route in value):
         problems.append(
             Problem(key, f"each route is a table of its own that begins with [[{key}]], in double brackets")

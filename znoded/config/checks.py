@@ -1,4 +1,4 @@
-"""Checks between values of the configuration that are each valid alone."""
+"""Finds conflicts between configuration values that are each valid on their own."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from znoded.config.values import Problem, shown, wrong
 
 
 def contradictions(config: Config) -> Iterator[Problem]:
-    """What is wrong between values that are right each by itself."""
+    """Yield a problem for each conflict between values that are valid on their own."""
     if not config.client.listen and not config.client.tls_listen:
         yield Problem("client.listen", 'no client listener: set one here, such as ["tcp:2181"], or in [client.tls]')
     if config.session_timeout_min_ms > config.session_timeout_max_ms:
@@ -63,7 +63,7 @@ def _contradictions_of_the_admin_login(config: Config) -> Iterator[Problem]:
 
 
 def _contradictions_of_listeners(config: Config) -> Iterator[Problem]:
-    """Of two listeners that want the same port of the same interface, the second could not start."""
+    """Yield a problem for each listener whose port and interface another listener already uses."""
     taken: dict[str, values.Place] = {}
     for key, endpoint in listeners(config):
         place = values.place_of(endpoint)
@@ -76,7 +76,7 @@ def _contradictions_of_listeners(config: Config) -> Iterator[Problem]:
 
 
 def listeners(config: Config) -> Iterator[tuple[str, str]]:
-    """Key and endpoint of all that this member listens at."""
+    """Yield the configuration key and the endpoint of each of this server's listeners."""
     for key, endpoints in (("client.listen", config.client.listen), ("client.tls.listen", config.client.tls_listen)):
         yield from ((f"{key}[{index}]", endpoint) for index, endpoint in enumerate(endpoints))
     if config.member in config.cell.members and not config.is_proxy:

@@ -25,7 +25,10 @@ _VERSIONED_NAME = re.compile(r".*\.dynamic\.[0-9a-f]+")
 
 
 class DynamicFile:
-    """`zoo_cfg` is the static file, None if it is not to be changed; `dynamic` the file that it names, if any."""
+    """Reads and rewrites the `server.N` lines in ZooKeeper's configuration files.
+
+    `zoo_cfg` is the static file, or None if it must not be changed. `dynamic` is its `dynamicConfigFile`, if any.
+    """
 
     def __init__(self, zoo_cfg: str | None, dynamic: str | None) -> None:
         self._zoo_cfg = zoo_cfg
@@ -33,7 +36,7 @@ class DynamicFile:
         self.path = dynamic or zoo_cfg or ""
 
     def server_lines(self) -> dict[int, str]:
-        """Member number -> the value of its line, as written but without a TLS port. Raises OSError or ValueError."""
+        """Return the value of each `server.N` line by N, without its TLS port. Raises OSError or ValueError."""
         return {number: ";".join(parts[:2]).rstrip("; ") for number, parts in self._parts().items()}
 
     def _parts(self) -> dict[int, list[str]]:
@@ -41,7 +44,7 @@ class DynamicFile:
         return {int(match[1]): text.split(";") for key, text in keys.items() if (match := _SERVER_KEY.fullmatch(key))}
 
     def _with_tls_ports(self, lines: str) -> str:
-        """Add the TLS ports that the file has. The membership does not know them."""
+        """Append to each server line its TLS port from the current file. The membership does not store TLS ports."""
         ports = {f"server.{number}": "".join(parts[2:3]).strip() for number, parts in self._parts().items()}
         text = ""
         for line in lines.splitlines():
@@ -50,10 +53,11 @@ class DynamicFile:
         return text
 
     def write(self, lines: str, version: int, drop_client_port: bool) -> None:
-        """Store these server lines. `drop_client_port`: the member's own line overrides `clientPort` from now on.
+        """Save new server lines. Raises OSError or ValueError if the file at `self.path` could not be updated.
 
-        A dynamic file without a version in its name is rewritten too: start scripts of containers name it again in each
-        new zoo.cfg. So is any dynamic file if zoo.cfg is read-only. Raises OSError or ValueError if `path` is stale.
+        `drop_client_port` removes `clientPort` from zoo.cfg, so that the member's own server line sets the port.
+        The configured dynamic file is also rewritten if its name has no version, because container start scripts refer
+        to it in each new zoo.cfg. If zoo.cfg is read-only, the current dynamic file is rewritten in place.
         """
         lines = self._with_tls_ports(lines)
         if self._zoo_cfg is not None:
@@ -67,6 +71,7 @@ class DynamicFile:
             _replace(self._named, lines, like=self._named)
 
     def _switch(self, zoo_cfg: str, lines: str, version: int, drop_client_port: bool) -> str:
+        """Write `lines` to a new versioned dynamic file, point zoo.cfg at that file, and return its path."""
         _check_writable(zoo_cfg)
         before, encoding = _read(zoo_cfg)
         path = f"{zoo_cfg}.dynamic.{version:x}"
@@ -89,14 +94,14 @@ class DynamicFile:
 
 
 def _read(path: str) -> tuple[str, str]:
-    """The text, and the encoding that stores it as it was."""
+    """Return a file's text, and the encoding with which to write it back unchanged."""
     content = read_bytes(path, MAX_TEXT_BYTES)
     encoding = next((name for mark, name in _MARKS.items() if content.startswith(mark)), "latin-1")
     return content.decode(encoding, "surrogateescape"), encoding
 
 
 def _check_writable(path: str) -> None:
-    """A rename would replace a read-only file too."""
+    """Raise PermissionError if the file is read-only. An atomic rename would replace it regardless."""
     if os.path.exists(path) and not (os.access(path, os.W_OK) and os.stat(path).st_mode & stat.S_IWUSR):
         raise PermissionError(errno.EACCES, "the file is read-only", path)
 

@@ -1,4 +1,4 @@
-"""How a dataclass declares keys and tables of the configuration, and how a table is read into it."""
+"""Declares configuration keys and tables as dataclass fields, and parses TOML tables into those dataclasses."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ class OnProxy(Enum):
     """Where a proxy gets the value of a key."""
 
     OWN = auto()
-    #: From its upstream unless it sets the key itself, so that clients meet the same rules.
+    #: From its upstream unless the proxy sets the key itself, so that the same rules apply to all clients.
     INHERITED = auto()
-    #: The same, but its own value counts only if it is lower: the key bounds the size of a command.
+    #: Like INHERITED, but the proxy's own value applies only if it is lower: the key limits the size of a command.
     CAPPED = auto()
-    #: Only a member uses it, or the leader decides it for the whole cluster.
+    #: Not used by a proxy: the key is for members only, or the leader decides it for the whole cluster.
     IGNORED = auto()
 
 
 def key(read: Reader, default: Any = dataclasses.MISSING, *, proxy: OnProxy = OnProxy.OWN, **options: Any) -> Any:
-    """A dataclass field that is a key of the configuration; without a default the key must be given."""
+    """Declare a configuration key as a dataclass field, parsed by `read`. A key without a default is required."""
     return field(default=default, metadata={"read": read, "proxy": proxy}, **options)
 
 
 def section(kind: type[Any], *, optional: bool = False, name: str = "", proxy: OnProxy = OnProxy.OWN) -> Any:
-    """A dataclass field that is a table of the configuration; an optional one that is absent is None.
+    """Declare a configuration table as a dataclass field. An absent `optional` table is None.
 
-    `name` is what files call the table, if that is not the field's name.
+    `name` is the table's name in configuration files, if it differs from the field's name.
     """
     metadata = {"read": section_reader(kind), "proxy": proxy, "kind": kind, "name": name}
     if optional:
@@ -43,12 +43,12 @@ def section(kind: type[Any], *, optional: bool = False, name: str = "", proxy: O
 
 
 def name_in_files(declared: dataclasses.Field[Any]) -> str:
-    """What a configuration file calls a key or table."""
+    """Return the name that a dataclass field has in configuration files."""
     return declared.metadata.get("name") or declared.name
 
 
 def declared_as(kind: type[Any], *traits: OnProxy) -> Iterator[tuple[str, str]]:
-    """The keys and tables of `kind` with one of these traits, each as its name in files and its attribute path."""
+    """Yield (dotted key, attribute path) for each key or table in `kind` whose `OnProxy` mode is in `traits`."""
     for declared in dataclasses.fields(kind):
         name = name_in_files(declared)
         if declared.metadata["proxy"] in traits:
@@ -58,7 +58,7 @@ def declared_as(kind: type[Any], *traits: OnProxy) -> Iterator[tuple[str, str]]:
 
 
 def section_reader(kind: type[Any]) -> Reader:
-    """A reader of tables into the dataclass `kind`."""
+    """Return a reader that parses a table into the dataclass `kind`."""
 
     def read(value: object, key: str, problems: list[Problem]) -> Any:
         return read_section(kind, value, key, problems)
@@ -67,7 +67,7 @@ def section_reader(kind: type[Any]) -> Reader:
 
 
 def read_section(kind: type[Section], table: object, at: str, problems: list[Problem]) -> Section | None:
-    """Read a table into the dataclass `kind`; None when anything in it is wrong, said in `problems`."""
+    """Parse the table named `at` into the dataclass `kind`. If it is invalid, add to `problems` and return None."""
     if not isinstance(table, dict):
         problems.append(wrong(at, shown(table), f"a table [{at}]"))
         return None

@@ -1,4 +1,4 @@
-"""The keys that a proxy takes from its upstream unless it sets them itself, so that clients meet the same rules."""
+"""The settings that a proxy inherits from its upstream by default, so that the same rules apply to all clients."""
 
 from __future__ import annotations
 
@@ -14,19 +14,22 @@ from znoded.config.loading import ConfigError
 from znoded.config.schema import Config
 from znoded.config.values import Problem
 
-#: Each key with its attribute path, by which the feed of every release names it.
+#: Inherited key -> its attribute path in `Config`. Every release uses that path as the key's name in the proxy feed.
 INHERITED = dict(declared_as(Config, OnProxy.INHERITED, OnProxy.CAPPED))
 _CAPPED = dict(declared_as(Config, OnProxy.CAPPED))
 
 
 def settings_of(config: Config) -> dict[str, Any]:
-    """The inherited keys that have a value, by attribute path; and what a proxy compares its listeners with."""
+    """Return the settings to send to proxies: inherited values by attribute path, and the listeners' exposure."""
     keys = {path: value for path in INHERITED.values() if (value := attrgetter(path)(config)) is not None}
     return keys | {EXPOSURE: exposure_of(config)}
 
 
 def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, Any]) -> Config:
-    """`config` with the values of `settings`, as they come from JSON, but for `own_keys`. Raises ConfigError."""
+    """Return a proxy's `config` with its upstream's `settings` (decoded JSON) applied. Raises ConfigError.
+
+    The proxy keeps its values for `own_keys`, except that a capped key cannot exceed the upstream's value.
+    """
     problems: list[Problem] = []
     for key, path in INHERITED.items():
         if path not in settings:
@@ -40,6 +43,7 @@ def inherit(config: Config, own_keys: Collection[str], settings: Mapping[str, An
 
 
 def _replaced(table: Any, names: list[str], key: str, value: object, problems: list[Problem]) -> Any:
+    """Validate `value`, and return a copy of `table` with that value at the attribute path `names`."""
     name, *inner = names
     if inner:
         value = _replaced(getattr(table, name), inner, key, value, problems)

@@ -22,12 +22,12 @@ _RULE = re.compile(
     r"(?:s/(?P<old>[^/]*)/(?P<new>[^/]*)/(?P<all>g)?)?)"
 )
 _PARAMETER = re.compile(r"\$([0-9]*)")
-#: In a replacement, as Java reads it: an escaped character, or a group.
+#: Matches an escaped character or a group reference in a Java regex replacement string.
 _REFERENCE = re.compile(r"\\(.)|\$([0-9]?)")
 
 
 class Rule(NamedTuple):
-    """One rule of `auth_to_local`. `components` is how many its principals have; None for DEFAULT."""
+    """An `auth_to_local` rule, which shortens principals that have `components` components (None for DEFAULT)."""
 
     components: int | None
     format: str = ""
@@ -37,7 +37,7 @@ class Rule(NamedTuple):
     replaces_all: bool = False
 
     def apply(self, parts: list[str], default_realm: str) -> str | None:
-        """The short name for a realm and its components; None if the rule is not for them."""
+        """Return the short name of a principal given as [realm, *components], or None if the rule does not match."""
         if self.components is None:
             return parts[1] if parts[0] == default_realm else None
         if self.components != len(parts) - 1:
@@ -53,7 +53,7 @@ class Rule(NamedTuple):
 
 @lru_cache(maxsize=8)
 def parse_rules(text: str) -> tuple[Rule, ...]:
-    """Raises ValueError, which says what is wrong."""
+    """Parse an `auth_to_local` string into its rules. Raises ValueError with the reason if it is invalid."""
     rules, rest = [], text.strip()
     while rest:
         found = _RULE.match(rest)
@@ -80,23 +80,23 @@ def _rule(found: re.Match[str]) -> Rule:
 
 @dataclass(frozen=True, slots=True)
 class KerberosConfig:
-    """Kerberos logins: SASL GSSAPI on the client ports, and HTTP Negotiate on the admin listener."""
+    """Settings for Kerberos logins: SASL GSSAPI on the client ports, and HTTP Negotiate on the admin listener."""
 
     keytab: str = key(values.readable_file)
-    #: What the tickets of ZooKeeper clients must be for; None: any principal of the keytab.
+    #: The service principal that ZooKeeper clients' tickets must name. None accepts any principal in the keytab.
     principal: str | None = key(values.text, None)
-    #: None: that of the system, or of KRB5_CONFIG.
+    #: None selects the system's krb5.conf, or the file in KRB5_CONFIG.
     krb5_conf: str | None = key(values.readable_file, None)
-    #: The realm of the rule DEFAULT; None: `default_realm` of the krb5.conf.
+    #: The realm that the DEFAULT rule matches. None selects `default_realm` from krb5.conf.
     default_realm: str | None = key(values.text, None)
     auth_to_local: str = key(values.text, "DEFAULT")
     remove_host: bool = key(values.boolean, False)
     remove_realm: bool = key(values.boolean, False)
 
     def name_of(self, principal: str, default_realm: str) -> str:
-        """The name of a client's identity. Raises ValueError for a principal that ZooKeeper cannot parse either.
+        """Map a client's principal to its identity name. Raises ValueError if ZooKeeper could not parse it either.
 
-        As in ZooKeeper, a principal that no rule shortens keeps its host and realm, so it never passes for a local one.
+        As in ZooKeeper, a principal that no rule shortens keeps its host and realm, so it cannot pose as a local user.
         """
         parsed = _PRINCIPAL.fullmatch(principal)
         if parsed is None:
@@ -112,7 +112,7 @@ class KerberosConfig:
         )
 
     def problems(self, at: str) -> Iterator[Problem]:
-        """What keeps this table, whose name is `at`, from working."""
+        """Yield a problem for a missing gssapi library, a bad keytab or invalid rules. `at` is this table's name."""
         if not has_library():
             yield Problem(f"{at}.keytab", NEEDS_EXTRA)
         with open(self.keytab, "rb") as file:
@@ -125,5 +125,5 @@ class KerberosConfig:
 
 
 def has_library() -> bool:
-    """Whether the extra `kerberos` is installed."""
+    """Return whether the gssapi library (the `kerberos` extra) is installed."""
     return importlib.util.find_spec("gssapi") is not None

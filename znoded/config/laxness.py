@@ -1,4 +1,4 @@
-"""In what a proxy lets clients do more than its upstream does. Both log it, since the proxy has all the data."""
+"""Finds security settings that are weaker on a proxy than on its upstream. Both log them: a proxy has all the data."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from znoded.config.schema import Config
 from znoded.config.tls_tables import TlsTable
 from znoded.config.values import EVERY_WORD, place_of
 
-#: Among the settings of the feed: how far the upstream is open in spite of each protection that it has.
+#: The key under which an upstream sends the result of `exposure_of` to its proxies.
 EXPOSURE = "exposure"
 
 
 class Reach(IntEnum):
-    """Who can connect to some listeners."""
+    """How widely a set of listeners can be reached."""
 
     NOBODY = 0
     THIS_MACHINE = 1
@@ -25,7 +25,7 @@ class Reach(IntEnum):
 
 
 def exposure_of(config: Config) -> dict[str, int]:
-    """For each protection of listeners that is configured, who can connect without it."""
+    """Map each security feature in use (TLS, client certificates, admin login) to who can connect without it."""
     tables = [table for table in (config.client.tls, config.api.tls) if table]
     has = {
         "TLS for clients": bool(tables),
@@ -36,7 +36,10 @@ def exposure_of(config: Config) -> dict[str, int]:
 
 
 def laxer_than(config: Config, settings: Mapping[str, Any]) -> list[str]:
-    """The keys and protections in which `config`, which has inherited `settings`, is laxer than they are."""
+    """Return the names of the settings in which a proxy's `config` is less strict than its upstream's `settings`.
+
+    `config` must already include the inherited values.
+    """
     offered = settings.get(EXPOSURE)
     exposure = offered if isinstance(offered, dict) else {}
     lacking = [
@@ -63,6 +66,7 @@ def _compared(config: Config, settings: Mapping[str, Any]) -> Iterator[tuple[str
 
 
 def _reach_without(config: Config) -> dict[str, Reach]:
+    """Return, for each security feature, the widest reach of the listeners that lack it."""
     client, api = config.client, config.api
     ports: list[tuple[str, TlsTable | None]] = [(endpoint, None) for endpoint in client.listen]
     ports += [(endpoint, client.tls) for endpoint in client.tls_listen]
@@ -77,7 +81,7 @@ def _reach_without(config: Config) -> dict[str, Reach]:
 
 def _reach(endpoints: Iterable[str]) -> Reach:
     def of(endpoint: str) -> Reach:
-        if endpoint.startswith("ssl:"):  # `place_of` would read its certificate again
+        if endpoint.startswith("ssl:"):  # `bind_address` would load the certificate again
             endpoint = "tcp:0" + "".join(re.findall(r":interface=(?:\\.|[^:])*", endpoint))
         place = place_of(endpoint)
         is_local = is_loopback(place.interface) if place else endpoint.startswith("unix:")

@@ -17,7 +17,7 @@ from znoded.config.values import BASE_DIRECTORY, Problem, directory
 
 
 class ConfigError(ValueError):
-    """Everything wrong with the configuration called `source`."""
+    """Raised for an invalid configuration. Lists all the problems found in `source`."""
 
     def __init__(self, source: str, problems: list[Problem]) -> None:
         self.source = source
@@ -27,15 +27,12 @@ class ConfigError(ValueError):
 
 
 def load_toml(path: str, overrides: Mapping[str, object] | None = None) -> Config:
-    """Read a TOML file; `overrides` are dotted keys with values that win over it (the command line's).
-
-    Raises ConfigError.
-    """
+    """Load a TOML configuration. `overrides` (dotted keys from the command line) win over it. Raises ConfigError."""
     return parse(read_toml(path), overrides, source=path)
 
 
 def read_toml(path: str) -> dict[str, object]:
-    """The tables of a TOML file, unchecked. Raises ConfigError."""
+    """Read a TOML file into nested tables, without validating the keys. Raises ConfigError."""
     try:
         return read_tables(path)
     except ValueError as error:
@@ -51,9 +48,9 @@ def load_zoo_cfg(
     as_zookeeper: bool = False,
     jvm: zoo_cfg.Jvm = zoo_cfg.NO_JVM,
 ) -> tuple[Config, list[str]]:
-    """Read a ZooKeeper's zoo.cfg, with its JVM flags and JAAS file; the second value is notes for the operator.
+    """Load a zoo.cfg with its JVM flags and JAAS file. Return the configuration, and notes for the operator.
 
-    `as_zookeeper` leaves out the settings that ZooKeeper ignores, and `jvm` is its process. Raises ConfigError.
+    `as_zookeeper` skips the settings that ZooKeeper ignores. `jvm` describes the running ZooKeeper. Raises ConfigError.
     """
     try:
         imported = zoo_cfg.read(path, overrides or {}, os.environ, as_zookeeper=as_zookeeper, jvm=jvm)
@@ -73,9 +70,9 @@ def parse(
     origins: Mapping[str, str] | None = None,
     problems: list[Problem] | None = None,
 ) -> Config:
-    """Check a whole configuration given as nested tables.
+    """Validate nested tables and build a `Config` from them. Raises ConfigError.
 
-    `origins` names keys as their author wrote them; `problems` are those found so far. Raises ConfigError.
+    `origins` maps dotted keys to the names that the user wrote, for messages. `problems` are errors found earlier.
     """
     problems = list(problems or ())
     if "cell" in table and "cluster" in table:
@@ -86,7 +83,7 @@ def parse(
     reading = contextvars.copy_context()
     if table.get("paths_relative_to_file") is True:
         reading.run(BASE_DIRECTORY.set, os.path.dirname(source))
-        if "data_dir" in (overrides or {}):  # the command line's
+        if "data_dir" in (overrides or {}):  # --data-dir stays relative to the working directory
             merged["data_dir"] = directory(merged["data_dir"], "data_dir", []) or merged["data_dir"]
     config = reading.run(read_section, Config, merged, "", problems)
     if config:
@@ -95,17 +92,17 @@ def parse(
         written = (dataclasses.replace(problem, key=_as_written(problem.key, origins or {})) for problem in problems)
         if "cell" in table:
             written = (dataclasses.replace(each, key=re.sub(r"^cluster(?=\.|$)", "cell", each.key)) for each in written)
-        raise ConfigError(source, list(dict.fromkeys(written)))  # two of our keys may be one of zoo.cfg's
+        raise ConfigError(source, list(dict.fromkeys(written)))  # two keys may stem from one zoo.cfg setting
     return config
 
 
 def current_name(dotted: str) -> str:
-    """A dotted key with `cluster` in place of `cell`, the former name of that table."""
+    """Return a dotted key with the old table name `cell` replaced by `cluster`."""
     return re.sub(r"^cell(?=\.|$)", "cluster", dotted)
 
 
 def _as_written(dotted: str, origins: Mapping[str, str]) -> str:
-    """What the author called this key, or the one that it is part of."""
+    """Return the name that the user wrote for a dotted key, or for its closest parent in `origins`."""
     part = dotted
     while part:
         if part in origins:
@@ -115,7 +112,7 @@ def _as_written(dotted: str, origins: Mapping[str, str]) -> str:
 
 
 def _merged(table: Mapping[str, object], overrides: Mapping[str, object]) -> dict[str, object]:
-    """A copy of the nested tables in which each dotted key of `overrides` has its new value."""
+    """Return a copy of the nested tables with the dotted keys of `overrides` applied."""
     merged = dict(table)
     for dotted, value in overrides.items():
         name, _, rest = dotted.partition(".")

@@ -1,4 +1,4 @@
-"""Finds a peer port that only this machine reaches, in a cluster that has members elsewhere."""
+"""Detects a peer port that is bound to loopback although the cluster has members on other machines."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from znoded.config.values import place_of
 
 
 def loopback_warning(config: Config) -> str:
-    """The warning with its remedy; empty if there is no cause. It blocks while names are resolved."""
+    """Return a warning if the peer port is on loopback but other members are remote, else "". Blocks on DNS."""
     place = place_of(config.peer_listen) if config.cell.members else None
     if not (place and place.interface and (own := _loopback_address(place.interface))):
         return ""
@@ -29,7 +29,7 @@ def loopback_warning(config: Config) -> str:
 
 
 def _loopback_address(host: str) -> str:
-    """The first address of a host that has only loopback addresses; otherwise empty."""
+    """Resolve `host`, and return its first address if all are loopback addresses, else an empty string."""
     try:
         addresses = [str(address[0]) for *_, address in socket.getaddrinfo(host, None)]
     except (OSError, UnicodeError):

@@ -7,17 +7,17 @@ from typing import Any
 
 from znoded.config.schema import MIB, Config
 
-#: The interpreter, the program and the stacks of its threads.
+#: The fixed memory overhead: the interpreter, the program and the thread stacks.
 BASE_BYTES = 96 * MIB
-#: With this much memory the buffers have their full sizes. With less they shrink in proportion.
+#: The process memory at which buffers reach their full sizes. Below it they shrink in proportion.
 FULL_BUFFERS_AT_BYTES = 2048 * MIB
 #: A buffer holds at least one request of the default size.
 BUFFER_BYTES_LEAST = MIB
-#: What may wait in memory for a checkpoint, with full buffers and at least.
+#: The limit on changes held in memory until a checkpoint: its full size, and its minimum.
 UNSTORED_BYTES, MIN_UNSTORED_BYTES = 128 * MIB, 16 * MIB
-#: Stands for the memory of a process that has no limit.
+#: The memory assumed for a process that has no limit.
 NO_LIMIT_BYTES = 1 << 60
-#: The keys that size a buffer, by the attribute of their table.
+#: The keys that set a buffer's size, grouped by their table's attribute in `Config`.
 _BUFFERS = {
     "limits": ("outstanding_bytes", "multi_read_bytes", "unread_bytes", "api_unread_bytes"),
     "log": ("checkpoint_bytes",),
@@ -31,37 +31,38 @@ def process_count(config: Config) -> int:
 
 
 def process_bytes(config: Config) -> int:
-    """The memory of one process."""
+    """Return each process's share of the server's memory limit."""
     return (config.limits.memory_bytes or NO_LIMIT_BYTES) // process_count(config)
 
 
 def client_bytes(config: Config) -> int:
-    """What is reserved for the clients of one process."""
+    """Return the memory that each process reserves for its clients."""
     return process_bytes(config) // 8
 
 
 def unstored_limit_bytes(config: Config) -> int:
-    """Writes stop when so much waits in memory for a checkpoint."""
+    """Return how many bytes of changes may wait in memory for a checkpoint before writes stop."""
     return max(buffer_bytes(config, UNSTORED_BYTES), MIN_UNSTORED_BYTES)
 
 
 def tree_room_bytes(config: Config, memory_bytes: int) -> int:
-    """What the tree may take, by its estimate, of the memory of one process. The least leaves a small tree alone.
+    """Return the tree's memory capacity: the largest estimated size it may have in a process with `memory_bytes`.
 
-    Beside the base, a quarter is for the buffers, and an eighth for clients and for gaps in the heap.
+    The rest is `BASE_BYTES`, up to a quarter for buffers, and an eighth for clients and heap fragmentation. A lower
+    bound ensures that a small tree always fits.
     """
     reserve_bytes = BASE_BYTES + min(memory_bytes, FULL_BUFFERS_AT_BYTES) // 4 + memory_bytes // 8
-    copies = 2 if config.is_proxy or config.client.workers else 1  # these keep their tree while a snapshot arrives
+    copies = 2 if config.is_proxy or config.client.workers else 1  # the old tree stays while a snapshot loads
     return max((memory_bytes - reserve_bytes) // copies, memory_bytes // 16, MIB)
 
 
 def buffer_bytes(config: Config, full_bytes: int) -> int:
-    """The size of a buffer within `limits.memory_bytes`."""
+    """Return a buffer's size: `full_bytes`, scaled down if the process has little memory."""
     return min(full_bytes, max(full_bytes * process_bytes(config) // FULL_BUFFERS_AT_BYTES, BUFFER_BYTES_LEAST))
 
 
 def fitted(config: Config, memory_bytes: int) -> Config:
-    """For processes with this much memory each: `limits.memory_bytes` is set, and buffers at their default shrink."""
+    """Return `config` limited to `memory_bytes` per process, with buffers of default size scaled down to fit."""
     config = replace(config, limits=replace(config.limits, memory_bytes=memory_bytes * process_count(config)))
     tables: dict[str, Any] = {}
     for name, keys in _BUFFERS.items():

@@ -1,4 +1,4 @@
-"""What a live migration needs of the old ensemble's zoo.cfg. Settings that znoded lacks are no problem in that file."""
+"""Reads the zoo.cfg of the ZooKeeper ensemble that a live migration follows. Unsupported settings are tolerated."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _STORE_KEYS = ("location", "password", "passwordPath")
 
 @dataclass(frozen=True, slots=True)
 class OldServer:
-    """A ZooKeeper server. Addresses are HOST:PORT; the first client address is the one that Curator is given."""
+    """A server of the ZooKeeper ensemble. Addresses are HOST:PORT; the first of `clients` is published to Curator."""
 
     number: int
     peer: str
@@ -35,7 +35,7 @@ class OldServer:
 
     @classmethod
     def of_line(cls, number: int, line: ServerLine, more: Iterable[str] = ()) -> OldServer:
-        """`more` are the client addresses that the file gives outside the line."""
+        """Create a server from its `server.N` line. `more` are its client addresses from other keys of zoo.cfg."""
         ends = (line.client_host, line.client_port), (line.secure_host, line.secure_port)
         plain, secure = ([f"{line.host if host in WILDCARDS else host}:{at}"] if at else [] for host, at in ends)
         return cls(number, f"{line.host}:{line.port}", line.observer, tuple(dict.fromkeys([*plain, *more, *secure])))
@@ -43,17 +43,17 @@ class OldServer:
 
 @dataclass(frozen=True, slots=True)
 class SharedPort:
-    """`clientPort` or `secureClientPort`: one server's, which those at `hosts` are taken to have too."""
+    """The `clientPort` or `secureClientPort` in one server's zoo.cfg, assumed to be the same on all of `hosts`."""
 
     port: int
     hosts: tuple[str, ...]
-    #: The host to which that server binds it; empty for every interface.
+    #: The address to which the zoo.cfg binds the port; empty for all interfaces.
     interface: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    """A key store or trust store. The password in the file `password_path` counts, if there is one."""
+    """A key store or trust store. A password in the file `password_path` takes precedence over `password`."""
 
     path: str
     password: str = field(default="", repr=False)
@@ -69,7 +69,10 @@ class QuorumTls:
 
 @dataclass(frozen=True, slots=True)
 class OldEnsemble:
-    """`service` is what `--zoo-cfg` makes of the settings that ZooKeeper uses, but for those of its place."""
+    """The ZooKeeper ensemble to migrate from, as its zoo.cfg describes it.
+
+    `service` has the settings that ZooKeeper uses, translated to znoded's keys, without directories and membership.
+    """
 
     servers: tuple[OldServer, ...]
     tick_ms: int = TICK_MS
@@ -84,7 +87,7 @@ class OldEnsemble:
 
 
 class EnsembleError(ValueError):
-    """The file does not describe an ensemble that can be followed."""
+    """Raised if a zoo.cfg does not describe an ensemble that a live migration can follow."""
 
     def __init__(self, message: str, is_missing_file: bool = False) -> None:
         super().__init__(message)
@@ -92,7 +95,7 @@ class EnsembleError(ValueError):
 
 
 def read_ensemble(path: str) -> OldEnsemble:
-    """Raises EnsembleError."""
+    """Read the ensemble's servers and settings from the zoo.cfg at `path`. Raises EnsembleError."""
     file = Translation(path, {}, as_zookeeper=True)
     try:
         sources.collect(file, {})
@@ -127,7 +130,7 @@ def read_ensemble(path: str) -> OldEnsemble:
 
 
 def migration_problems(config: Config) -> Iterator[Problem]:
-    """What is wrong with `[migrate]`, given the rest of the configuration."""
+    """Yield the problems of `[migrate]`: an unusable zoo.cfg, a missing `auth.require`, or colliding server ids."""
     if config.migrate is None:
         return
     try:
@@ -158,7 +161,10 @@ def _positive(file: Translation, key: str, default: int) -> int:
 
 
 def _servers(file: Translation) -> tuple[tuple[OldServer, ...], tuple[SharedPort, ...]]:
-    """The file is one server's. The others are taken to have the same ports, unless their lines say otherwise."""
+    """Return the ensemble's servers, and the client ports that they are assumed to share.
+
+    The file belongs to one server. Its client ports are assumed for every server whose line has none.
+    """
     lines = dict(_lines(file))
     more: dict[int, list[str]] = {number: [] for number in lines}
     shared = []
@@ -170,13 +176,13 @@ def _servers(file: Translation) -> tuple[tuple[OldServer, ...], tuple[SharedPort
             shared.append(SharedPort(client_port, tuple(lines[number].host for number in numbers), interface))
             for number in numbers:
                 more[number].append(f"{lines[number].host}:{client_port}")
-            if interface and interface not in shared[-1].hosts:  # whose it is makes no difference
+            if interface and interface not in shared[-1].hosts:  # no matter which server gets this address
                 more[numbers[0]].append(f"{interface}:{client_port}")
     return tuple(OldServer.of_line(number, line, more[number]) for number, line in lines.items()), tuple(shared)
 
 
 def _interface(text: str) -> str:
-    """As the host of an address; empty for every interface. To Java an empty name is the loopback interface."""
+    """Parse a bind address into a host; empty for all interfaces. As in Java, an empty input means localhost."""
     host = bracketed(text.strip("[]")) if ":" in text else text or "localhost"
     if not re.fullmatch(f"{HOST}:", f"{host}:"):
         raise ValueError("a host name or an IP address")
@@ -188,7 +194,7 @@ def _lines(file: Translation) -> Iterator[tuple[int, ServerLine]]:
         line = file.get(key, server_line)
         if line and max(line.port, line.client_port or 0, line.secure_port or 0) > PORT_MOST:
             file.refuse(key, f"has a port above {PORT_MOST}")
-        elif line and line.host in WILDCARDS:  # a member would dial itself, and find the server's client port closed
+        elif line and line.host in WILDCARDS:  # a member would connect to its own host, and find the client port closed
             file.refuse(key, f"has the host {line.host}: in this copy, write the host at which the members reach it")
         elif line:
             yield int(key.removeprefix("server.")), line
@@ -202,7 +208,10 @@ def _tls(file: Translation) -> QuorumTls | None:
 
 
 def _store(file: Translation, key: str) -> Store:
-    """A relative path is taken from the directory of the file: ZooKeeper's working directory is not known."""
+    """Read the settings of the key store or trust store `key`.
+
+    Relative paths start at zoo.cfg's directory, because ZooKeeper's working directory is not known.
+    """
     location, password, password_path = (file.text(f"{key}.{name}") or "" for name in _STORE_KEYS)
     if not location:
         file.refuse(f"{key}.location", "is not set, and sslQuorum needs it")
@@ -211,6 +220,7 @@ def _store(file: Translation, key: str) -> Store:
 
 
 def _login(file: Translation) -> tuple[str, str] | None:
+    """Return the user and password for quorum SASL from the JAAS file; None if not required or not found."""
     if not file.get("quorum.auth.learnerRequireSasl", property_boolean):
         return None
     section = file.text("quorum.auth.learner.saslLoginContext") or "QuorumLearner"

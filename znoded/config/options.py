@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class ServerOption(NamedTuple):
-    """An option that takes a value."""
+    """A command-line option of a server that takes a value. `letter` is its short form."""
 
     name: str
     metavar: str

@@ -1,7 +1,7 @@
-"""Protective settings that have no effect, or less than they seem to have.
+"""Detects security settings that have no effect, or less effect than they seem to have.
 
-One refuses the start if it leaves open what it was meant to close. Where something else closes that, or the file itself
-asks for it to be open, it is a warning.
+Such a setting is an error if it leaves open the access that it was meant to restrict. It is only a warning if another
+setting restricts that access, or if the configuration explicitly allows the access.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _HOSTS_UNCHECKED = 'has no effect without [cluster.tls], or with client_auth = "
 
 
 def protection_problems(config: Config) -> Iterator[Problem]:
-    """Those that refuse the start."""
+    """Yield an error for each ineffective security setting that must prevent the server from starting."""
     if _has_unchecked_proxy_hosts(config) and not _has_proxy_secret(config):
         yield Problem("proxy.hosts", f"{_HOSTS_UNCHECKED}: anybody could follow as a proxy and read all data")
     tls = config.client.tls
@@ -28,7 +28,7 @@ def protection_problems(config: Config) -> Iterator[Problem]:
 
 
 def protection_warnings(config: Config) -> Iterator[str]:
-    """The others, each as a line for the log."""
+    """Yield a log warning for each ineffective security setting that still lets the server start."""
     if _has_unchecked_proxy_hosts(config):
         yield f"proxy.hosts: {_HOSTS_UNCHECKED}; only the secret protects the feed"
     for name, table in config.tls_tables.items():

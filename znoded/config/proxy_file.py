@@ -1,4 +1,4 @@
-"""The configuration of a proxy: a member's keys with other defaults, of which it inherits some from its cluster."""
+"""Loads a proxy's configuration. It has a member's keys, but some defaults differ or come from the cluster."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from znoded.config.loading import ConfigError, current_name, parse, read_toml
 from znoded.config.schema import MIB, Config
 from znoded.config.values import Problem
 
-#: All of a proxy's history is in memory.
+#: A proxy's default history size. It is lower than a member's, because a proxy keeps all its history in memory.
 HISTORY_BYTES = 64 * MIB
 DEFAULTS: Mapping[str, object] = {
-    "limits.connections": 0,  # the open file limit decides
+    "limits.connections": 0,  # limited only by the open file limit
     "client.drain_ms": 10_000,
     "history.bytes": HISTORY_BYTES,
 }
 
 
 class ProxyFile(NamedTuple):
-    """`own_keys` are the dotted keys that the file or the command line sets; `notes` are for the operator."""
+    """A proxy's loaded configuration, with the keys that the user set explicitly and notes for the operator."""
 
     config: Config
     own_keys: frozenset[str]
@@ -28,12 +28,12 @@ class ProxyFile(NamedTuple):
 
 
 def load_proxy(path: str | None, overrides: Mapping[str, object]) -> ProxyFile:
-    """Read a proxy's TOML file, if it has one; `overrides` win over it. Raises ConfigError."""
+    """Load a proxy's configuration from an optional TOML file; `overrides` win over it. Raises ConfigError."""
     return parse_proxy(read_toml(path) if path else {}, overrides, path or "the command line")
 
 
 def parse_proxy(table: Mapping[str, object], overrides: Mapping[str, object], source: str) -> ProxyFile:
-    """The same for a file that was read already; messages call it `source`."""
+    """Build a proxy's configuration from parsed TOML. `source` names the file in errors. Raises ConfigError."""
     own_keys = frozenset(map(current_name, (*_dotted(table), *overrides)))
     defaults = {key: value for key, value in DEFAULTS.items() if key not in own_keys}
     config = parse(table, {**defaults, **overrides}, source=source)

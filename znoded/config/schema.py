@@ -27,11 +27,11 @@ FRAME_BYTES_MOST = 64 * MIB
 WORKERS_MOST = 64
 HOUR_MS = 3_600_000
 INT32_MAX = (1 << 31) - 1
-#: The least time without a leader before an election; fewer heartbeats, and a late one would cause it.
+#: The minimum election timeout, in heartbeat intervals. With less, one late heartbeat would trigger an election.
 ELECTION_HEARTBEATS = 4
-#: A command has to fit into a frame of 16 MiB between members, with a batch of others.
+#: The largest command in a cluster. It must fit into a 16 MiB peer frame together with a batch of other commands.
 CELL_COMMAND_BYTES_MOST = 14 * MIB
-#: Above 0, so that one member alone can be ranked up or down.
+#: The default leader priority. It is above 0 so that a single member can be ranked either up or down.
 DEFAULT_PRIORITY = 100
 NETWORKS = values.list_of(values.network, '["192.0.2.7", "10.0.0.0/24"]')
 
@@ -44,21 +44,21 @@ class ClientConfig:
     reads: str = key(values.choice("linearizable", "serializable"), "linearizable", proxy=OnProxy.INHERITED)
     #: The load balancers whose connections begin with a PROXY header.
     proxy_protocol_from: tuple[str, ...] = key(NETWORKS, ())
-    #: Over this time a stop closes the connections of ZooKeeper clients and of the HTTP API.
+    #: The time over which a shutdown gradually closes the connections of ZooKeeper clients and of the HTTP API.
     drain_ms: int = key(values.integer(1, HOUR_MS, "ms", zero="all at once"), 0)
-    #: Further processes that serve the connections of these listeners.
+    #: The number of extra processes that serve the connections of these listeners.
     workers: int = key(values.integer(1, WORKERS_MOST, "", zero="none"), 0)
     tls: TlsConfig | None = section(TlsConfig, optional=True)
 
     @property
     def tls_listen(self) -> tuple[str, ...]:
-        """The listeners for TLS, if there are any."""
+        """The endpoints of the TLS client listeners; empty without TLS."""
         return self.tls.listen if self.tls else ()
 
 
 @dataclass(frozen=True, slots=True)
 class AuthConfig:
-    """Who may be whom. `super_digest` is ZooKeeper's superDigest; `sasl_users` are for SASL DIGEST-MD5."""
+    """Client authentication settings. `super_digest` is ZooKeeper's superDigest; `sasl_users` are for DIGEST-MD5."""
 
     super_digest: str | None = key(values.super_digest, None, repr=False, proxy=OnProxy.INHERITED)
     sasl_users: Mapping[str, str] = key(
@@ -66,9 +66,9 @@ class AuthConfig:
     )
     #: ZooKeeper's skipACL: every client passes every ACL.
     skip_acl: bool = key(values.boolean, False, proxy=OnProxy.INHERITED)
-    #: The names that a client may give in the auth scheme `ensemble`; none: any.
+    #: The names accepted in the auth scheme `ensemble`. If empty, any name is accepted.
     ensemble_names: tuple[str, ...] = key(values.list_of(values.text, '["production"]'), (), proxy=OnProxy.INHERITED)
-    #: ZooKeeper's enforce.auth: a client needs an identity of one of these schemes; none: it needs none.
+    #: ZooKeeper's enforce.auth: a client must authenticate with one of these schemes. If empty, no login is required.
     require: tuple[str, ...] = key(values.list_of(values.choice(*REQUIRABLE), '["sasl"]'), (), proxy=OnProxy.INHERITED)
     #: Identities that pass every ACL, each as SCHEME:NAME.
     superusers: tuple[str, ...] = key(
@@ -84,7 +84,7 @@ class AuthConfig:
 
 @dataclass(frozen=True, slots=True)
 class AuditConfig:
-    """ZooKeeper's audit log: a line for each write of this member's clients."""
+    """Settings of the audit log, which as in ZooKeeper has a line for each write by this server's clients."""
 
     enabled: bool = key(values.boolean, False, proxy=OnProxy.INHERITED)
     #: None: the lines go to the member's log.
@@ -93,14 +93,14 @@ class AuditConfig:
 
 @dataclass(frozen=True, slots=True)
 class AdminConfig:
-    """The HTTP listener for health, metrics and commands; None: there is none."""
+    """Settings of the admin HTTP listener for health, metrics and commands. It is off if `listen` is None."""
 
     listen: str | None = key(values.optional_endpoint, "tcp:8080:interface=127.0.0.1")
-    #: The schemes of which every request but a health probe needs a login; none: it needs none.
+    #: Every request except a health probe must log in with one of these schemes. If empty, no login is required.
     require: tuple[str, ...] = key(values.list_of(values.choice(*ADMIN_SCHEMES), '["sasl", "token"]'), ())
-    #: Who may log in with `digest` beside the user of `auth.super_digest`, each in the same form.
+    #: The users who may log in with `digest` in addition to `auth.super_digest`, in the same format.
     digest_users: tuple[str, ...] = key(values.list_of(values.super_digest, '["user:base64"]'), (), repr=False)
-    #: Further names by which browsers and tools call this listener.
+    #: Additional host names under which browsers and tools may reach this listener.
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["zk1.example.org"]'), ())
     #: Whether the member starts without this listener if it cannot be opened.
     optional: bool = key(values.boolean, False)
@@ -111,7 +111,7 @@ class AdminConfig:
 
 @dataclass(frozen=True, slots=True)
 class MetricsConfig:
-    """An HTTP listener for Prometheus metrics alone, as ZooKeeper's metrics provider has; None: there is none."""
+    """Settings of a Prometheus-only HTTP listener, like ZooKeeper's metrics provider. Off if `listen` is None."""
 
     listen: str | None = key(values.optional_endpoint, None)
     tls: ServerTlsConfig | None = section(ServerTlsConfig, optional=True)
@@ -119,7 +119,7 @@ class MetricsConfig:
 
 @dataclass(frozen=True, slots=True)
 class ApiConfig:
-    """The HTTP listener for the HTTP API; None: there is none. `hosts` are the names by which clients call it."""
+    """Settings of the HTTP API listener, which is off if `listen` is None. `hosts` are its accepted host names."""
 
     listen: str | None = key(values.optional_endpoint, None)
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["znoded.example.org"]'), ())
@@ -129,7 +129,7 @@ class ApiConfig:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """All limits. docs/reference/limits.md has what happens at each."""
+    """The server's resource limits. docs/reference/limits.md says what happens when each is reached."""
 
     frame_bytes: int = key(values.integer(1024, FRAME_BYTES_MOST, "bytes"), 1_048_575, proxy=OnProxy.CAPPED)
     connections_per_address: int = key(values.integer(1, INT32_MAX, "connections", zero="no limit"), 60)
@@ -154,7 +154,7 @@ class Limits:
     keyspace_bytes: int | None = key(
         values.integer(4096, 1024 * 1024 * MIB, "bytes", zero="no limit"), None, proxy=OnProxy.IGNORED
     )
-    #: None: what the system says.
+    #: The server's memory limit. None detects it from the system.
     memory_bytes: int | None = key(values.integer(MIB, 1 << 50, "bytes", zero="no limit"), None)
     client_memory_bytes: int = key(values.integer(MIB, 1 << 50, "bytes", zero="a part of the memory"), 0)
     acl_entries: int = key(values.integer(1, INT32_MAX, "entries"), 1_000, proxy=OnProxy.IGNORED)
@@ -166,7 +166,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class TreeConfig:
-    """What the tree does by itself and what it refuses."""
+    """Settings of the znode tree: the sweep of container and TTL znodes, and switches for optional features."""
 
     sweep_interval_ms: int = key(values.integer(10, 24 * HOUR_MS, "ms"), 60_000)
     ttl_nodes: bool = key(values.boolean, True)
@@ -187,7 +187,7 @@ class WordsConfig:
 
 @dataclass(frozen=True, slots=True)
 class LogConfig:
-    """The log on disk, and the checkpoint behind it: due after the interval or the bytes, whichever is first."""
+    """Settings of the write-ahead log. A checkpoint is due after an interval or a byte count, whichever is first."""
 
     #: A directory for the log, on a disk of its own; None: the data directory.
     dir: str | None = key(values.directory, None)
@@ -198,7 +198,7 @@ class LogConfig:
 
 @dataclass(frozen=True, slots=True)
 class LoggingConfig:
-    """The log for operators: its level and format, and from which duration on an operation is logged as slow."""
+    """Settings of diagnostic logging: level, format, and the thresholds for logging a slow fsync or request."""
 
     level: str = key(values.log_level, "info")
     format: str = key(values.choice("text", "json"), "text")
@@ -208,7 +208,7 @@ class LoggingConfig:
 
 @dataclass(frozen=True, slots=True)
 class HistoryConfig:
-    """How much of the history is kept: for so long, unless it takes more than so many bytes."""
+    """Retention of the change history: changes are kept for `retention_ms`, up to a total size of `bytes`."""
 
     retention_ms: int = key(values.integer(1_000, 7 * 24 * HOUR_MS, "ms"), HOUR_MS)
     bytes: int = key(values.integer(MIB, 4096 * MIB, "bytes"), 256 * MIB)
@@ -216,13 +216,13 @@ class HistoryConfig:
 
 @dataclass(frozen=True, slots=True)
 class MemberConfig:
-    """A member of the cell: where its peers and its clients reach it, and whether it votes."""
+    """A member of the cluster: its peer and client addresses, and whether it votes."""
 
     peer: str = key(values.address)
-    #: Empty: nobody is told where its clients reach it.
+    #: The address published to clients; empty to publish none.
     client: str = key(values.optional_address, "")
     role: str = key(values.choice("voter", "learner"), "voter")
-    #: These two are not part of the membership: each member reports those of its own entry to the others.
+    #: Zone and priority are not in the replicated membership: each member reports its own values to its peers.
     zone: str = key(values.zone, "")
     priority: int = key(values.integer(0, 255, ""), DEFAULT_PRIORITY)
 
@@ -237,15 +237,15 @@ def _read_members(value: object, key: str, problems: list[Problem]) -> dict[int,
 
 @dataclass(frozen=True, slots=True)
 class CellConfig:
-    """The members of the cell, by number; none: this member stands alone. What they tell each other, and how."""
+    """The `[cluster]` table: members by number, peer security and Raft tuning. No members means standalone."""
 
     members: Mapping[int, MemberConfig] = key(_read_members, default_factory=dict)
-    #: Where this member listens for the others; None: at its own `peer`.
+    #: The endpoint of this member's peer listener. None derives it from the member's own `peer` address.
     listen: str | None = key(values.optional_endpoint, None, proxy=OnProxy.IGNORED)
-    #: ZooKeeper's dynamic configuration file, which is rewritten when the membership changes; None: there is none.
+    #: ZooKeeper's dynamic configuration file, if any. It is rewritten when the membership changes.
     dynamic_file: str | None = key(values.file_path, None, proxy=OnProxy.IGNORED)
     secret_file: str | None = key(values.secret_file, None)
-    #: In place of the file. A zoo.cfg with quorum SASL derives it from the JAAS logins.
+    #: The members' shared secret, instead of `secret_file`. A zoo.cfg with quorum SASL derives it from the JAAS logins.
     secret: str | None = key(values.secret, None, repr=False)
     tls: CellTlsConfig | None = section(CellTlsConfig, optional=True)
     heartbeat_ms: int = key(values.integer(1, 60_000, "ms"), 100, proxy=OnProxy.INHERITED)
@@ -254,28 +254,28 @@ class CellConfig:
         values.integer(65_536, INT32_MAX, "bytes", zero="no cap"), 0, proxy=OnProxy.IGNORED
     )
     log_tail_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB, proxy=OnProxy.IGNORED)
-    #: As the leader, replace a member that comes back without its data.
+    #: Whether this member, while it leads, replaces a member that comes back without its data.
     auto_replace: bool = key(values.boolean, True, proxy=OnProxy.IGNORED)
 
 
 @dataclass(frozen=True, slots=True)
 class ProxyConfig:
-    """What a proxy follows, and how a member or proxy feeds those that follow it."""
+    """The `[proxy]` table: a proxy's upstream servers, and how any server serves the proxies that connect to it."""
 
-    #: Peer addresses of members, or where standalone servers and other proxies `listen`. Only a proxy has any.
+    #: The peer addresses of members, or the `listen` addresses of standalone servers or proxies. Set only on a proxy.
     upstream: tuple[str, ...] = key(values.list_of(values.address, '["zk1.example.org:2888"]'), ())
-    #: None: the host name and the client port.
+    #: The proxy's name. None uses the host name and the client port.
     name: str | None = key(values.text, None)
     zone: str = key(values.zone, "")
     max_lag_ms: int = key(values.integer(100, HOUR_MS, "ms"), 5_000)
-    #: A port for proxies alone. A member of a cluster takes them at its peer port too.
+    #: A listener only for downstream proxies. A cluster member also accepts proxies on its peer port.
     listen: str | None = key(values.optional_endpoint, None)
-    #: What proxies prove in place of the cell's secret, so that they cannot pass for members.
+    #: The secret with which proxies authenticate instead of the cluster's, so that they cannot impersonate members.
     secret_file: str | None = key(values.secret_file, None)
-    #: Where peers are pinned, the certificate of a proxy names one of these, or the host of a member.
+    #: With `[cluster.tls]`, a proxy's certificate must name one of these hosts, or the host of a member.
     hosts: tuple[str, ...] = key(values.list_of(values.host_name, '["proxy.example.org"]'), ())
     backlog_bytes: int = key(values.integer(65_536, 4096 * MIB, "bytes"), 32 * MIB)
-    #: In place of `upstream`: several cells by name, and which of them a connection goes to.
+    #: Instead of `upstream`: several clusters by name. `routes` and `default_cell` pick the cell for a connection.
     cells: Mapping[str, FollowedCell] = key(read_cells, default_factory=dict)
     default_cell: str | None = key(values.text, None)
     routes: tuple[RouteConfig, ...] = key(read_routes, ())
@@ -295,25 +295,25 @@ class BackupConfig:
 
 @dataclass(frozen=True, slots=True)
 class MigrateConfig:
-    """A live migration: a cell that is founded with this table follows the ensemble of that zoo.cfg."""
+    """Settings of a live migration: a cluster bootstrapped with them follows the ZooKeeper ensemble of `zoo_cfg`."""
 
     zoo_cfg: str = key(values.file_path)
-    #: Client addresses of the old servers that the file does not give. The cutover checks that they are closed.
+    #: Client addresses of ZooKeeper servers that `zoo_cfg` does not list. The cutover checks that they are closed.
     client_addresses: tuple[str, ...] = key(values.list_of(values.address, '["zk1.example.org:2181"]'), ())
-    #: Set by `znoded migrate run`: the client ports and the metrics port are ZooKeeper's until it hands them over.
+    #: Set by `znoded migrate run`: ZooKeeper keeps the client ports and the metrics port until the handover.
     in_place: bool = key(values.boolean, False)
 
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """Everything a member is told from outside."""
+    """The complete configuration of a member or proxy."""
 
     member: int = key(values.integer(0, 254, ""), 1, proxy=OnProxy.IGNORED)
     data_dir: str = key(values.directory, default_factory=lambda: os.path.abspath("znoded-data"), proxy=OnProxy.IGNORED)
     #: Whether the relative paths in a file start at its directory, and not at the working directory.
     paths_relative_to_file: bool = key(values.boolean, False)
     tick_ms: int = key(values.integer(1, HOUR_MS, "ms"), 2_000, proxy=OnProxy.INHERITED)
-    #: The short waits that make larger batches under load, and SCHED_BATCH.
+    #: Whether to wait briefly for larger batches under load, and to run with SCHED_BATCH.
     batch_delays: bool = key(values.boolean, True)
     #: The feature level does not rise above this, so that an upgrade can be rolled back. Level 1 has another format.
     hold_feature_level: int = key(values.integer(2, 255, "", zero="no hold"), 0, proxy=OnProxy.IGNORED)
@@ -348,28 +348,28 @@ class Config:
 
     @property
     def priority(self) -> int:
-        """The priority of this member. Among fit members, the one with the highest leads."""
+        """This member's leader priority. The healthy member with the highest priority becomes the leader."""
         return self.cell.members[self.member].priority if self.cell.members else DEFAULT_PRIORITY
 
     @property
     def session_timeout_min_ms(self) -> int:
-        """The least session timeout a client is given: two ticks unless the limits say otherwise."""
+        """The minimum session timeout granted to a client; two ticks by default."""
         return self.limits.session_timeout_min_ms or 2 * self.tick_ms
 
     @property
     def session_timeout_max_ms(self) -> int:
-        """The greatest session timeout a client is given: twenty ticks unless the limits say otherwise."""
+        """The maximum session timeout granted to a client; twenty ticks by default."""
         return self.limits.session_timeout_max_ms or 20 * self.tick_ms
 
     @property
     def tls_tables(self) -> dict[str, ServerTlsConfig | CellTlsConfig]:
-        """Those that there are, by the name of their listener."""
+        """The configured TLS tables, by the name of their listener, such as "client" or "cluster"."""
         tables = {name_in_files(each): getattr(getattr(self, each.name), "tls", None) for each in fields(self)}
         return {name: table for name, table in tables.items() if table is not None}
 
     @property
     def all_tls_tables(self) -> list[ServerTlsConfig | CellTlsConfig]:
-        """Those of the listeners, and of a proxy's cells."""
+        """The TLS tables of all listeners, and of all cells that a proxy connects to."""
         return [*self.tls_tables.values(), *(cell.tls for cell in self.proxy.cells.values() if cell.tls)]
 
     @property
@@ -379,7 +379,7 @@ class Config:
 
     @property
     def peer_listen(self) -> str:
-        """The endpoint at which this member of a cell listens for the others: on its own address if `peer` has one."""
+        """The endpoint of this member's peer listener. By default it binds the `peer` host if that is an IP address."""
         if self.cell.listen:
             return self.cell.listen
         host, port = Address.parse(self.cell.members[self.member].peer)

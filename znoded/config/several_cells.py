@@ -1,4 +1,4 @@
-"""A proxy's configuration with several cells: its checks, and the configuration that each cell gets."""
+"""Validates the configuration of a proxy in front of several clusters (cells), and derives one for each cell."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from znoded.config.values import Problem, place_of, shown, wrong
 
 
 def default_cell(config: Config) -> str:
-    """The cell of connections that no route matches."""
+    """Return the name of the cell that gets the connections that match no route."""
     return config.proxy.default_cell or next(iter(config.proxy.cells))
 
 
 def cell_config(config: Config, name: str) -> Config:
-    """The configuration of a proxy that follows this cell alone."""
+    """Return a copy of `config` for a proxy that follows only the cell `name`."""
     own = config.proxy.cells[name]
     proxy = replace(
         config.proxy,
@@ -31,7 +31,7 @@ def cell_config(config: Config, name: str) -> Config:
 
 
 def cell_problems(config: Config) -> Iterator[Problem]:
-    """What is wrong between the cells, the routes and the listeners."""
+    """Yield the conflicts among a proxy's cells, routes and listeners."""
     proxy = config.proxy
     if not proxy.cells:
         for key in ("default_cell", "routes"):
@@ -113,4 +113,5 @@ def _conditions(route: RouteConfig) -> set[tuple[str, object]]:
 
 
 def _hides(earlier: RouteConfig, later: RouteConfig) -> bool:
+    """Return whether the `earlier` route matches every connection that the `later` route would match."""
     return bool(_conditions(earlier)) and _conditions(earlier) <= _conditions(later)

@@ -1,4 +1,4 @@
-"""The TLS tables of the listeners. All have the keys of `TlsTable`; their files are read again when they change."""
+"""The TLS settings of the listeners, which all extend `TlsTable`. Certificate files are reloaded when they change."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from znoded.config.fields import key
 from znoded.config.values import Problem, shown, wrong
 
 PROTOCOLS = ("TLSv1.2", "TLSv1.3")
-#: By the names of the IANA, which are Java's.
+#: Cipher suites go by their IANA names, as in Java.
 TLS_1_3_SUITES = ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256")
 _AES = ("128_GCM_SHA256", "256_GCM_SHA384", "128_CBC_SHA256", "128_CBC_SHA", "256_CBC_SHA")
 TLS_1_2_SUITES = (
@@ -25,46 +25,46 @@ _suite = values.one_of(SUITES, "an AES or ChaCha20 suite by its Java name, such 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsTable:
-    """What every TLS listener has. A certificate or CA file is PEM, PKCS12 or JKS."""
+    """The settings common to all TLS listeners. A certificate or CA file is PEM, PKCS12 or JKS."""
 
     certificate: str = key(values.store_file)
-    #: None: it is in `certificate`.
+    #: None if the key is in the `certificate` file.
     private_key: str | None = key(values.pem_file("PRIVATE KEY"), None)
-    #: Of the private key or its store. The file counts if there are both.
+    #: The password of the private key or its store. `password_file` takes precedence.
     password: str | None = key(values.password, None, repr=False)
     password_file: str | None = key(values.readable_file, None)
     ca_password: str | None = key(values.password, None, repr=False)
     ca_password_file: str | None = key(values.readable_file, None)
-    #: Whether whoever connects is asked for a certificate. None: "need" if there is a CA.
+    #: Whether the connecting side must present a certificate. None means "need" if a CA is configured.
     client_auth: str | None = key(values.choice("need", "want", "none"), None)
     crl: str | None = key(values.readable_file, None)
-    #: Whether revocation lists are fetched from where certificates say that they are.
+    #: Whether to fetch revocation lists from the distribution points named in certificates.
     crl_distribution_points: bool = key(values.boolean, False)
     protocols: tuple[str, ...] = key(values.list_of(values.choice(*PROTOCOLS), '["TLSv1.3"]'), PROTOCOLS)
-    #: None: those with forward secrecy and authenticated encryption.
+    #: None selects the suites with forward secrecy and authenticated encryption.
     cipher_suites: tuple[str, ...] | None = key(values.list_of(_suite, '["TLS_AES_256_GCM_SHA384"]'), None)
-    #: Whether one port takes connections with and without TLS.
+    #: Whether the same port accepts both TLS and plain connections.
     port_unification: bool = key(values.boolean, False)
 
     @property
     def trusted(self) -> str | None:
-        """The file with the CAs that the other end's certificate must lead to."""
+        """The path of the CA file against which the other end's certificate is verified, if any."""
         raise NotImplementedError
 
     @property
     def asks_for(self) -> str:
-        """What `client_auth` comes to."""
+        """The effective `client_auth`, with its default applied: "need", "want" or "none"."""
         return self.client_auth or ("need" if self.trusted else "none")
 
     @property
     def usable_protocols(self) -> tuple[str, ...]:
-        """As in Java, a version is off if none of its suites is listed."""
+        """The enabled TLS versions. As in Java, a version is off if none of its cipher suites is listed."""
         listed = set(SUITES if self.cipher_suites is None else self.cipher_suites)
         suites = dict(zip(PROTOCOLS, (TLS_1_2_SUITES, TLS_1_3_SUITES), strict=True))
         return tuple(name for name in PROTOCOLS if name in self.protocols and listed.intersection(suites[name]))
 
     def problems(self, at: str) -> Iterator[Problem]:
-        """What is wrong between the keys of this table, whose name is `at`."""
+        """Yield the conflicts between the keys of this TLS table. `at` is the table's dotted name."""
         pem = values.pem_content(self.private_key or self.certificate)
         name = "private_key" if self.private_key else "certificate"
         if pem is not None and b"PRIVATE KEY-----" not in pem:
@@ -84,7 +84,7 @@ class TlsTable:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerTlsConfig(TlsTable):
-    """TLS on a listener for clients of any kind."""
+    """TLS settings of a client-facing listener: the ZooKeeper protocol, admin, metrics or the HTTP API."""
 
     #: The CAs that sign the certificates of clients. A certificate's subject is the client's x509 identity.
     client_ca: str | None = key(values.store_file, None)
@@ -96,21 +96,21 @@ class ServerTlsConfig(TlsTable):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsConfig(ServerTlsConfig):
-    """TLS listeners for ZooKeeper clients. With `port_unification` the plain listeners take TLS too."""
+    """TLS settings for ZooKeeper clients. With `port_unification`, the plain listeners accept TLS too."""
 
     listen: tuple[str, ...] = key(values.list_of(values.tls_endpoint, '["tcp:2281"]'))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CellTlsConfig(TlsTable):
-    """TLS between members, whose certificates `ca` signed."""
+    """TLS settings for connections between members, whose certificates must be signed by `ca`."""
 
     ca: str = key(values.store_file)
-    #: With `port_unification`, the first step in switching TLS on one member at a time.
+    #: Whether to connect to peers without TLS. With `port_unification`, the first step of a rolling switch to TLS.
     dial_plain: bool = key(values.boolean, False)
     #: Whether a member's certificate must name its peer host. None: yes, unless znoded 0.1 created the cluster.
     verify_hosts: bool | None = key(values.boolean, None)
-    #: False: only members that this one dials are checked.
+    #: If False, host names are verified only on outgoing connections.
     verify_incoming_hosts: bool = key(values.boolean, True)
 
     @property
@@ -119,7 +119,7 @@ class CellTlsConfig(TlsTable):
 
     @property
     def authenticates(self) -> bool:
-        """Whether nobody gets in without a certificate."""
+        """Whether every incoming connection must present a certificate."""
         return self.asks_for == "need" and not self.port_unification
 
     def problems(self, at: str) -> Iterator[Problem]:

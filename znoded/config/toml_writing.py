@@ -11,7 +11,7 @@ from znoded.config.schema import Config
 
 
 def to_toml(config: Config) -> str:
-    """TOML that loads as `config`: the data directory, and every key that differs from its default."""
+    """Serialize `config` as TOML, with the data directory and every key that differs from its default."""
     import tomlkit  # slow to import, and systemd runs `check-config` before each start
 
     return tomlkit.dumps({"data_dir": config.data_dir} | _table(config))

@@ -1,4 +1,4 @@
-"""What the values of a configuration have to be: readers, each of which gives a value or adds the problem with it."""
+"""Readers: functions that validate and convert one configuration value, or record why it is invalid."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ SECRET_BYTES_LEAST = 16
 SECRET_BYTES_MOST = 4096
 _SECRET = f"a secret of {SECRET_BYTES_LEAST} to {SECRET_BYTES_MOST} bytes"
 _UNITS = {"ms": (duration_ms, DURATION_FORM), "bytes": (size_bytes, SIZE_FORM)}
-#: Where relative paths start while a configuration is read; empty for the working directory.
+#: The base of relative paths while a configuration is parsed; empty for the working directory.
 BASE_DIRECTORY = ContextVar("BASE_DIRECTORY", default="")
 #: The magic number of JKS, or the long DER sequence of PKCS12.
 _STORE_HEAD = re.compile(rb"\xfe\xed\xfe\xed|\x30[\x80-\x84]")
@@ -47,7 +47,7 @@ _STORE_HEAD = re.compile(rb"\xfe\xed\xfe\xed|\x30[\x80-\x84]")
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing wrong with a configuration: the key, and a message with its value and what would be right."""
+    """A configuration error: the key, and a message with its value and what is expected."""
 
     key: str
     message: str
@@ -58,12 +58,16 @@ class Problem:
         return f"{self.key}: {self.message}"
 
 
-#: Takes what TOML holds, its dotted key, and the problems to add to; gives the value, or None after a problem.
+#: Called with a raw TOML value, its dotted key and a list of problems. Returns the converted value, or appends a
+#: problem and returns None.
 Reader = Callable[[object, str, list[Problem]], Any]
 
 
 def _reader(convert: Callable[[object], object], expected: str, *, secret: bool = False) -> Reader:
-    """Makes a reader of `convert`, which gives the value or raises ValueError with what is expected, if it knows."""
+    """Wrap `convert` as a `Reader`. `secret` keeps the value out of error messages.
+
+    `convert` raises ValueError for an invalid value. The error's text, if any, replaces `expected` in the message.
+    """
 
     def read(value: object, key: str, problems: list[Problem]) -> Any:
         try:
@@ -77,34 +81,34 @@ def _reader(convert: Callable[[object], object], expected: str, *, secret: bool 
 
 
 def wrong(key: str, value: str, expected: str) -> Problem:
-    """The problem of a value that is another than expected."""
+    """Return a problem saying that the `value` of `key` is invalid and must be `expected`."""
     return Problem(key, f"{value} is invalid: it must be {expected}")
 
 
 def shown(value: object) -> str:
-    """A value as TOML would write it, or nearly so, and not too long."""
+    """Format a value for an error message, roughly as TOML and truncated to 80 characters."""
     try:
         text = json.dumps(value, default=str, ensure_ascii=False)
-    except (ValueError, RecursionError):  # a number of thousands of digits, or lists as deep
+    except (ValueError, RecursionError):  # a number with thousands of digits, or deeply nested lists
         return "a value too long to show"
     return text if len(text) <= 80 else text[:76] + " ..."
 
 
 class Place(NamedTuple):
-    """What a listener takes: a port on an interface of this machine, or on all of them."""
+    """The port and interface that a listener binds. An empty interface means all interfaces."""
 
     port: int
     interface: str
 
     def collides(self, other: Place) -> bool:
-        """Whether two cannot listen here and there at a time. Port 0 is any that is free."""
+        """Return whether the two addresses cannot both be bound. Port 0 picks a free port, so it never collides."""
         if self.port != other.port or self.port == 0 or (":" in self.interface) != (":" in other.interface):
             return False
         return self.interface == other.interface or not ALL_INTERFACES.isdisjoint((self.interface, other.interface))
 
 
 class _PlaceFinder:
-    """In the place of a reactor: it listens nowhere and tells where an endpoint would."""
+    """A fake reactor that returns the address that an endpoint would bind, without listening."""
 
     def listenTCP(self, port: int, factory: object, backlog: int = 50, interface: str = "") -> Place:
         return Place(port, interface)
@@ -116,7 +120,7 @@ class _PlaceFinder:
 
 
 def place_of(endpoint: str) -> Place | None:
-    """Where an endpoint string, which is one, listens; None if that is no port of the network."""
+    """Return the port and interface of a valid endpoint string, or None if it is not a TCP or TLS endpoint."""
     if endpoint.partition(":")[0] not in PORT_KINDS:
         return None
     places: list[Place] = []
@@ -125,7 +129,7 @@ def place_of(endpoint: str) -> Place | None:
 
 
 def places_of(listen: object) -> list[Place]:
-    """Parse the unchecked value of a key `listen`. Entries that are invalid or have no port are left out."""
+    """Return the bind addresses in an unvalidated `listen` value. Skip entries that are invalid or have no port."""
     endpoints = [endpoint(each, "listen", []) for each in (listen if isinstance(listen, list) else [listen])]
     return [place for each in endpoints if each and (place := place_of(each))]
 
@@ -134,9 +138,9 @@ def places_of(listen: object) -> list[Place]:
 
 
 def integer(least: int, most: int, unit: str, *, zero: str | None = None) -> Reader:
-    """A whole number of `unit`, or of nothing; `zero`, when given, says what an additional 0 means.
+    """Return a reader for an integer in the given range. If `zero` is set, 0 is also valid, and `zero` describes it.
 
-    One of `ms` or `bytes` may also be a text with a unit.
+    If `unit` is `ms` or `bytes`, the value may also be a string with a unit, such as "2s".
     """
     expected = f"a whole number from {least} to {most}{unit and f', in {unit}'}" + (f", or 0: {zero}" if zero else "")
 
@@ -153,7 +157,7 @@ def integer(least: int, most: int, unit: str, *, zero: str | None = None) -> Rea
 
 
 def choice(*choices: str) -> Reader:
-    """One of some texts."""
+    """Return a reader that accepts one of the given strings."""
 
     def convert(value: object) -> str:
         if value in choices:
@@ -164,13 +168,13 @@ def choice(*choices: str) -> Reader:
 
 
 def log_level(value: object, key: str, problems: list[Problem]) -> Any:
-    """The name of a log level, in any case; "warning" is read as "warn"."""
+    """Read the name of a log level, ignoring case. "warning" is read as "warn"."""
     name = value.lower() if isinstance(value, str) else value
     return choice("debug", "info", "warn", "error")("warn" if name == "warning" else name, key, problems)
 
 
 def list_of(read_item: Reader, example: str) -> Reader:
-    """A list, read into a tuple; each wrong item is a problem of its own."""
+    """Return a reader that converts a list to a tuple, and reports each invalid item separately."""
 
     def read(value: object, key: str, problems: list[Problem]) -> Any:
         if isinstance(value, list):
@@ -182,7 +186,7 @@ def list_of(read_item: Reader, example: str) -> Reader:
 
 
 def table_of(read_item: Reader, expected: str) -> Reader:
-    """A table whose keys are the operator's own; each wrong value is a problem of its own."""
+    """Return a reader for a table with arbitrary keys, which reports each invalid value separately."""
 
     def read(value: object, key: str, problems: list[Problem]) -> Any:
         if isinstance(value, dict):
@@ -194,12 +198,12 @@ def table_of(read_item: Reader, expected: str) -> Reader:
 
 
 def one_of(texts: tuple[str, ...], expected: str) -> Reader:
-    """One of more texts than a message could list."""
+    """Return a reader that accepts one of `texts`. Its error says `expected`, for choices too many to list."""
     return _reader(_matching("|".join(map(re.escape, texts))), expected)
 
 
 def pem_file(label: str, *, or_store: bool = False) -> Reader:
-    """The path of a readable PEM file that holds a `label` block, or with `or_store` of a PKCS12 or JKS file."""
+    """Return a reader for the path of a PEM file with a `label` block. `or_store` also accepts PKCS12 and JKS."""
     kinds = "PEM, PKCS12 or JKS file" if or_store else "PEM file"
 
     def convert(value: object) -> str:
@@ -215,7 +219,7 @@ def pem_file(label: str, *, or_store: bool = False) -> Reader:
 
 
 def pem_content(path: str) -> bytes | None:
-    """What a PEM file holds; None for a PKCS12 or JKS store, and for a file that is gone."""
+    """Return the content of a PEM file, or None if the file is unreadable or a PKCS12 or JKS store."""
     try:
         content = _content(path, "file")
     except ValueError:
@@ -231,7 +235,7 @@ def _content(path: str, kind: str) -> bytes:
 
 
 def read_secret(path: str) -> bytes:
-    """The secret in a file, without the space around it. Raises ValueError with what would be right."""
+    """Read a secret file, stripping whitespace. Raises ValueError if it is unreadable, or has a bad mode or size."""
     try:
         mode = os.stat(path).st_mode
         secret = read_bytes(path, SECRET_BYTES_MOST).strip()
@@ -247,7 +251,10 @@ def read_secret(path: str) -> bytes:
 
 
 def _is_container_secret(path: str) -> bool:
-    """Kubernetes (behind `..data`) and Docker mount a secret for one container only, by default readable by all."""
+    """Return whether the file is a secret mounted by Kubernetes (under `..data`) or Docker.
+
+    Such a file is world-readable by default, but only one container sees it.
+    """
     real = os.path.realpath(path)
     return "/.." in real or real.startswith("/run/secrets/")
 
@@ -266,7 +273,7 @@ def _readable_file(value: object) -> str:
     try:
         read_bytes(path, 0)
     except OSError as error:
-        if error.errno != errno.EFBIG:  # the limit is for whoever uses the file
+        if error.errno != errno.EFBIG:  # the code that uses the file limits its size
             raise ValueError(f"a readable file ({path}: {error.strerror})") from error
     return path
 
@@ -287,7 +294,7 @@ def _path(value: object) -> str:
     text = _text(value)
     if "\0" in text:
         raise ValueError
-    # Earlier releases did not expand `~`: a directory of that name which they made keeps opening.
+    # Earlier releases did not expand `~`, so keep using a directory that they created under that literal name.
     expanded = text if os.path.lexists(text) else os.path.expanduser(text)
     return os.path.abspath(os.path.join(BASE_DIRECTORY.get(), expanded))
 
@@ -299,7 +306,7 @@ def _boolean(value: object) -> bool:
 
 
 def _as_endpoint(text: str) -> str:
-    """The endpoint string of HOST:PORT, or of :PORT for every interface. `tcp:2181` and its like stay endpoints."""
+    """Convert HOST:PORT, or :PORT for all interfaces, to an endpoint string. Return any other text unchanged."""
     match = re.fullmatch(rf"({HOST})?:([0-9]+)", text)
     host = match and match[1] or ""
     if not match or _is_endpoint_kind(host.lower()) or (host.startswith("[") and not is_ip_address(host)):
@@ -322,9 +329,9 @@ def _endpoint(value: object) -> str:
     try:
         if kind in PORT_KINDS and not is_port(port):
             raise ValueError(f"a port from 0 to {PORT_MOST}")
-        serverFromString(None, text)  # the reactor is needed to listen only
+        serverFromString(None, text)  # parsing needs no reactor
     except Exception as error:
-        why = re.sub(r"^_\w+\(\) (got an )?", "", str(error))  # a wrong option names the function that has none such
+        why = re.sub(r"^_\w+\(\) (got an )?", "", str(error))  # drop the name of Twisted's internal parser
         raise ValueError(f"{ENDPOINT} ({why})") from error
     return text
 
@@ -344,7 +351,7 @@ def _super_digest(value: object) -> str:
     try:
         sha1 = base64.b64decode(digest, validate=True)
     except ValueError:
-        raise ValueError from None  # its text says nothing of the key
+        raise ValueError from None  # base64's message would not say what is expected
     if user and len(sha1) == SHA1_BYTES:
         return f"{user}:{digest}"
     raise ValueError

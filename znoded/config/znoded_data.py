@@ -1,4 +1,4 @@
-"""What reading a configuration needs to know about an existing data directory. `zab_raft.storage` owns its format."""
+"""Inspects an existing data directory while the configuration is loaded. `zab_raft.storage` owns its format."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ import os
 
 from znoded.common.volume import contents_of
 
-#: In the directory of `znoded serve --members`.
+#: The glob for the members' configuration files in the directory of `znoded serve --members`.
 MEMBER_FILES = "member-*/member.toml"
 _META_BYTES_MOST = 4096
 
 
 def is_znoded_directory(path: str) -> bool:
-    """Whether a member has been started on this data directory."""
+    """Return whether a znoded server has ever been started on this data directory."""
     return os.path.isfile(os.path.join(path, "meta"))
 
 
 def is_cluster_directory(path: str) -> bool:
-    """Whether the data directory is that of a cluster member, which cannot run standalone."""
+    """Return whether the data directory belongs to a cluster member, and so cannot be used standalone."""
     try:
         with open(os.path.join(path, "meta"), "rb") as file:
             return b"\nincarnation " in file.read(_META_BYTES_MOST)
@@ -26,7 +26,7 @@ def is_cluster_directory(path: str) -> bool:
 
 
 def holds_its_log(path: str) -> bool:
-    """Whether the log is already in the data directory, where it stays whatever `log.dir` says."""
+    """Return whether the write-ahead log is already in the data directory, where it stays regardless of `log.dir`."""
     try:
         return bool(contents_of(os.path.join(path, "log")))
     except OSError:

@@ -13,9 +13,9 @@ from znoded.config.znoded_data import is_znoded_directory
 IMPORT_RECORD = "imported"
 #: `znoded migrate run` puts this snapshot, which ZooKeeper cannot load, into `version-2` just before the cutover.
 FENCE = "snapshot.7fffffffffffffff"
-#: It adds this to the names of what it sets aside.
+#: The suffix that `znoded migrate run` adds to the ZooKeeper files that it moves aside.
 ASIDE = ".before-znoded"
-#: A file in `version-2`, with its kind and its zxid.
+#: Matches the name of a data file in `version-2`, capturing its kind and its zxid.
 DATA_FILE = re.compile(r"(snapshot|log)\.([0-9a-f]+)(?:\.gz|\.snappy)?")
 
 
@@ -28,14 +28,17 @@ class ZooKeeperData:
 
 
 def find_zookeeper_data(data_dir: str, log_dir: str | None = None) -> ZooKeeperData | None:
-    """ZooKeeper's data in a data directory and a log directory; None if neither has any."""
+    """Look for ZooKeeper's snapshots and logs in the two directories. Return None if neither has any."""
     candidates = dict.fromkeys(os.path.join(each, "version-2") for each in (data_dir, log_dir) if each)
     found = tuple(path for path in candidates if _has_data(path))
     return ZooKeeperData(found, is_znoded_directory(data_dir)) if found else None
 
 
 def why_fenced(*directories: str | None) -> str:
-    """Empty unless `znoded migrate run` has retired the ZooKeeper of these directories. Version 0.4 left no fence."""
+    """Return an error message if `znoded migrate run` has retired the ZooKeeper in these directories, else "".
+
+    Version 0.4 left no `FENCE` file, so a renamed `myid` counts too.
+    """
     paths = (
         os.path.join(each, name) for each in directories if each for name in (f"version-2/{FENCE}", f"myid{ASIDE}")
     )
@@ -57,7 +60,7 @@ def _has_data(path: str) -> bool:
 
 
 def data_warnings(config: Config) -> list[str]:
-    """What a start does about ZooKeeper's data in the member's directories, unless it was imported already."""
+    """Return warnings about ZooKeeper data that is not yet imported: startup will import it, ignore it, or fail."""
     found = find_zookeeper_data(config.data_dir, config.log.dir)
     if found is None:
         return []

@@ -1,13 +1,15 @@
-"""The entry point of the container image, which stands in for ZooKeeper's official image.
+"""The entry point of the container image, a drop-in replacement for ZooKeeper's official image.
 
-See docs/operate/containers.md.
+Start at `__main__.py`, which dispatches the container's command. Before a server runs, `start.py` picks its directories
+(`volumes.py`), drops root (`user.py`) and writes a zoo.cfg from the environment (`variables.py`, with `bitnami.py` and
+`confluent.py` for those images' variables). `probes.py` has the health check. See docs/operate/containers.md.
 """
 
 import sys
 
 
 class ContainerError(Exception):
-    """Why a command cannot run, as a message for the user."""
+    """Raised when the container's command cannot run. The message is shown to the user."""
 
 
 def warn(message: str) -> None:

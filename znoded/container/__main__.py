@@ -49,7 +49,7 @@ def _run(name: str, command: list[str]) -> int:
     start.prepare_program(name, arguments)
     if name == "znoded":
         return znoded(arguments)
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and the program would inherit that
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores SIGPIPE, and exec would pass that on
     try:
         os.execvp(command[0], command)
     except FileNotFoundError:

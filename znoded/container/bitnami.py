@@ -1,4 +1,4 @@
-"""The `ZOO_*` variables that Bitnami's image has and the official one lacks."""
+"""Translates the `ZOO_*` environment variables that Bitnami's image has and the official image lacks."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
 
 
 def lines(environment: Environment, has_zookeeper_data: bool) -> Iterator[Line]:
-    """All but the servers, the member's number and the plain client port. Raises ContainerError."""
+    """Yield zoo.cfg lines for Bitnami's variables, except servers, id and plain port. Raises ContainerError."""
     yield from (environment.line(name, key) for name, key in _KEYS.items())
     for name, key in _SWITCHES.items():
         yield Line(name, key, environment.get(name) and str(environment.is_on(name)).lower())
@@ -37,7 +37,7 @@ def lines(environment: Environment, has_zookeeper_data: bool) -> Iterator[Line]:
         yield Line(QUORUM_AUTH, "quorum.auth.enableSasl", "true")
     if environment.is_on(CLIENT_AUTH):
         yield Line(CLIENT_AUTH, "authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
-        # Bitnami's first start gives the root an ACL for its users. An imported tree has that, and a new one does not.
+        # Bitnami's first start restricts the root ACL to its users. A new tree lacks that ACL, so require a login.
         yield Line(CLIENT_AUTH, "sessionRequireClientSASLAuth", "" if has_zookeeper_data else "true")
     elif environment.get("ALLOW_ANONYMOUS_LOGIN") and not environment.is_on("ALLOW_ANONYMOUS_LOGIN"):
         raise ContainerError(f"ALLOW_ANONYMOUS_LOGIN is off, and so is {CLIENT_AUTH}: switch one of them on")
@@ -47,7 +47,10 @@ def lines(environment: Environment, has_zookeeper_data: bool) -> Iterator[Line]:
 
 
 def _tls(environment: Environment) -> Iterator[Line]:
-    """The settings of a switch that is off are read too: they are known, and protect nothing in Bitnami's image."""
+    """Yield the zoo.cfg lines for client TLS and quorum TLS, if enabled.
+
+    The variables are read even with TLS off, so that they are not rejected as unknown. Bitnami ignores them then too.
+    """
     port = environment.get("ZOO_TLS_PORT_NUMBER") or "3181"
     for switch, prefix, auth in (
         (Line(CLIENT_TLS, "secureClientPort", port), "ssl", "ZOO_TLS_CLIENT_AUTH"),
@@ -65,7 +68,7 @@ def _tls(environment: Environment) -> Iterator[Line]:
 
 
 def jaas(environment: Environment) -> str:
-    """The text of the JAAS file; empty without logins. Raises ContainerError."""
+    """Return the text of a JAAS file for Bitnami's login variables; empty if auth is off. Raises ContainerError."""
     sections = {}
     if environment.is_on(CLIENT_AUTH):
         sections["Server"] = _users(environment, CLIENT_AUTH, "ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS")

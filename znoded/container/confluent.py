@@ -1,4 +1,4 @@
-"""The `ZOOKEEPER_*` variables of Confluent's image."""
+"""Translates the `ZOOKEEPER_*` environment variables of Confluent's image to zoo.cfg lines."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _OTHERS = """tickTime initLimit syncLimit globalOutstandingLimit preAllocSize sn
 
 
 def _letters(name: str) -> str:
-    """What a variable has in common with its key. Confluent's image spells OCSP as OCPS."""
+    """Normalize a variable name or a zoo.cfg key so that the two compare equal. Confluent spells OCSP as OCPS."""
     return re.sub("[_.]", "", name.lower()).replace("ocps", "ocsp")
 
 
@@ -34,7 +34,7 @@ _KEYS = {
 
 
 def lines(environment: Environment) -> Iterator[Line]:
-    """All but the servers, the member's number and the plain client port."""
+    """Yield the zoo.cfg lines for Confluent's variables, except the servers, the server id and the plain port."""
     for name in environment.names("ZOOKEEPER_"):
         letters = _letters(name.removeprefix("ZOOKEEPER_"))
         if key := _KEYS.get(letters):

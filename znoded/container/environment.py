@@ -1,4 +1,4 @@
-"""A container's variables, as compose files and Kubernetes write them."""
+"""Reads a container's environment variables, allowing for how Compose files and Kubernetes write them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from znoded.config.values import shown
 from znoded.config.zoo_cfg.translation import is_on
 from znoded.container import ContainerError
 
-#: What Kubernetes sets for a Service, beside the `tcp://` addresses.
+#: Matches the variables that Kubernetes injects for a Service, other than those with `tcp://` values.
 _SERVICE_LINK = re.compile(r".*_(SERVICE_(HOST|PORT).*|PORT_[0-9]+_TCP.*)")
 _PROTECTION = re.compile(
     r"SSL|TLS|AUTH|SASL|JAAS|KERBEROS|KRB5|SECUR|CERT|(KEY|TRUST)_?STORE|(WHITE|ALLOW)_?LIST|DIGEST|AUDIT|HTTPS|"
@@ -21,7 +21,7 @@ _PROTECTION = re.compile(
 
 
 class Line(NamedTuple):
-    """A key of zoo.cfg with its value, and the variable that asks for it."""
+    """A zoo.cfg key and its value, with the environment variable that they came from."""
 
     variable: str
     key: str
@@ -29,13 +29,16 @@ class Line(NamedTuple):
 
     @property
     def text(self) -> str:
-        """A last backslash would swallow the next line."""
+        """The line as `key=value`. A trailing backslash is escaped, or it would continue onto the next line."""
         is_continued = (len(self.value) - len(self.value.rstrip("\\"))) % 2
         return f"{self.key}={self.value}" + "\\" * is_continued
 
 
 class Environment:
-    """An empty variable counts as absent. `NAME_FILE` names a file with the value of `NAME`, as in Bitnami's image."""
+    """A container's environment variables, with a record of which have been read.
+
+    An empty variable counts as unset. `NAME_FILE` names a file with the value of `NAME`, as in Bitnami's image.
+    """
 
     def __init__(self, variables: Mapping[str, str]) -> None:
         self._values = {
@@ -46,7 +49,7 @@ class Environment:
         self._asked: set[str] = set()
 
     def secret(self, name: str) -> str:
-        """The value on one line, with its quotes and blanks. Raises ContainerError."""
+        """Return a variable's value joined into one line, keeping quotes and inner spaces. Raises ContainerError."""
         self._asked |= {name, f"{name}_FILE"}
         if path := self._values.pop(f"{name}_FILE", ""):
             try:
@@ -57,11 +60,11 @@ class Environment:
         return " ".join(self._values.get(name, "").splitlines())
 
     def get(self, name: str) -> str:
-        """The value without the quotes that `- NAME="value"` in a compose file leaves around it."""
+        """Return a variable's value, without the quotes that `- NAME="value"` in a Compose file leaves around it."""
         return _unquoted(" ".join(self.secret(name).split()))
 
     def line(self, name: str, key: str) -> Line:
-        """The line in which a variable's value is that of a key."""
+        """Return the zoo.cfg line that sets `key` to the value of the variable `name`."""
         return Line(name, key, self.secret(name) if "password" in key.lower() else self.get(name))
 
     def is_on(self, name: str) -> bool:
@@ -71,17 +74,17 @@ class Environment:
         return [name for name in self._values if name.startswith(prefix)]
 
     def unused(self) -> Iterator[str]:
-        """The variables that seem meant for the server, and that nobody has asked for."""
+        """Yield the names of the `ZOO_*` and `ZOOKEEPER_*` variables that have not been read."""
         return (name for name in (*self.names("ZOO_"), *self.names("ZOOKEEPER_")) if name not in self._asked)
 
     def protects(self, name: str) -> bool:
-        """Whether a variable has the name of a protection, and does not switch it off."""
+        """Return whether a variable's name looks like a security setting, and its value does not turn it off."""
         return bool(_PROTECTION.search(name)) and self.get(name).lower() not in ("", "false", "no", "off", "0")
 
     def server_lines(self, name: str) -> list[str]:
-        """The `server.N` lines of a list in any image's form. Raises ContainerError.
+        """Convert the server list in the variable `name`, in any image's format, to `server.N` lines.
 
-        A list that names no server would make each container a standalone server with a tree of its own.
+        Raises ContainerError for a malformed list: ignoring it would make each container a separate standalone server.
         """
         text = self.get(name)
         if text.startswith("server.") and all("=" in line[1:-1] for line in text.split()):
@@ -97,7 +100,7 @@ class Environment:
 
 
 def items_of(text: str) -> list[str]:
-    """A list with commas, semicolons or blanks between its items."""
+    """Split a list at commas, semicolons and whitespace."""
     return re.findall(r"[^,;\s]+", text)
 
 

@@ -1,6 +1,6 @@
-"""The image's health check, and the uses of `zkServer.sh` and `zkCli.sh` that compose files have for theirs.
+"""The image's health check, and the `zkServer.sh` and `zkCli.sh` commands that Compose files use as health checks.
 
-A start records where the server listens, because reading the configuration would cost each check ten times as much.
+The server's addresses are saved at startup, because loading the configuration would make each check ten times slower.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _RECORD = "listeners.json"
 
 
 class Listeners(NamedTuple):
-    """Where a probe finds the server; a port that it lacks is 0. The default is for a server with its own command."""
+    """The server's addresses, for health checks. Port 0 means no listener. The defaults apply if none were saved."""
 
     client_host: str = "localhost"
     client_port: int = 2181
@@ -33,13 +33,13 @@ class Listeners(NamedTuple):
 
 
 def _scratch_directories() -> list[str]:
-    """With a read-only root, /dev/shm is what remains."""
+    """Return the candidate paths for the scratch directory. /dev/shm is the fallback for a read-only root."""
     name = f"znoded-{zlib.crc32(os.fsencode(os.environ.get('ZOO_DATA_DIR', ''))):08x}"
     return [os.path.join(parent, name) for parent in (os.environ.get("TMPDIR") or "/tmp", "/dev/shm")]
 
 
 def scratch_directory() -> str:
-    """A directory for files that last as long as the container. Raises ContainerError."""
+    """Create and return a directory for files that last as long as the container. Raises ContainerError."""
     for path in _scratch_directories():
         with suppress(OSError):
             os.makedirs(path, 0o700, exist_ok=True)
@@ -49,7 +49,7 @@ def scratch_directory() -> str:
 
 
 def record(listeners: Listeners) -> None:
-    """Tell later probes where the server listens."""
+    """Save the server's addresses in the scratch directory, for later health checks."""
     with open(os.path.join(scratch_directory(), _RECORD), "w") as file:
         json.dump(listeners, file)
 
@@ -62,7 +62,7 @@ def _recorded() -> Listeners:
 
 
 def _ask(host: str, port: int, request: bytes) -> str:
-    """The answer up to the close. An empty request only connects."""
+    """Send `request`, and return the response up to end of stream. An empty request only tests the connection."""
     try:
         return ask_word((host, port), request, TIMEOUT_S)
     except OSError as error:
@@ -70,9 +70,10 @@ def _ask(host: str, port: int, request: bytes) -> str:
 
 
 def health() -> int:
-    """0 if the server answers. A standalone one must also serve, and a member have caught up. Raises ContainerError.
+    """Run the container's health check, and return its exit status. Raises ContainerError.
 
-    A member needs no quorum: Swarm gives a container its DNS name only once it is healthy, and restarts it when not.
+    The server must respond. A standalone server must also be serving, and a cluster member must have caught up.
+    A member needs no quorum: Swarm gives a container its DNS name only once it is healthy, and restarts it otherwise.
     """
     at = _recorded()
     answer = _ask(at.client_host, at.client_port, b"" if at.is_tls else b"srvr")
@@ -83,7 +84,7 @@ def health() -> int:
 
 
 def status() -> int:
-    """`zkServer.sh status`: prints the mode, and gives 1 unless the server serves. Raises ContainerError."""
+    """Emulate `zkServer.sh status`: print the mode and return 0. Raises ContainerError unless the server serves."""
     at = _recorded()
     if not at.is_tls:
         mode = mode_in(_ask(at.client_host, at.client_port, b"srvr"))
@@ -99,7 +100,7 @@ def status() -> int:
 
 
 def zk_cli_arguments(arguments: list[str]) -> list[str]:
-    """The arguments of `znoded` for a read by `zkCli.sh`. Raises ContainerError for any other use."""
+    """Convert the arguments of `zkCli.sh ls|get|stat` to those of `znoded`. Raises ContainerError for other uses."""
     hosts = "localhost:2181"
     if len(arguments) > 1 and arguments[0] == "-server":
         hosts, arguments = arguments[1], arguments[2:]

@@ -1,4 +1,4 @@
-"""What comes before the container's command: its user, zoo.cfg and `myid`, and a look at the volumes."""
+"""Prepares the container for its command: drops root, writes zoo.cfg and `myid`, and checks the volumes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ from znoded.zab_raft.storage.log_location import LOCATION_FILE
 
 
 def prepare_server(options: list[str]) -> list[str]:
-    """Returns the options of `znoded serve`, with `options` among them. Raises ContainerError and OSError."""
+    """Set up the container for a server, and return the options for `znoded serve`, including `options`.
+
+    Raises ContainerError or OSError.
+    """
     variables = Variables(os.environ)
     if _has_former_volume(variables):
         user.leave_root(user.FORMER)
@@ -36,7 +39,7 @@ def prepare_server(options: list[str]) -> list[str]:
     os.environ.update(variables.flags())
     user.leave_root(variables.user, _volumes(variables))
     _provide_jaas(variables.jaas())
-    with ExitStack() as undo:  # a refused value must not stay in a volume, where it would win over the corrected one
+    with ExitStack() as undo:  # a rejected value must not stay in a volume, or it would override the correction
         path = _provide_zoo_cfg(variables, undo)
         config = _load(path, variables, undo)
         _check_volumes(config, variables)
@@ -46,14 +49,17 @@ def prepare_server(options: list[str]) -> list[str]:
 
 
 def prepare_program(name: str, arguments: list[str]) -> None:
-    """For any other command. A shell stays root, and may add to zoo.cfg before it starts the server."""
+    """Set up the container for a command other than `zkServer.sh start-foreground`.
+
+    `znoded` and `twistd` drop root. A shell stays root, and gets a zoo.cfg to extend before it starts the server.
+    """
     variables = Variables(os.environ)
     if name == "twistd" or (name == "znoded" and _has_former_volume(variables)):
         user.leave_root(user.FORMER)
     elif name == "znoded":
         user.leave_root(variables.user, _volumes(variables) if arguments[:1] in (["serve"], ["restore"]) else ())
     elif not _has_former_volume(variables):
-        with suppress(OSError):  # it exists, or the server's start will find another place for it
+        with suppress(OSError):  # zoo.cfg exists, or the server's startup will write it elsewhere
             _create(_own_zoo_cfg(variables), _zoo_cfg_text(variables), ExitStack())
 
 
@@ -66,7 +72,7 @@ def _own_zoo_cfg(variables: Variables) -> str:
 
 
 def _has_former_volume(variables: Variables) -> bool:
-    """Whether the container is set up for the image of znoded 0.3, and not for ZooKeeper's."""
+    """Return whether the container is set up for the image of znoded 0.3, and not for ZooKeeper's image."""
     if os.path.lexists(_own_zoo_cfg(variables)) or any(map(variables.get, FOR_ZOO_CFG)) or variables.protections():
         return False
     if volumes.has_data(volumes.FORMER_DATA_DIR):
@@ -87,7 +93,7 @@ def _stored_id(data_dir: str) -> int | None:
 
 
 def _create(path: str, text: str, undo: ExitStack) -> None:
-    """Write a new file so that a crash leaves all of it or nothing. Raises OSError, also if it exists."""
+    """Create a file atomically, and register its removal with `undo`. Raises OSError, also if the file exists."""
     if os.path.lexists(path):
         raise FileExistsError(path)
     os.makedirs(os.path.dirname(path), exist_ok=True)
@@ -97,7 +103,10 @@ def _create(path: str, text: str, undo: ExitStack) -> None:
 
 
 def _provide_jaas(text: str) -> None:
-    """The passwords stay out of the volumes. Of all variables with flags `_JAVA_OPTIONS` is read last."""
+    """Write `text`, if any, to a JAAS file, and point the JVM flags at that file.
+
+    The scratch directory keeps the passwords out of the volumes. `_JAVA_OPTIONS` is read last, so its flag wins.
+    """
     if text:
         path = os.path.join(probes.scratch_directory(), "jaas.conf")
         with open(path, "w", encoding="utf-8", errors="surrogateescape") as file:
@@ -106,7 +115,7 @@ def _provide_jaas(text: str) -> None:
 
 
 def _provide_zoo_cfg(variables: Variables, undo: ExitStack) -> str:
-    """The path of zoo.cfg. As in ZooKeeper's image, one that exists wins over the variables."""
+    """Return the path of zoo.cfg. As in ZooKeeper's image, generate it from the variables only if it is missing."""
     path = _own_zoo_cfg(variables)
     if os.path.lexists(path):
         _check_overruled_variables(path, variables)
@@ -119,7 +128,7 @@ def _provide_zoo_cfg(variables: Variables, undo: ExitStack) -> str:
     for name in (*SCRIPTS, "zoo.cfg"):
         with suppress(FileNotFoundError):
             os.unlink(os.path.join(scratch, name))
-    for name in SCRIPTS:  # they are looked for beside zoo.cfg, and may switch protections on
+    for name in SCRIPTS:  # the scripts must be beside zoo.cfg, and may enable security settings
         os.symlink(os.path.abspath(os.path.join(variables.conf_dir, name)), os.path.join(scratch, name))
     os.environ.setdefault("ZOOCFGDIR", variables.conf_dir)
     _create(path := os.path.join(scratch, "zoo.cfg"), text, undo)
@@ -127,7 +136,10 @@ def _provide_zoo_cfg(variables: Variables, undo: ExitStack) -> str:
 
 
 def _check_overruled_variables(path: str, variables: Variables) -> None:
-    """The official image's variables yield to the file, as they do there. The others' protections must be in it."""
+    """Warn about environment variables that an existing zoo.cfg overrides, as it does in the official image.
+
+    Raises ContainerError if the file lacks a security setting from Bitnami's or Confluent's variables.
+    """
     text = read_text(path, fallback="latin-1")
     with suppress(ContainerError):
         if text.startswith(_zoo_cfg_text(variables)):
@@ -146,12 +158,12 @@ def _origins(lines: Iterable[Line]) -> str:
 
 
 def _load(path: str, variables: Variables, undo: ExitStack) -> Config:
-    """Add `myid` and the defaults of ZooKeeper's image to a zoo.cfg, and read it."""
-    with suppress(OSError, ValueError):  # `load_zoo_cfg` names these
+    """Load a zoo.cfg with the defaults of ZooKeeper's image, creating `myid` if it is missing."""
+    with suppress(OSError, ValueError):  # `load_zoo_cfg` reports these errors below
         found = zoo_cfg.read(path, {}, os.environ)
         defaults = ["-Dzookeeper.admin.serverAddress=0.0.0.0"] if found.result("admin.listen") else []
         defaults += [f"-Dzookeeper.log.dir={variables.log_dir}"] if found.result("audit.file") else []
-        # Of all variables with flags this one is read first, so any setting of the user wins.
+        # JAVA_TOOL_OPTIONS is read before the other flag variables, so the user's settings win.
         os.environ["JAVA_TOOL_OPTIONS"] = " ".join([*defaults, os.environ.get("JAVA_TOOL_OPTIONS", "")])
         if data_dir := found.result("data_dir"):
             _provide_my_id(data_dir, variables, undo)
@@ -178,14 +190,18 @@ def _provide_my_id(data_dir: str, variables: Variables, undo: ExitStack) -> None
 
 
 def _corrects_default_id(data_dir: str, variables: Variables) -> bool:
-    """Whether an earlier start, which lacked the variable, has left the default number and nothing of value."""
+    """Return whether to replace `myid`: an earlier start without the id variable left the default 1 and no data."""
     if not variables.get(variables.id_variable) or _stored_id(data_dir) != 1 or variables.my_id() == 1:
         return False
     return not find_zookeeper_data(data_dir) and is_unused_at(data_dir, OfflineTree())
 
 
 def _check_volumes(config: Config, variables: Variables) -> None:
-    """Never start empty beside data, import beside znoded's, or put the log where it is lost without the data."""
+    """Check that the server's choice of volumes neither hides nor loses data.
+
+    Raises ContainerError if it would start empty, or import outdated ZooKeeper files, while data exists elsewhere.
+    Keeps a new log in the data directory if only that directory outlives the container.
+    """
     used = [path for path in (config.data_dir, config.log.dir) if path]
     unused = volumes.passed_over(used, variables.own_dirs)
     if others := " and ".join(unused):
@@ -218,7 +234,7 @@ def _check_volumes(config: Config, variables: Variables) -> None:
 
 
 def _hides_writes(config: Config, others: list[str]) -> bool:
-    """Whether no client ever wrote to the server's own data, as after a trial start, but may have to the others."""
+    """Return whether `others` may hold client writes while the server's own data has none, as after a trial start."""
     if config.migrate is not None or _may_have_writes(config.data_dir, config.log.dir):
         return False
     return any(map(_may_have_writes, others))

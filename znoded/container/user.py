@@ -1,4 +1,4 @@
-"""A container that is started as root gives its volumes to an ordinary user, and goes on as that user."""
+"""Drops root privileges in a container, after making an ordinary user the owner of its volumes."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from collections.abc import Iterable, Iterator
 
 from znoded.container import ContainerError, warn
 
-#: User and group of ZooKeeper's official image, which owns the volumes and the key stores that were made for it.
+#: The uid and gid in ZooKeeper's official image. That user owns the volumes and key stores made for that image.
 ZOOKEEPER = (1000, 1000)
-#: Those of Bitnami's image.
+#: The uid and gid in Bitnami's image.
 BITNAMI = (1001, 0)
-#: Those of the image of znoded 0.3.
+#: The uid and gid in the image of znoded 0.3.
 FORMER = (10001, 0)
 
 
 def leave_root(user: tuple[int, int], volumes: Iterable[str] = ()) -> None:
-    """Does nothing if the container was given a user. Raises ContainerError."""
+    """If running as root, chown `volumes` and switch to `user`, a (uid, gid) pair. Raises ContainerError."""
     if os.geteuid() != 0:
         return
     uid, gid = user
@@ -34,7 +34,7 @@ def leave_root(user: tuple[int, int], volumes: Iterable[str] = ()) -> None:
 
 
 def _give(volume: str, uid: int) -> None:
-    """A failure is only a warning: the file may be mounted read-only, or be usable as it is."""
+    """Recursively chown a volume to `uid`. A failure only warns: the file may be read-only, or usable as it is."""
     if volume == "/":
         raise ContainerError("a directory of the server cannot be /")
     failures = []
@@ -49,7 +49,7 @@ def _give(volume: str, uid: int) -> None:
 
 
 def _paths(volume: str) -> Iterator[str]:
-    """The directory, which is made if that is possible, and all below it. Links are not followed."""
+    """Create the directory `volume` if possible, and yield it and every path below it, not following symlinks."""
     try:
         os.makedirs(volume, exist_ok=True)
     except OSError:

@@ -1,4 +1,4 @@
-"""The variables of ZooKeeper's official image, and the zoo.cfg that they stand for with Bitnami's and Confluent's."""
+"""Generates a zoo.cfg from the environment variables of the official, Bitnami and Confluent ZooKeeper images."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ KEYS = {
     "ZOO_ADMINSERVER_ENABLED": ("admin.enableServer", "true"),
     "ZOO_4LW_COMMANDS_WHITELIST": ("4lw.commands.whitelist", ""),
 }
-#: The official image's variables that count only if there is no zoo.cfg yet.
+#: The official image's variables that apply only if there is no zoo.cfg yet.
 FOR_ZOO_CFG = (*KEYS, "ZOO_SERVERS", "ZOO_CFG_EXTRA")
-#: One setting in several images. The first variable that is set counts.
+#: The names that different images use for the same setting. The first variable that is set wins.
 _MY_ID = ("ZOO_MY_ID", "ZOO_SERVER_ID", "ZOOKEEPER_SERVER_ID")
 _PORT = ("ZOO_PORT", "ZOO_PORT_NUMBER", "ZOOKEEPER_CLIENT_PORT")
 _SERVERS = ("ZOO_SERVERS", "ZOOKEEPER_SERVERS")
-#: Compose files copy these from the Kafka service. Confluent's ZooKeeper image ignores them.
+#: Not security settings, despite their names: Compose files copy them from Kafka, and Confluent's image ignores them.
 _NO_PROTECTION = re.compile(
     "ZOOKEEPER_(SASL_ENABLED|SET_ACL|SSL_CLIENT_ENABLE|SSL_KEY_(PASSWORD|CREDENTIALS)|"
     "SSL_(KEY|TRUST)STORE_(FILENAME|CREDENTIALS))"
@@ -40,14 +40,14 @@ _NO_ADMIN = "admin.enableServer=false"
 
 
 class Variables:
-    """What a container's environment and volumes say about its server. Raises ContainerError."""
+    """The server's settings, derived from the container's environment and volumes. Raises ContainerError."""
 
     def __init__(self, variables: Mapping[str, str]) -> None:
         self._environment = environment = Environment(variables)
         self.get = environment.get
         conf_dir, data_dir, data_log_dir, self.log_dir = (self.get(name) or path for name, path in DIRECTORIES.items())
         self.conf_dir = volumes.conf_dir(conf_dir)
-        #: The official image's two directories, which are not the server's if it uses another image's volume.
+        #: The official image's data and log directories. The server may use another image's volume instead.
         self.own_dirs = data_dir, data_log_dir
         self.data_dir, self.data_log_dir = volumes.choose(data_dir, data_log_dir)
         is_bitnami = any(map(environment.is_on, bitnami.PROTECTIONS)) or volumes.is_bitnamis(self.data_dir, data_dir)
@@ -58,42 +58,42 @@ class Variables:
 
     @property
     def id_variable(self) -> str:
-        """The variable with the number of this member."""
+        """The name of the environment variable that holds this member's server id."""
         return self._first(_MY_ID)
 
     def my_id(self) -> int:
-        """The number of this member. Raises ContainerError."""
+        """Return this member's server id from the environment; 1 by default. Raises ContainerError."""
         text = self.get(self.id_variable) or "1"
         if not re.fullmatch("[0-9]{1,18}", text):
             raise ContainerError(f"{self.id_variable} is {shown(text)}: it must be the N of this member's server.N")
         return int(text)
 
     def foreign_lines(self) -> list[Line]:
-        """What Bitnami's and Confluent's variables add to zoo.cfg. Raises ContainerError."""
+        """Return the zoo.cfg lines for Bitnami's and Confluent's variables. Raises ContainerError."""
         has_zookeeper_data = find_zookeeper_data(self.data_dir, self.data_log_dir) is not None
         lines = (*confluent.lines(self._environment), *bitnami.lines(self._environment, has_zookeeper_data))
         return list({line.key: line for line in lines if line.value}.values())
 
     def protections(self) -> list[Line]:
-        """Those of `foreign_lines` without which the server would be more open. Raises ContainerError."""
+        """Return the security-related zoo.cfg lines for Bitnami's and Confluent's variables. Raises ContainerError."""
         protects = self._environment.protects
         return [line for line in self.foreign_lines() if protects(line.variable) or line.text == _NO_ADMIN]
 
     def jaas(self) -> str:
-        """The text of a JAAS file, if the variables have logins. Raises ContainerError."""
+        """Return the text of a JAAS file for the logins in the environment; empty for none. Raises ContainerError."""
         return bitnami.jaas(self._environment)
 
     def flags(self) -> dict[str, str]:
-        """The variables with JVM flags, without quotes around them. Raises ContainerError."""
+        """Return the environment variables that hold JVM flags, with outer quotes removed. Raises ContainerError."""
         return {name: value for name in FLAG_VARIABLES if (value := self.get(name))}
 
     def zoo_cfg(self, member: int) -> str:
-        """The text of zoo.cfg. Raises ContainerError."""
+        """Generate the text of zoo.cfg for the server with the id `member`. Raises ContainerError."""
         has_log_dir = volumes.is_for_the_log(self.data_log_dir, self.data_dir)
         values = {"dataDir": self.data_dir, "dataLogDir": self.data_log_dir if has_log_dir else ""}
         values |= dict(KEYS.values())
         if self.get("ZOOKEEPER_CLIENT_PORT") or self.get("ZOOKEEPER_SECURE_CLIENT_PORT"):
-            # Confluent's image writes neither key, so ZooKeeper's default or a JVM flag counts.
+            # Confluent's image writes neither key, so ZooKeeper's default or a JVM flag applies.
             values |= {"tickTime": "3000", "admin.enableServer": ""}
         foreign = {line.key: line for line in self.foreign_lines()}
         values |= {key: value for name, (key, _) in KEYS.items() if (value := self.get(name))}
@@ -105,7 +105,7 @@ class Variables:
         return "".join(f"{line}\n" for line in (*lines, *(line.text for line in foreign.values()), *servers, *extra))
 
     def _port(self) -> str:
-        """The plain client port. Confluent's image opens none unless it is asked to."""
+        """Return the plain client port. As in Confluent's image, it is empty if only the TLS port is configured."""
         given = [name for name in _PORT if self.get(name)]
         if self.get("ZOOKEEPER_SECURE_CLIENT_PORT") and "ZOOKEEPER_CLIENT_PORT" not in given:
             return ""
@@ -120,8 +120,8 @@ class Variables:
         return lines
 
     def unknown(self) -> list[str]:
-        """The variables that seem meant for the server and have no effect. Raises ContainerError if that is unsafe."""
-        for name in (*FOR_ZOO_CFG, *_MY_ID, *_PORT, *_SERVERS):  # a variable is known once it has been asked for
+        """Return unrecognized `ZOO*` variables. Raises ContainerError if any looks like a security setting."""
+        for name in (*FOR_ZOO_CFG, *_MY_ID, *_PORT, *_SERVERS):  # reading a variable marks it as known
             self.get(name)
         self.foreign_lines()
         self.jaas()

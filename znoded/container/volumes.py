@@ -1,4 +1,4 @@
-"""Which directories the server uses, which outlive the container, and which hold data that a start would pass over."""
+"""Chooses the server's directories among the container's volumes, and finds data that would be ignored or lost."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from znoded.config.zookeeper_data import find_zookeeper_data
 MOUNT_TABLE = "/proc/self/mountinfo"
 #: Where the image of znoded 0.3 kept its data.
 FORMER_DATA_DIR = "/var/lib/znoded/data"
-#: Where that image and those of Bitnami, Confluent and wurstmeister keep data.
+#: The data directories in the images of znoded 0.3, Bitnami, Confluent and wurstmeister.
 OTHER_IMAGES = (FORMER_DATA_DIR, "/bitnami/zookeeper/data", "/var/lib/zookeeper/*", "/opt/zookeeper*/data")
-#: Those three images again: the highest directory at which a volume is mounted for them, and the path from there.
+#: The data directories of Bitnami, Confluent and wurstmeister, as (highest expected mount point, path below it).
 OTHER_DATA_DIRS = (
     *(("/bitnami", "zookeeper/data"), ("/var/lib/zookeeper", "data")),
     *(("/opt/zookeeper*", "data"), ("/var/lib/zookeeper", "")),
 )
 OTHER_LOG_DIRS = (("/var/lib/zookeeper", "log"),)
 OTHER_CONF_DIRS = ("/opt/bitnami/zookeeper/conf", "/opt/zookeeper*/conf")
-#: Docker, Podman and containerd name a volume that nobody asked for by 64 random digits.
+#: Docker, Podman and containerd name an anonymous volume with 64 random hex digits.
 _ANONYMOUS = re.compile(r"/[0-9a-f]{64}(/_data)?$")
 
 
 def _mount_of(path: str) -> tuple[str, str]:
-    """The mount point that a path is under, and its source."""
+    """Return the mount point that contains `path`, and the source of that mount."""
     sources = {}
     with suppress(FileNotFoundError), open(MOUNT_TABLE, errors="surrogateescape") as table:
         sources = {row[4].replace(r"\040", " "): row[3] for row in map(str.split, table)}
@@ -40,13 +40,13 @@ def _mount_of(path: str) -> tuple[str, str]:
 
 
 def is_kept(path: str) -> bool:
-    """Whether a directory is on a named volume or a bind mount, which the next container gets too."""
+    """Return whether a directory is on a named volume or a bind mount, and so outlives the container."""
     point, source = _mount_of(path)
     return point != "/" and not _ANONYMOUS.search(source)
 
 
 def _mounted(patterns: Iterable[tuple[str, str]]) -> list[str]:
-    """The directories of other images that are on a volume which was mounted for them."""
+    """Expand (root glob, subpath) pairs, and return the paths that are on a volume mounted at or below their root."""
     places = (
         (root, os.path.normpath(f"{root}/{below}")) for each, below in patterns for root in sorted(glob.glob(each))
     )
@@ -54,18 +54,21 @@ def _mounted(patterns: Iterable[tuple[str, str]]) -> list[str]:
 
 
 def conf_dir(own: str) -> str:
-    """The directory with zoo.cfg and the scripts beside it: another image's if only that has any."""
+    """Return the directory with zoo.cfg and its scripts: `own`, unless only another image's directory has them."""
     places = (own, *(path for pattern in OTHER_CONF_DIRS for path in sorted(glob.glob(pattern))))
     names = ("zoo.cfg", *SCRIPTS)
     return next((path for name in names for path in places if os.path.lexists(os.path.join(path, name))), own)
 
 
 def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
-    """The data directory and the log directory, given this image's. Data stays where it is; new data must be kept."""
+    """Choose the (data, log) directories among this image's, which are passed in, and those of other images.
+
+    Existing data stays where it is. New data goes to a persistent volume if there is one.
+    """
     others, log_dirs = _mounted(OTHER_DATA_DIRS), [log_dir, *_mounted(OTHER_LOG_DIRS)]
     with_log = [path for path in log_dirs if os.path.isdir(os.path.join(path, "znoded"))]
     if in_use := [*filter(has_data, (data_dir, *others)), *filter(is_znoded_directory, log_dirs)]:
-        chosen = in_use[0] if len(in_use) == 1 else data_dir  # which of several is meant is for the operator to say
+        chosen = in_use[0] if len(in_use) == 1 else data_dir  # the operator must choose among several
     else:
         chosen = next(filter(is_kept, (data_dir, *others, *(() if with_log else log_dirs))), data_dir)
     if chosen in others:
@@ -74,9 +77,9 @@ def choose(data_dir: str, log_dir: str) -> tuple[str, str]:
 
 
 def detached_log(data_dir: str) -> str:
-    """Where ZooKeeper kept the logs for the snapshots in `data_dir`, if no volume is mounted there; else empty.
+    """Return the path of the missing log volume if `data_dir` has ZooKeeper snapshots without logs, else "".
 
-    Confluent's image has an anonymous volume there, which Compose does not hand on to another image.
+    Confluent's image keeps the logs on an anonymous volume, which Compose does not pass on to another image.
     """
     if find_zookeeper_data(data_dir) and not (is_znoded_directory(data_dir) or _has_logs(data_dir)):
         for root, below in OTHER_LOG_DIRS:
@@ -90,19 +93,19 @@ def _has_logs(path: str) -> bool:
 
 
 def is_bitnamis(path: str, own: str) -> bool:
-    """Whether the data directory was chosen for being that of Bitnami's image."""
+    """Return whether `path` is the mounted data directory of Bitnami's image, and differs from this image's `own`."""
     return path != own and path in _mounted(OTHER_DATA_DIRS[:1])
 
 
 def kept_beside(log_dir: str | None) -> list[str]:
-    """The log directory and other images' data directories, as far as the next container gets them."""
+    """Return the directories on persistent volumes, among `log_dir` and other images' data directories."""
     return [path for path in (*_mounted(OTHER_DATA_DIRS), log_dir) if path and is_kept(path)]
 
 
 def is_for_the_log(log_dir: str, data_dir: str) -> bool:
-    """Whether `log_dir` becomes `dataLogDir`. Where ZooKeeper has left a log, that decides.
+    """Return whether to use `log_dir` as `dataLogDir`. If ZooKeeper has left a log, its location decides.
 
-    Many mount only the data directory. The log then goes there too, or the next container would find it gone.
+    Many users mount only the data directory. The log then goes there too, or it would be lost with the container.
     """
     if log_dir == data_dir:
         return False
@@ -114,12 +117,12 @@ def is_for_the_log(log_dir: str, data_dir: str) -> bool:
 
 
 def has_data(path: str) -> bool:
-    """Whether a directory holds ZooKeeper's data or znoded's."""
+    """Return whether a directory holds ZooKeeper's or znoded's data."""
     return is_znoded_directory(path) or find_zookeeper_data(path) is not None
 
 
 def passed_over(used: Iterable[str], candidates: Iterable[str]) -> list[str]:
-    """The directories that hold data and are not `used`, among `candidates` and those of other images."""
+    """Return the directories that hold data but are not `used`, among `candidates` and other images' directories."""
     in_use = {os.path.realpath(path) for path in used}
     places = [
         *candidates,

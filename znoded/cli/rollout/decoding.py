@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 def decode(kind: type[T], fields: Any) -> T:
-    """Reverse `dataclasses.asdict`, for fields that are dataclasses, tuples, optional or plain values."""
+    """Rebuild a dataclass from its `asdict` form. Fields may be dataclasses, tuples, optional or plain values."""
     return cast(T, _decode(kind, fields))
 
 

@@ -1,4 +1,4 @@
-"""Carries out the steps of a roll-out that run on the operator's machine. The playbook repeats one that fails."""
+"""Runs the steps of a roll-out that belong on the operator's machine. The playbook retries a step that fails."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _IF_SICK = "If a roll-out would mend a server, run `systemctl stop znoded` there
 
 @dataclass(frozen=True)
 class LocalStep:
-    """A step with what it needs of its plan. `action` is the name of an `Action`."""
+    """A roll-out step for the operator's machine, with the plan data that it needs. `action` names an `Action`."""
 
     action: str
     servers: tuple[Target, ...]
@@ -38,7 +38,7 @@ class LocalStep:
 
 
 def carry_out(directory: Path, step: LocalStep) -> None:
-    """Take a step, or for a wait, check its condition once. Raises ClickException."""
+    """Run one roll-out step. A wait step checks its condition only once. Raises ClickException on failure."""
     match Action[step.action]:
         case Action.GENERATE:
             _run(init, str(directory), "--update")
@@ -85,7 +85,7 @@ def _run(command: click.Command, *arguments: str, **flags: str) -> int:
 
 
 def _check_leader(step: LocalStep, survey: Survey) -> None:
-    """Check that the members have a leader. Their start may have made a new cluster id, which the next plan checks."""
+    """Raise ClickException unless the members have a leader. Their cluster id may be new; the next plan checks it."""
     listed = [each for each in step.listed if each.line]
     formed = map(survey.cluster_of, listed) if any(each.addresses for each in listed) else survey.cluster_ids
     try:
@@ -103,7 +103,7 @@ def _check_serving(step: LocalStep, survey: Survey) -> None:
 
 
 def save_backup(directory: Path, flags: dict[str, str]) -> None:
-    """Save a backup under the usual name. An earlier one gets another name, once the new one is complete."""
+    """Back up the cluster to `LATEST` in `directory`. The previous backup is renamed once the new one is complete."""
     latest, new = directory / LATEST, directory / f"unfinished-{os.urandom(4).hex()}.backup"
     _run(backup, str(new), **flags)
     if latest.exists():
@@ -113,7 +113,7 @@ def save_backup(directory: Path, flags: dict[str, str]) -> None:
 
 
 def _change_member(action: Action, server: Target, cluster_id: str, survey: Survey) -> None:
-    """Add, replace or remove a member, unless an earlier try or the leader has done so."""
+    """Add, replace or remove a member, unless an earlier attempt or the leader has already done so."""
     member, flags, line = survey.membership(cluster_id).get(server.number or 0), survey.flags(cluster_id), server.line
     if line is None:
         if member:

@@ -1,4 +1,4 @@
-"""Gives the planner what the playbook has collected, and turns its plan into the playbook's commands."""
+"""Passes the facts that the playbook collected to the planner, and converts the plan to steps for the playbook."""
 
 from __future__ import annotations
 
@@ -34,16 +34,16 @@ _BOOKKEEPING = (Action.CLAIM, Action.RECORD, Action.REPLAN)
 
 @dataclass(frozen=True)
 class Request:
-    """What the playbook sends. `reports` has a machine's JSON for each of `selected`; empty if it has not answered."""
+    """The playbook's input for planning. `reports` has each `selected` machine's facts as JSON; "" if unreachable."""
 
     run: str
     round: int
     targets: Targets
     selected: tuple[str, ...]
     reports: tuple[str, ...]
-    #: Empty unless the user has chosen one.
+    #: The operator's connection profile; empty unless the user chose one.
     profile: str
-    #: The paths of these two as the machines have them; empty for none.
+    #: The paths of the program to install and of the backup to restore, on the target machines; empty for none.
     program: str
     restore: str
     has_identity: bool
@@ -52,7 +52,7 @@ class Request:
 
 
 def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
-    """Return the plan as text, and its steps up to the point where new facts are needed. Raises ClickException."""
+    """Plan a roll-out. Return its description, and its steps up to the next replanning. Raises ClickException."""
     if request.round > MAX_ROUNDS:
         raise click.ClickException("The cluster or the directory keeps changing. See `znoded status`, and run again.")
     reports = zip(request.selected, request.reports, strict=True)
@@ -88,7 +88,7 @@ def playbook_plan(directory: Path, request: Request) -> dict[str, object]:
 
 
 def _with_installed(target: Target, machine: Machine | None) -> Target:
-    """Add the addresses at which a server takes clients until it gets its new files."""
+    """Return `target` plus the client addresses of its installed configuration, which apply until it is updated."""
     if machine is None or machine.installed is None:
         return target
     old = machine.installed.configuration
@@ -128,13 +128,16 @@ def _state(directory: Path, request: Request, targets: Mapping[str, Target], mac
 def _ask_servers(
     directory: Path, request: Request, targets: Mapping[str, Target]
 ) -> tuple[dict[str, str], dict[str, Membership]]:
-    """Return the cluster that each server serves, and their members. A new operator has no profile yet."""
+    """Query the running servers. Return (server name -> cluster id, cluster id -> membership).
+
+    Uses the first connection profile that exists, because a new operator has none yet.
+    """
     names = [request.profile, *(f"{name}.toml" for name in (*request.targets.operators, *Pki(directory).holders()))]
     if (profile := next(filter(Path.is_file, map(directory.joinpath, names)), None)) is None:
         return {}, {}
     survey, clusters = Survey(profile, targets.values()), {}
     for cluster_id in survey.cluster_ids:
-        with suppress(click.ClickException):  # the plan then waits for a leader, and that step says why
+        with suppress(click.ClickException):  # the plan then waits for a leader, which reports the error
             clusters[cluster_id] = survey.membership(cluster_id)
     return {name: survey.cluster_of(each) for name, each in targets.items()}, clusters
 

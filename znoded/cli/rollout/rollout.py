@@ -53,7 +53,7 @@ def begin(directory: Path, inventory_directory: Path, profile: str) -> None:
     ]
     for server in servers:
         if f'{server["name"]}: {{"ansible_host": "{server["host"]}"' in inventory:
-            del server["host"]  # a further inventory may name another way to it
+            del server["host"]  # another inventory may override the host's address
     program = PROGRAM if (directory / PROGRAM).exists() else ""
     chosen = "" if f'profile: "{profile}"' in inventory else profile
     print_json(
@@ -89,6 +89,7 @@ def step(directory: Path) -> None:
 
 
 def _version(directory: Path) -> str:
+    """Return a checksum of cluster.toml and the program, to detect edits during a roll-out."""
     return checksum(read(directory / CLUSTER_FILE) + read(directory / PROGRAM))
 
 

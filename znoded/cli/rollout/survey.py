@@ -21,7 +21,10 @@ from znoded.rollout.state import LiveMember, Membership
 
 
 class Survey:
-    """One round of questions, at the servers' addresses and at the profile's, which may be those of a tunnel."""
+    """Queries all servers once, in parallel, and holds which cluster each of them serves.
+
+    The addresses in the connection profile are queried too, since they may lead through a tunnel.
+    """
 
     def __init__(self, profile: Path, servers: Iterable[Target]) -> None:
         self._profile = str(profile)
@@ -52,6 +55,7 @@ class Survey:
         return next((each.cluster_id for each in answers if each.member == server.number), "")
 
     def fault(self, server: Target) -> str:
+        """Return an error message that says why `server` is not serving at each of its addresses."""
         reasons = (f"{each}: {self._faults.get(each, 'another server answers')}" for each in server.addresses)
         return f"{server.name} does not serve ({'; '.join(reasons)})"
 
@@ -75,7 +79,7 @@ class Survey:
         return {each["number"]: each for each in rows if each["phase"] != "leaving"}
 
     def membership(self, cluster_id: str) -> Membership:
-        """Return `members` as the planner takes them."""
+        """Fetch the cluster's current members, and return them in the planner's format."""
         serving = self.serving_members(cluster_id)
         return {
             number: LiveMember(

@@ -1,4 +1,4 @@
-"""Reads from the cluster's directory what a roll-out is to install. Later edits do not disturb the run."""
+"""Reads the servers and bundles of a roll-out from the cluster's directory, so that later edits cannot affect it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from znoded.installer.system import read
 
 @dataclass(frozen=True)
 class Target:
-    """A listed or deleted server. `hosts` are those of its certificate, and `addresses` where it may take clients."""
+    """A server to deploy or remove. `hosts` are its certificate's names; `addresses` are where it may serve clients."""
 
     name: str
     hosts: tuple[str, ...]
@@ -47,7 +47,7 @@ class Targets:
 
 
 def read_targets(directory: Path, is_preview: bool) -> Targets:
-    """Read the servers of a directory whose generated files are up to date."""
+    """Read the servers and operators from a cluster directory, whose generated files must be up to date."""
     cluster, pki, servers = read_cluster(directory), Pki(directory), []
     deleted = deleted_servers(directory, cluster)
     for name, host in ({name: each.names[0] for name, each in cluster.servers.items()} | deleted).items():
@@ -60,7 +60,7 @@ def read_targets(directory: Path, is_preview: bool) -> Targets:
 
 
 def packed_bundle(directory: Path, server: Target) -> str:
-    """Return a bundle's files as a tar archive in base64. That of a deleted server gets today's installer."""
+    """Return a server's bundle as a base64 tar archive. A deleted server's bundle gets the current installer."""
     files = {each.name: each.read_bytes() for each in (directory / server.name).iterdir() if each.is_file()}
     if server.is_deleted:
         files[INSTALLER] = bundles.installer(server.name, bundles.packaged).encode()

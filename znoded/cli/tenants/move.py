@@ -27,13 +27,13 @@ from znoded.tenants.mover import Aborter, MoveFailed, Mover, StepRefused, Unreac
 from znoded.tree.moves.state import Phase
 from znoded.tree.tenants.policy import InvalidPolicy, parse_policy
 
-#: Longer than a member waits for a read and then for the commit.
+#: The HTTP response timeout. It exceeds the time that a member waits for a read and then for the commit.
 RESPONSE_TIMEOUT_S = 20.0
-#: These walk the whole tenant, at least the first time.
+#: The timeout for the `survey` and `piece` routes, which walk the whole tenant, at least on the first call.
 SURVEY_TIMEOUT_S = 600.0
 RETRY_S = 0.25
 POLL_S = 0.25
-#: An abort does not need the target in order to make the tenant writable, so it waits no longer than this for it.
+#: How long an abort retries the target cluster. It can make the tenant writable again without the target.
 ABORT_TARGET_TIMEOUT_S = 5.0
 _TRANSIENT = (0, HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 _TLS_FILES = ("ca", "cert", "key")
@@ -53,7 +53,7 @@ name_argument = click.argument("name", callback=_checked_name)
 
 
 class AdminCluster:
-    """A cluster's admin listeners. A request is repeated for `timeout_s`, since every step is safe to repeat."""
+    """A client for a cluster's tenant-move routes. It retries for `timeout_s`, since every step is idempotent."""
 
     def __init__(self, connection: Connection, timeout_s: float) -> None:
         self.url = (
@@ -95,7 +95,7 @@ class AdminCluster:
 
 
 class Report(ExitStack):
-    """Progress on standard error: a line for each step, and on a terminal a bar for the copy."""
+    """Reports a move's progress on standard error: a line per step, and on a terminal a bar for the copy."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -140,7 +140,10 @@ def _side_options(side: str, role: str) -> Callable[[Any], Any]:
 
 
 def _cluster(side: str, options: dict[str, Any], timeout_s: float, is_default: bool = False) -> AdminCluster | None:
-    """The cluster that the options of one side name. With `is_default`, also one that a profile or `--hosts` names."""
+    """Return a client for the cluster that the `--from` or `--to` options (`side`) name, or None if they name none.
+
+    With `is_default`, fall back to the cluster of `--profile` or `--hosts`.
+    """
     fields = {"url": "admin_urls", "profile": "profile", "auth": "auth", "data_dir": "token_dir"}
     fields |= {each: f"admin_{each}" for each in _TLS_FILES}
     own = {name: value for key, name in fields.items() if (value := options[f"{side}_{key}"]) is not None}

@@ -24,9 +24,9 @@ from znoded.tree.tenants import state
 from znoded.tree.tenants.policy import POLICY_BYTES, RATES, ROLES, SECRETS, SIZES, InvalidPolicy, decode, parse_policy
 
 ROOT = state.ROOT.decode()
-#: For a new tenant whose policy does not mention `max_value_bytes`.
+#: The default `max_value_bytes` of a new tenant.
 VALUE_CAP_BYTES = 64 * 1024
-#: Indentation and UTF-16 make a file larger than its policy.
+#: The size limit of a policy file. Indentation and UTF-16 make a file larger than the stored policy.
 MAX_FILE_BYTES = 8 * POLICY_BYTES
 _BYTE_LIMITS = ("max_bytes", "max_value_bytes")
 _COLUMNS = (*SIZES, *RATES, "secrets")
@@ -46,7 +46,7 @@ tenant.add_command(forget)
 
 
 def _cluster_options(command: Command) -> Command:
-    """The connection options without a chroot."""
+    """Decorate a command with the connection options, and strip any chroot from its hosts."""
 
     @session_options
     @wraps(command)
@@ -58,7 +58,7 @@ def _cluster_options(command: Command) -> Command:
 
 
 def _moves(connection: Connection, client: KazooLike, only: str | None = None) -> dict[str, Fields]:
-    """The notices of the tenants that are moving or have moved away."""
+    """Return, by name, the move status of the tenants that are moving or have moved away. `only` selects one."""
     found = {}
     with suppress(exceptions.NoNodeError, exceptions.NoAuthError):
         names = [only] if only else sorted(connection.result(client.get_children_async(NOTICES_ROOT)))
@@ -71,6 +71,7 @@ def _moves(connection: Connection, client: KazooLike, only: str | None = None) -
 
 
 def _require_here(name: str, notice: Fields | None) -> None:
+    """Raise ClickException if the tenant's move status says that this cluster does not serve it."""
     if notice is not None and notice["phase"] != Phase.FROZEN:
         raise click.ClickException(printable(f"{name}: {notice_text(notice)}"))
 
@@ -212,7 +213,7 @@ def _read_policy(name: str, file: IO[bytes]) -> Fields:
         raise click.ClickException(f"{place}: it is too large for a policy, which has at most {POLICY_BYTES} bytes")
     try:
         text = decode_text(content).strip()
-        if not text:  # as when the command before it in a pipe has failed
+        if not text:  # for example, the previous command in a pipe failed
             raise ValueError("it is empty; a policy without roles and limits is written {}")
         return _validate(name, json.dumps(_with_plain_sizes(decode(text.encode()))).encode())
     except (ValueError, InvalidPolicy, click.ClickException) as error:
@@ -220,7 +221,10 @@ def _read_policy(name: str, file: IO[bytes]) -> Fields:
 
 
 def _require_support(connection: Connection, client: KazooLike) -> None:
-    """Ask with a transaction that always fails: at its first operation where there are tenants, else at its second."""
+    """Raise ClickException if the cluster does not support tenants.
+
+    The probe is a transaction that always fails: at its first operation if tenants are supported, else at its second.
+    """
     probe = client.transaction()
     probe.create(f"{ROOT}/zookeeper" if connection.result(client.exists_async(ROOT)) else ROOT, ephemeral=True)
     probe.check("/zookeeper", -2)
@@ -244,7 +248,7 @@ def _value(key: str, text: str) -> object:
 
 
 def _with_plain_sizes(policy: Any) -> Any:
-    """A file may give a size with a unit. The stored policy has numbers, which every release reads."""
+    """Return `policy` with sizes such as "1MiB" converted to numbers of bytes, which every release can read."""
     if isinstance(policy, dict):
         sizes = {key: size_bytes(text) for key in _BYTE_LIMITS if isinstance(text := policy.get(key), str)}
         return policy | {key: size for key, size in sizes.items() if size is not None}
@@ -254,7 +258,10 @@ def _with_plain_sizes(policy: Any) -> Any:
 def _change_roles(
     fields: Fields, prefix: str | None, grant: tuple[tuple[str, str], ...], revoke: tuple[tuple[str, str], ...]
 ) -> None:
-    """A role whose last identity is revoked stays as an empty list: without any role the path would be open."""
+    """Apply grants and revocations to the policy `fields` in place, for the whole tenant or for `prefix`.
+
+    A role whose last identity is revoked stays as an empty list: without any role the path would be open to all.
+    """
     if not (grant or revoke):
         return
     holder = fields if prefix is None else _part(_part(fields, "prefixes"), prefix.rstrip("/"))
@@ -279,7 +286,7 @@ def _part(fields: Fields, key: str) -> Fields:
 
 
 def _create(connection: Connection, client: KazooLike, name: str, text: bytes, with_top: bool) -> None:
-    """The policy and the top znode come together, so that the znode is never open."""
+    """Create a tenant's policy and, if `with_top`, its top znode atomically, so the znode is never unprotected."""
     connection.result(client.ensure_path_async(ROOT))
     transaction = client.transaction()
     transaction.create(f"{ROOT}/{name}", text)

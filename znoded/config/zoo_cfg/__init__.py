@@ -1,7 +1,8 @@
 """Translates a zoo.cfg, with the files that ZooKeeper reads beside it, into the tables of a TOML configuration.
 
-Every setting is applied, or noted as having no effect, or refused because znoded would be less strict without it.
-`keys` has the tables that decide which. Settings that depend on each other are read by the functions in `STEPS`.
+Every setting is applied, or noted as having no effect, or rejected because znoded would be less strict without it.
+`sources.py` collects the settings into a `Translation` (`translation.py`), and each function in `STEPS` then translates
+a group of related settings. The tables in `keys.py` cover the rest. Start at `read` and `STEPS` below.
 """
 
 from __future__ import annotations
@@ -13,9 +14,9 @@ from znoded.config.zoo_cfg.translation import NO_JVM, Jvm, Translation
 
 __all__ = ["NO_JVM", "Jvm", "Translation", "read", "read_service"]
 
-#: Which server this is, and where it keeps its data.
+#: The steps that are specific to one server: its data directories, its id and the membership.
 PLACE_STEPS = (directories.put_directories, servers.put_members)
-#: In this order: a step may look at what earlier ones have put into the translation.
+#: The order matters: a step may read the results of earlier steps.
 STEPS = (
     keys.take_conditional_protections,
     keys.drop_misspelt_switches,
@@ -44,16 +45,19 @@ def read(
     as_zookeeper: bool = False,
     jvm: Jvm = NO_JVM,
 ) -> Translation:
-    """Translate the zoo.cfg at `path`. `overrides` are the command line's keys, `environment` is the process's.
+    """Translate the zoo.cfg at `path`, given the command line's `overrides` and the process's `environment`.
 
-    `as_zookeeper` leaves out what ZooKeeper ignores, for a member that must behave as the running `jvm` does.
+    `as_zookeeper` skips the settings that ZooKeeper ignores, for a member that must behave like the running `jvm`.
     Raises OSError when the zoo.cfg cannot be read, and ValueError when it is not a properties file.
     """
     return _translated(Translation(path, overrides, as_zookeeper, jvm), environment, STEPS)
 
 
 def read_service(path: str, number: int) -> Translation:
-    """What server `number` of an ensemble offers, from a copy of its file on any machine. Raises as `read` does."""
+    """Translate the zoo.cfg of ZooKeeper server `number`, except for its directories and membership.
+
+    This works on a copy of the file on any machine. Raises OSError or ValueError, like `read`.
+    """
     result = Translation(path, {"member": number, "cluster.members": [number]}, as_zookeeper=True)
     return _translated(result, {}, [step for step in STEPS if step not in PLACE_STEPS])
 

@@ -1,4 +1,4 @@
-"""Who clients must be, who among them is a superuser, and whether their writes are audited."""
+"""Translates ZooKeeper's settings for required client authentication, superusers and the audit log."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ X509_SUPERUSER = "X509AuthenticationProvider.superUser"
 
 
 def put_required_schemes(result: Translation) -> None:
-    """As in ZooKeeper, `sessionRequireClientSASLAuth` wins over `enforce.auth`."""
+    """Translate the required login schemes. As in ZooKeeper, `sessionRequireClientSASLAuth` beats `enforce.auth`."""
     is_enforced = result.get("enforce.auth.enabled", is_on)
     if result.get(REQUIRE_SASL, is_on):
         result.put("auth.require", [SASL.text], REQUIRE_SASL)
@@ -28,7 +28,7 @@ def put_required_schemes(result: Translation) -> None:
 
 
 def put_superusers(result: Translation) -> None:
-    """`superUser`, `superUser.ANYTHING` and the x509 provider's."""
+    """Translate `superUser`, `superUser.*` and the x509 provider's `superUser` to `auth.superusers`."""
     schemes = dict.fromkeys(result.matching(r"superUser(\..*)?"), SASL.text) | {X509_SUPERUSER: X509.text}
     named = {key: f"{scheme}:{name}" for key, scheme in schemes.items() if (name := result.text(key))}
     if named:
@@ -36,7 +36,7 @@ def put_superusers(result: Translation) -> None:
 
 
 def put_audit(result: Translation) -> None:
-    """The file is named by the properties of ZooKeeper's logback.xml; without them the lines go to the member's log."""
+    """Translate `audit.enable`, and the logback.xml properties that name the audit file (default: the server log)."""
     if not result.get("audit.enable", is_on):
         return
     result.put("audit.enabled", True, "audit.enable")

@@ -1,4 +1,4 @@
-"""`dataDir` and `dataLogDir`."""
+"""Translates ZooKeeper's `dataDir` and `dataLogDir`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from znoded.config.zookeeper_data import find_zookeeper_data, why_fenced
 
 
 def put_directories(result: Translation) -> None:
-    """`--data-dir` replaces both directories, and a file that is started with it needs neither (Solr's has none)."""
+    """Translate `dataDir` and `dataLogDir`. `--data-dir` overrides both, so they may be absent, as in Solr's file."""
     data_dir, log_dir = _directory("dataDir", result), _directory("dataLogDir", result)
     if data_dir is not None:
         result.put("data_dir", data_dir, "dataDir")
@@ -37,7 +37,10 @@ def put_directories(result: Translation) -> None:
 
 
 def _directory(key: str, result: Translation) -> str | None:
-    """The absolute path, with `~` as an ordinary character as in Java; another spelling if the data is there."""
+    """Return the absolute path in a directory setting. As in Java, `~` is not expanded.
+
+    If the data is under another reading of the path (literal backslashes, or Latin-1), return that path instead.
+    """
     path = result.text(key)
     if not path or "\0" in path:
         return path

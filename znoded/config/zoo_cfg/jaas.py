@@ -16,14 +16,14 @@ _CONTROL_FLAGS = ("required", "requisite", "sufficient", "optional")
 
 @dataclass(frozen=True, slots=True)
 class LoginModule:
-    """One entry of a section."""
+    """A login module in a JAAS section: its Java class and its options."""
 
     class_name: str
     options: dict[str, str]
 
 
 def parse(text: str) -> dict[str, list[LoginModule]]:
-    """The sections by name. Raises ValueError with the line of a syntax error, and never with a password."""
+    """Parse a JAAS file into its sections by name. Raises ValueError with a line number, never with a password."""
     tokens = _Tokens(text)
     sections: dict[str, list[LoginModule]] = {}
     while tokens.remain:

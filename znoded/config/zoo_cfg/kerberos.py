@@ -1,4 +1,4 @@
-"""Kerberos: the `Krb5LoginModule` of the server's JAAS section, and the rules for principal names."""
+"""Translates ZooKeeper's Kerberos settings: the server's `Krb5LoginModule`, and the rules for principal names."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ SWITCHES = {"kerberos.removeHostFromPrincipal": "remove_host", "kerberos.removeR
 
 
 def put_table(result: Translation, module: LoginModule, where: str) -> None:
-    """`where` names the section and its file."""
+    """Translate a JAAS `Krb5LoginModule` to `[auth.kerberos]`. `where` names its section and file in messages."""
     keytab = module.options.get("keyTab", "").removeprefix("FILE:").removeprefix("file:")
     if not keytab:
         result.refuse(JAAS_FILE, f"{where} uses Kerberos without a keyTab; znoded cannot use a ticket cache")
@@ -35,14 +35,17 @@ def put_table(result: Translation, module: LoginModule, where: str) -> None:
 
 
 def _exactly_true(text: str) -> bool:
-    """Any other reading would give clients other names than those in their ACLs."""
+    """Parse a flag as ZooKeeper does: only "true" is on. Otherwise clients' names would not match their ACLs."""
     if text != "true" and is_on(text):
         raise Ignored("as in ZooKeeper: only true, in lower case, switches it on")
     return text == "true"
 
 
 def refuse_unused_rules(result: Translation) -> None:
-    """Rules for principals without any SASL login mean that the JAAS file was not found, and clients would hang."""
+    """Reject rules for Kerberos principals if no SASL login is configured.
+
+    That combination means that the JAAS file was not found, and clients would hang.
+    """
     if result.result(TABLE) or any(problem.key.startswith(JAAS_FILE) for problem in result.problems):
         return
     for setting in (*SWITCHES, RULES, f"kerberos.{RULES}"):

@@ -1,6 +1,6 @@
-"""The tables of ZooKeeper's settings: those that become one key, those that znoded lacks, and those without effect.
+"""Tables that classify ZooKeeper's settings: translated to one key, unsupported, or without effect.
 
-To support a setting, move it from `LACKING` or `NO_EFFECT` to `PLAIN`, or read it in a step of its own.
+To support a setting, move it from `UNSUPPORTED` or `NO_EFFECT` to `PLAIN`, or give it a translation step of its own.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from znoded.config.zoo_cfg.translation import (
 
 
 def _session_timeout(text: str) -> int:
-    """ZooKeeper's -1 is the default, which is 0 here."""
+    """Parse a session timeout. ZooKeeper's -1, meaning the default, becomes znoded's 0."""
     number = integer(text)
     return 0 if number == -1 else max(number, 1)
 
@@ -40,7 +40,7 @@ def _positive(text: str) -> int:
 
 
 def _fsync_threshold(text: str) -> int:
-    """ZooKeeper takes any number, and its 0 logs every fsync. Here 0 would log none."""
+    """Parse the slow-fsync threshold, clamped to 1 ms to 1 h: 0 logs every fsync in ZooKeeper, but none in znoded."""
     return min(max(property_integer(text), 1), HOUR_MS)
 
 
@@ -51,7 +51,7 @@ def _skips_acls(text: str) -> bool:
 
 
 class Plain(NamedTuple):
-    """The key that a setting becomes. `default` is ZooKeeper's, where clients would be worse off with znoded's."""
+    """Maps a ZooKeeper setting to one znoded key. `default` is ZooKeeper's, set if znoded's would harm clients."""
 
     dotted: str
     convert: Callable[[str], object]
@@ -82,7 +82,7 @@ PLAIN = {
 
 
 def put_plain_keys(result: Translation) -> None:
-    """Apply `PLAIN`."""
+    """Translate the settings that map directly to one znoded key, as listed in `PLAIN`."""
     for key, (dotted, convert, default) in PLAIN.items():
         value = result.get(key, convert)
         if value is not None or default is not None:
@@ -101,7 +101,10 @@ def _drop_unknown_words(result: Translation) -> None:
 
 
 def _cap_frames(result: Translation) -> None:
-    """Operators raise `jute.maxbuffer` far beyond their largest znode, mostly for long lists of children."""
+    """Lower `jute.maxbuffer` to znoded's maximum request size, instead of rejecting a larger value.
+
+    Operators raise it far beyond their largest znode, mostly for long lists of children.
+    """
     in_cluster = CELL_COMMAND_BYTES_MOST - Limits().identity_bytes_per_connection
     most = in_cluster if _in_cluster(result) else FRAME_BYTES_MOST
     if (result.result("limits.frame_bytes") or 0) > most:
@@ -109,7 +112,7 @@ def _cap_frames(result: Translation) -> None:
         result.put("limits.frame_bytes", most, "jute.maxbuffer")
 
 
-# ---- protections that znoded lacks
+# ---- security settings that znoded does not support
 
 
 def _in_cluster(result: Translation) -> bool:
@@ -133,7 +136,10 @@ def _other_than(pattern: str) -> Callable[[str], bool]:
 
 
 class Lacking(NamedTuple):
-    """Settings that refuse the start, if their value `asks` for something and the part that they protect is `used`."""
+    """A ZooKeeper security setting that znoded does not support.
+
+    It prevents startup if `is_enabled` holds for its value, and the feature that it protects is `used`.
+    """
 
     pattern: str
     why: str
@@ -158,18 +164,18 @@ LACKING = (
         r"audit\.impl\.class", "znoded cannot load a Java class", _other_than(r"|.*\.(Slf|Log)4jAuditLogger"), _audits
     ),
 )
-#: Switches of the protections that znoded has. One that a script sets under a condition counts as set.
+#: Settings that enable a supported security feature. If a script sets them conditionally, they count as set.
 SWITCHES = re.compile(
     r"sessionRequireClientSASLAuth|enforce\.auth\.enabled|sslQuorum|ssl\.(quorum\.)?crl|audit\.enable|"
     r"ssl\.quorum\.(clientH|h)ostnameVerification|"
     r"quorum\.auth\.(enableSasl|(learner|server)RequireSasl)|admin\.(forceHttps|needClientAuth)"
 )
-#: Settings that narrow what is accepted. Which of two values holds cannot be guessed.
+#: Settings that restrict what is accepted. A conditional value is an error, since the right one cannot be guessed.
 RESTRICTIONS = re.compile(r"ssl\.(quorum\.)?(ciphersuites|enabledProtocols|clientAuth)|enforce\.auth\.schemes")
 
 
 def take_conditional_protections(result: Translation) -> None:
-    """A script may set a protection in one branch and drop it in another; then the stricter branch counts."""
+    """Resolve security flags that a shell script sets conditionally: take the stricter value, or report a problem."""
     for setting in result.conditional:
         in_force = result.settings.get(setting.key)
         if SWITCHES.fullmatch(setting.key) and (is_on(setting.value) or UNKNOWN in setting.value):
@@ -181,7 +187,7 @@ def take_conditional_protections(result: Translation) -> None:
 
 
 def drop_misspelt_switches(result: Translation) -> None:
-    """With `as_zookeeper`: Java takes anything but `true` for false, so clients have not met such a protection."""
+    """With `as_zookeeper`, drop security flags set to `yes` or the like: ZooKeeper enforces them only for `true`."""
     for key in result.matching(SWITCHES.pattern) if result.as_zookeeper else ():
         value = result.settings[key].value
         if is_on(value) and not property_boolean(value) and not key.endswith("ostnameVerification"):
@@ -190,7 +196,7 @@ def drop_misspelt_switches(result: Translation) -> None:
 
 
 def refuse_what_is_lacking(result: Translation) -> None:
-    """Apply `LACKING`, also to flags that a script sets only under a condition."""
+    """Report the settings that match `UNSUPPORTED`, including flags that a script sets only conditionally."""
     for setting in {(each.key, each.value): each for each in (*result.conditional, *result.settings.values())}.values():
         for pattern, why, asks, used in LACKING:
             if re.fullmatch(pattern, setting.key):
@@ -234,7 +240,7 @@ NO_EFFECT = {
 
 
 def note_the_rest(result: Translation) -> None:
-    """Note every setting that no step has handled, with the reason from `NO_EFFECT` or a key that was perhaps meant."""
+    """Add a "has no effect" note for each unhandled setting, with the reason or a spelling suggestion."""
     known = {key.lower(): key for key in (*result.handled, "sessionRequireClientSASLAuth", "secureClientPort")}
     for key in result.settings.keys() - result.handled:
         why = next((why for pattern, why in NO_EFFECT.items() if re.fullmatch(pattern, key)), None)

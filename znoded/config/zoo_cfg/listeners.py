@@ -1,4 +1,4 @@
-"""The listeners for clients, TLS clients, the admin server and metrics."""
+"""Translates ZooKeeper's listener settings: the plain and TLS client ports, the admin server and metrics."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ ADMIN_TLS_KEYS = ("forceHttps", "portUnification", "needClientAuth")
 
 def _interface(text: str) -> str:
     if not text or is_ip_address(text) or re.fullmatch(f"{HOST}:", f"{text}:"):
-        return text or LOOPBACK  # as Java resolves an empty name
+        return text or LOOPBACK  # Java resolves an empty name to loopback
     raise ValueError("a host name or an IP address")
 
 
 def _client_port(result: Translation, is_secure: bool) -> tuple[str, int | None, str | None]:
-    """The setting that gives a client port, the port and its host.
+    """Return (name of the source setting, port, host) for the plain or the TLS client port.
 
-    The key and the end of the own server line both count; the address that is not a wildcard is bound.
+    Both the port's own key and this member's `server.N` line are read. A specific address wins over a wildcard.
     """
     origin = "secureClientPort" if is_secure else "clientPort"
     number, line_host, line_port = result.get(origin, port), "", None
@@ -44,10 +44,10 @@ def _client_port(result: Translation, is_secure: bool) -> tuple[str, int | None,
 
 
 def put_client(result: Translation) -> None:
-    """The client port without TLS."""
+    """Translate the plain (non-TLS) client port to `client.listen`."""
     origin, number, host = _client_port(result, is_secure=False)
     backlog = result.get("clientPortListenBacklog", integer) or 0
-    if not number and result.result("client.tls.listen"):  # whoever writes 0 wants no plain port, not a random one
+    if not number and result.result("client.tls.listen"):  # with TLS, 0 means no plain port, not a random one
         result.put("client.listen", [], origin)
         return
     if number is None:
@@ -58,7 +58,7 @@ def put_client(result: Translation) -> None:
 
 
 def put_tls(result: Translation) -> None:
-    """The client port with TLS, and `client.portUnification` for TLS on the plain port."""
+    """Translate the TLS client port, and `client.portUnification`, which allows TLS on the plain port."""
     asked_by, number, host = _client_port(result, is_secure=True)
     is_unified = result.get("client.portUnification", is_on)
     if number is None:
@@ -72,7 +72,7 @@ def put_tls(result: Translation) -> None:
 
 
 def put_admin(result: Translation) -> None:
-    """Translates `admin.*`. The default is loopback: there are more routes than ZooKeeper's, some without a login."""
+    """Translate `admin.*`. The host defaults to loopback, since znoded has extra routes, some without a login."""
     if (result.text("admin.enableServer") or "").lower() == "false":
         result.put("admin.listen", "", "admin.enableServer")
         if not result.result("admin.listen"):
@@ -82,7 +82,7 @@ def put_admin(result: Translation) -> None:
         return
     number, host = result.get("admin.serverPort", port), result.get("admin.serverAddress", _interface)
     result.put("admin.listen", bound_at(ADMIN_PORT if number is None else number, host or LOOPBACK), "admin.serverPort")
-    # A server of an ensemble goes on without its admin server, and one of 3.4 has none: port 8080 may be another's.
+    # Port 8080 may be in use: in an ensemble, ZooKeeper starts even if its admin server fails, and 3.4 has none.
     if "admin.listen" not in result.overrides and (number is None or result.result("cluster.members")):
         result.put("admin.optional", True, "admin.serverPort")
     if host is None and result.matching(r"admin\.(enableServer|serverPort)") and "admin.listen" not in result.overrides:
@@ -90,7 +90,7 @@ def put_admin(result: Translation) -> None:
 
 
 def _put_admin_tls(result: Translation) -> None:
-    """ZooKeeper's admin server uses the stores of the quorum."""
+    """Translate the admin server's HTTPS settings. As in ZooKeeper, it uses the quorum's key and trust stores."""
     is_forced, is_unified, needs = (result.get(f"admin.{name}", is_on) for name in ADMIN_TLS_KEYS)
     if not (is_forced or is_unified):
         if needs:
@@ -103,7 +103,7 @@ def _put_admin_tls(result: Translation) -> None:
 
 
 def put_metrics(result: Translation) -> None:
-    """The listener of ZooKeeper's Prometheus provider."""
+    """Translate the settings of ZooKeeper's Prometheus provider to `[metrics]`."""
     if not result.matching(r"metricsProvider\.className"):
         return
     if not (result.text("metricsProvider.className") or "").endswith(".PrometheusMetricsProvider"):
@@ -117,7 +117,10 @@ def put_metrics(result: Translation) -> None:
 
 
 def _put_metrics_tls(result: Translation, plain_port: int | None) -> int | None:
-    """Gives the port. These keys are those of ZooKeeper after 3.9, which asks for a certificate by default."""
+    """Translate the HTTPS settings for metrics, and return the port to listen on.
+
+    These keys exist in ZooKeeper after 3.9, which requires a client certificate by default.
+    """
     needs, wants = (result.text(f"{tls.METRICS}.{name}.client.auth") or "true" for name in ("need", "want"))
     asks_for = "need" if needs.lower() != "false" else "want" if wants.lower() != "false" else "none"
     if asks_for == "want" and f"{tls.METRICS}.trustStore.location" not in result.settings:

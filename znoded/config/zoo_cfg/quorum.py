@@ -1,4 +1,4 @@
-"""What protects the peer port: `sslQuorum`, `portUnification` and quorum SASL."""
+"""Translates the security settings of the peer port: `sslQuorum`, `portUnification` and quorum SASL."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ HOST_CHECKS = {
     "ssl.quorum.hostnameVerification": "verify_hosts",
     "ssl.quorum.clientHostnameVerification": "verify_incoming_hosts",
 }
-#: These decide the secret, so they never change: members of two releases must derive the same one.
+#: Key derivation parameters. Never change them: members of different releases must derive the same secret.
 _SALT = b"znoded quorum login"
 _SCRYPT_COST = 1 << 14
 
 
 def put_protection(result: Translation) -> None:
-    """TLS first: it may stand in for Kerberos."""
+    """Translate quorum TLS and quorum SASL. TLS comes first, because certificates may substitute for Kerberos."""
     asking = [key for key in ("sslQuorum", "portUnification", *SASL_KEYS) if result.get(key, is_on)]
     if not result.result("cluster.members"):
         for key in asking:
@@ -48,7 +48,7 @@ def _put_tls(result: Translation, dials_tls: bool, is_unified: bool) -> None:
 
 
 def _put_secret(result: Translation, asked_by: str) -> None:
-    """Members prove to each other that they know the DIGEST-MD5 logins, of which all have the same list."""
+    """Translate quorum SASL to a cluster secret, derived from the DIGEST-MD5 logins that all members share."""
     if JAAS_FILE not in result.settings:
         result.refuse(asked_by, f"needs the JAAS file with the members' login; set {JAAS_FILE} here or in java.env")
     if (read := sasl.read_sections(result)) is None:
@@ -69,7 +69,7 @@ def _put_secret(result: Translation, asked_by: str) -> None:
 
 
 def _logins(learner: list[LoginModule], server: list[LoginModule]) -> tuple[tuple[str, str], ...]:
-    """The member's own and those that it accepts; none if it has no own."""
+    """Return the sorted (user, password) pairs that this member sends or accepts; empty if it has none to send."""
     own = {(module.options.get("username", ""), module.options.get("password", "")) for module in learner}
     if not own or not all(user and password for user, password in own):
         return ()
@@ -81,12 +81,15 @@ def _logins(learner: list[LoginModule], server: list[LoginModule]) -> tuple[tupl
 
 @lru_cache(maxsize=4)
 def _derive(logins: tuple[tuple[str, str], ...]) -> str:
-    """Slowly, because these are passwords and a recorded handshake lets them be guessed offline."""
+    """Derive the cluster secret from the logins. Uses scrypt, as a recorded handshake allows offline guessing."""
     return hashlib.scrypt(json.dumps(logins).encode(), salt=_SALT, n=_SCRYPT_COST, r=8, p=1, dklen=32).hex()
 
 
 def _demand_certificates(result: Translation, asked_by: str) -> None:
-    """Any certificate of the CA would be weaker than a member's principal, so the hosts must be checked too."""
+    """Accept quorum Kerberos only if mutual TLS with host name verification can replace it.
+
+    Accepting any certificate of the CA would be weaker than checking a member's principal.
+    """
     table = result.result("cluster.tls")
     is_demanded = table and "client_auth" not in table and "port_unification" not in table
     if is_demanded and all(table.get(name, True) for name in HOST_CHECKS.values()):

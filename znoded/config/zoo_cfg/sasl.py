@@ -1,4 +1,4 @@
-"""The SASL users of the JAAS file that the JVM flags name."""
+"""Finds and reads ZooKeeper's JAAS file, and translates its SASL users."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from znoded.config.zoo_cfg.translation import Translation
 
 
 def put_users(result: Translation) -> None:
-    """Take the DIGEST-MD5 users and the Kerberos login of the server's section."""
+    """Translate the DIGEST-MD5 users and the Kerberos login in the JAAS file's server section."""
     if (read := read_sections(result)) is None:
         if JAAS_FILE not in result.settings and any(
             result.settings[key].value.endswith(".SASLAuthenticationProvider") for key in result.settings
@@ -35,7 +35,7 @@ def put_users(result: Translation) -> None:
 
 
 def jaas_file(zoo_cfg: str, environment: Mapping[str, str]) -> str | None:
-    """The absolute path of the JAAS file that belongs to a usable zoo.cfg, if it has one."""
+    """Return the absolute path of the JAAS file that a valid zoo.cfg or its JVM flags name, if any."""
     result = Translation(zoo_cfg, {})
     collect(result, environment)
     named = result.text(JAAS_FILE)
@@ -43,7 +43,7 @@ def jaas_file(zoo_cfg: str, environment: Mapping[str, str]) -> str | None:
 
 
 def read_sections(result: Translation) -> tuple[str, dict[str, list[jaas.LoginModule]]] | None:
-    """The path of the JAAS file and its sections; None if none is named, or if it is refused."""
+    """Return the JAAS file's path and sections. Return None if none is configured, or after reporting an error."""
     if (named := result.text(JAAS_FILE)) is None:
         return None
     path = jaas_path(named, result)
@@ -55,7 +55,7 @@ def read_sections(result: Translation) -> tuple[str, dict[str, list[jaas.LoginMo
 
 
 def jaas_path(named: str, result: Translation) -> str:
-    """The file that the flag names: Java takes a path or a file URL, after an optional `=`."""
+    """Resolve the JAAS flag's value to a path. Java accepts a path or a file URL, after an optional `=`."""
     path = named.removeprefix("=")
     if path.startswith("file:/") and not path.startswith("file://["):
         path = unquote(urlsplit(path).path)
@@ -63,7 +63,7 @@ def jaas_path(named: str, result: Translation) -> str:
 
 
 def refers_to_property(value: str) -> bool:
-    """Whether Java would put a system property into the value of an option."""
+    """Return whether a JAAS option's value has a `${...}` that Java would replace with a system property."""
     return re.search(r"\$\{(?!\{).*\}", value) is not None
 
 

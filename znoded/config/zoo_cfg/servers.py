@@ -1,4 +1,4 @@
-"""The `server.N` lines and `myid`: whether there is a cluster, who is in it, and where this member meets its peers."""
+"""Translates the `server.N` lines and `myid` to the cluster's members, this member's number and its peer listener."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from znoded.config.zoo_cfg.translation import Translation, boolean, integer
 from znoded.config.zoo_cfg.weights import check_quorum_is_a_majority
 
 LINE_FORM = "HOST:PEER_PORT:ELECTION_PORT[:participant|:observer][;[[HOST:]CLIENT_PORT][;[HOST:]TLS_PORT]]"
-#: On each of these Java listens on every interface, for IPv4 and IPv6.
+#: The hosts for which Java listens on all interfaces, both IPv4 and IPv6.
 WILDCARDS = ("", "::", *EVERY_INTERFACE)
 _HOST = r"\[[^\]]+\]|[^:\[\]]*"
 _PEER = re.compile(rf"({_HOST}):([0-9]{{1,5}}):[0-9]{{1,5}}(?::\s*(participant|observer)\s*)?:*", re.IGNORECASE)
@@ -29,7 +29,7 @@ _NUMBER = r"\+?[0-9]{1,18}"
 
 @dataclass(frozen=True, slots=True)
 class ServerLine:
-    """The value of a key `server.N`. The election port is dropped: members elect over the peer port."""
+    """A parsed `server.N` value. The election port is dropped, because elections use the peer port."""
 
     host: str
     port: int
@@ -42,7 +42,7 @@ class ServerLine:
 
 
 def server_line(text: str) -> ServerLine:
-    """Parse a line; of several addresses the first counts. Raises ValueError with the right form."""
+    """Parse a `server.N` value, keeping the first of several addresses. Raises ValueError with the expected form."""
     addresses, _, client_part = text.rstrip(";").partition(";")
     peers = [match for address in addresses.split("|") if (match := _PEER.fullmatch(address.strip()))]
     if len(peers) != addresses.count("|") + 1:
@@ -53,7 +53,7 @@ def server_line(text: str) -> ServerLine:
 
 
 def _listener(text: str) -> tuple[str, int | None]:
-    """The host and the port of `[HOST:]PORT`, which may be left out. Raises ValueError."""
+    """Parse `[HOST:]PORT` into (host, port). An empty text gives ("", None). Raises ValueError."""
     if not text.strip():
         return "", None
     if not (match := _CLIENT.fullmatch(text.strip())):
@@ -62,19 +62,19 @@ def _listener(text: str) -> tuple[str, int | None]:
 
 
 def _host(text: str) -> str:
-    """One spelling for every interface of IPv6. To Java an empty host is the loopback interface."""
+    """Normalize a host: any IPv6 wildcard becomes `[::]`, and an empty host becomes localhost, as in Java."""
     return "[::]" if re.fullmatch(r"\[[0:]+\]", text) else text or "localhost"
 
 
 def bound_at(port: int, host: str) -> str:
-    """The endpoint that listens where Java would for this host: a name stands for its address, not for all."""
+    """Return the endpoint string that binds `host` as Java would: a name binds only its own address."""
     if host in WILDCARDS:
         return endpoint_at(str(port))
     return endpoint_at(str(port), "127.0.0.1" if host.lower() == "localhost" else host)
 
 
 def own_line(result: Translation) -> tuple[str, ServerLine] | None:
-    """Key and value of this member's line, if it has a valid one."""
+    """Return the key and the parsed value of this member's `server.N` line, or None if it is missing or invalid."""
     for key in result.matching(rf"server\.{_NUMBER}"):
         if int(key.removeprefix("server.")) == result.result("member"):
             try:
@@ -85,7 +85,10 @@ def own_line(result: Translation) -> tuple[str, ServerLine] | None:
 
 
 def put_members(result: Translation) -> None:
-    """With one line and `standaloneEnabled` left on, ZooKeeper runs standalone and opens no peer port."""
+    """Translate the `server.N` lines and `myid` to `[cluster]` and `member`.
+
+    As in ZooKeeper, a single line with `standaloneEnabled` left on means a standalone server without a peer port.
+    """
     lines = _lines(result)
     may_be_standalone = result.get("standaloneEnabled", boolean) is not False
     everywhere = result.get("quorumListenOnAllIPs", boolean)
@@ -103,7 +106,7 @@ def put_members(result: Translation) -> None:
         why = "one server runs standalone and opens no peer port; set standaloneEnabled=false for a cluster that grows"
         result.note(f"server.{min(lines)}", why)
         if result.table.get("member", 0) > MEMBER_MOST:
-            del result.table["member"]  # a standalone ZooKeeper does not use it either
+            del result.table["member"]  # a standalone ZooKeeper ignores its id too
         return
     result.origins["cluster.members"] = "server.N"
     if _refuse_high_numbers(lines, result):
@@ -127,7 +130,7 @@ def put_members(result: Translation) -> None:
 
 
 def _put_zone_and_priority(number: int, result: Translation) -> None:
-    """Apply znoded's own keys for one server. ZooKeeper ignores them, so both can start on the same file."""
+    """Translate `znoded.zone.N` and `znoded.priority.N`. ZooKeeper ignores them, so it can use the same file."""
     for name, convert in OWN_KEYS.items():
         key = f"znoded.{name}.{number}"
         if (value := result.get(key, convert)) is not None:
@@ -139,7 +142,10 @@ def _loopback_of(wildcard: str) -> str:
 
 
 def _refuse_high_numbers(lines: dict[int, ServerLine], result: Translation) -> bool:
-    """ZooKeeper takes any number, though only its low byte goes into session ids."""
+    """Reject server ids above `MAX_MEMBER`, and return whether there were any.
+
+    ZooKeeper accepts any id, although only its low byte goes into session ids.
+    """
     high = [number for number in lines if number > MEMBER_MOST]
     for number in high:
         result.refuse(
@@ -148,7 +154,7 @@ def _refuse_high_numbers(lines: dict[int, ServerLine], result: Translation) -> b
             "server's zoo.cfg and in its own myid; ZooKeeper's data and sessions are imported all the same",
         )
     if high:
-        result.table.pop("member", None)  # so that no second problem follows from this one
+        result.table.pop("member", None)  # avoids a follow-up error
     return bool(high)
 
 
@@ -169,14 +175,17 @@ def _lines(result: Translation) -> dict[int, ServerLine]:
 
 def _member(line: ServerLine) -> dict[str, str]:
     member = {"peer": f"{line.host}:{line.port}", "role": "learner" if line.observer else "voter"}
-    if line.client_port is not None:  # every interface is no address to give to clients
+    if line.client_port is not None:  # a wildcard address cannot be published to clients
         host = line.host if line.client_host in WILDCARDS else line.client_host
         member["client"] = f"{host}:{line.client_port}"
     return member
 
 
 def _drop_shared_client_addresses(members: dict[int, dict[str, str]], result: Translation) -> None:
-    """Templates end every line with the own client port. On one host that is not where the others listen."""
+    """Remove client addresses that several members have in common, so that they are not published.
+
+    Templates end every server line with the local client port, which is wrong for other members on the same host.
+    """
     keys = {number: listener_key(each["client"], each["peer"]) for number, each in members.items() if "client" in each}
     counts = Counter(keys.values())
     for number in (number for number, key in keys.items() if counts[key] > 1):
@@ -185,7 +194,7 @@ def _drop_shared_client_addresses(members: dict[int, dict[str, str]], result: Tr
 
 
 def _put_member(numbers: list[int], result: Translation) -> None:
-    """The first line of `myid` has the number of this member. The only server needs no such file."""
+    """Set this member's number from the first line of `myid`. The file is optional if there is only one server."""
     directories = [each for each in (result.table.get("data_dir"), result.overrides.get("data_dir")) if each]
     paths = [os.path.join(str(directory), "myid") for directory in directories]
     if not paths:
@@ -196,7 +205,7 @@ def _put_member(numbers: list[int], result: Translation) -> None:
     except OSError as error:
         if len(numbers) > 1 or not isinstance(error, FileNotFoundError):
             result.refuse("myid", f"{path} cannot be read: {error.strerror}")
-        result.put("member", numbers[0], f"server.{numbers[0]}")  # so that no second problem follows from this one
+        result.put("member", numbers[0], f"server.{numbers[0]}")  # avoids a follow-up error
         return
     first = text.strip().splitlines()[0].strip() if text.strip() else ""
     if re.fullmatch(_NUMBER, first):

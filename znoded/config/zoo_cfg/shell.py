@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 
 from znoded.common.input_files import read_text
 
-#: Stands in a value for text that only running the script would give.
+#: A placeholder in a value for text that could only be known by running the script.
 UNKNOWN = "\0"
 FILES_MOST = 32
 VALUE_CHARACTERS_MOST = 1 << 17
@@ -35,20 +35,20 @@ _KEYWORDS = {*_NESTING, "then", "else", "elif", "do"}
 
 
 class Script:
-    """The variables after some files have been read in turn."""
+    """Tracks shell variables across a sequence of script files, without running them."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.variables = dict(environment)
         #: Each assignment in order: variable, value and file.
         self.assignments: list[tuple[str, str, str]] = []
-        #: Variable, text and file of what a variable may or may not hold, depending on a condition.
+        #: (variable, text, file) for each text that a variable may or may not contain, depending on a condition.
         self.conditional: list[tuple[str, str, str]] = []
         #: Files that are sourced but were not found.
         self.not_found: list[str] = []
         self._files = 0
 
     def read(self, path: str, depth: int = 0) -> None:
-        """Apply a file's assignments. Raises OSError, and ValueError for a file that a shell would not take either."""
+        """Apply a script's variable assignments. Raises OSError, or ValueError for bad syntax or an exceeded limit."""
         self._files += 1
         if self._files > FILES_MOST:
             raise ValueError(f"more than {FILES_MOST} files are sourced")
@@ -75,7 +75,7 @@ class Script:
                 if match := _ASSIGNMENT.fullmatch(word):
                     name = match[1]
                     self._assign(name, match[3], path, append=bool(match[2]), conditional=conditional)
-                elif name:  # a value without its quotes: lost in a shell, but kept by systemd's EnvironmentFile
+                elif name:  # the rest of an unquoted value: a shell drops it, systemd's EnvironmentFile keeps it
                     self.conditional.append((name, self._expand(word), path))
         elif words[0] not in _HARMLESS_COMMANDS:  # such as `eval`, `read` or a function: it may set any variable
             text = re.sub(r"""["']|=(?=["']?-D)""", " ", " ".join(map(self._expand, words)))
@@ -121,7 +121,7 @@ class Script:
 
 
 def _commands(text: str) -> Iterator[tuple[list[str], bool]]:
-    """The words of each command with their quotes, and whether it runs depending on the one before it."""
+    """Split a script into commands. Yield each one's words (still quoted), and whether it follows `&&` or `||`."""
     text = re.sub(r"\r\n?", "\n", text) + "\n\n"
     words: list[str] = []
     chained, at = False, 0

@@ -19,16 +19,17 @@ KRB5_CONF = "java.security.krb5.conf"
 KRB5_REALM = "java.security.krb5.realm"
 #: The scripts beside zoo.cfg, in the order in which they are sourced. The first is Debian's.
 SCRIPTS = ("environment", "zookeeper-env.sh", "java.env")
-#: The variables that end up on the server's command line. Of two flags for one property the later counts.
+#: The variables that end up on ZooKeeper's command line, in order. The last flag for a property wins.
 FLAG_VARIABLES = (
     *("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "JAVA_OPTS"),
     *("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_JMX_OPTS", "KAFKA_LOG4J_OPTS"),
     *("KAFKA_OPTS", "EXTRA_ARGS", "PULSAR_EXTRA_OPTS"),
     *("SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS"),
 )
-#: ZooKeeper makes a key of zoo.cfg a system property with the prefix, so it takes these from JVM flags only.
+#: Properties that ZooKeeper reads only from JVM flags, because it adds `PREFIX` to the keys of zoo.cfg.
 FLAG_ONLY = re.compile(r"jute\.maxbuffer|readonlymode\.enabled|znode\.container\..*")
-#: ZooKeeper's system properties that have no prefix. The first three name what a flag elsewhere may name too.
+#: The system properties without `PREFIX` that ZooKeeper uses. The first three name Java's JAAS and Kerberos setup,
+#: which a flag outside the known scripts may set too.
 UNPREFIXED = re.compile(rf"{re.escape(JAAS_FILE)}|{re.escape(KRB5_CONF)}|{re.escape(KRB5_REALM)}|{FLAG_ONLY.pattern}")
 #: Keys that ZooKeeper takes from zoo.cfg only; a JVM flag of that name does nothing.
 FILE_ONLY = re.compile(
@@ -36,19 +37,19 @@ FILE_ONLY = re.compile(
     r"(min|max)SessionTimeout|quorumListenOnAllIPs|dynamicConfigFile|(standalone|reconfig)Enabled|portUnification|"
     r"(server|group|weight|metricsProvider)\..*"
 )
-#: Keys that can switch a check off. They count only where ZooKeeper is sure to take them.
+#: Keys that can disable a security check. They are applied only if ZooKeeper would certainly apply them.
 LOOSENING = re.compile(
     r"skipACL|superUser(\..*)?|X509AuthenticationProvider\.superUser|portUnification|ssl\.(quorum\.)?clientAuth|"
     r"ssl\.quorum\.(clientH|h)ostnameVerification"
 )
-#: Settings with a path, which Java takes from its working directory.
+#: Settings whose value is a path, which Java resolves against its working directory.
 PATHS = rf"data(Log)?Dir|dynamicConfigFile|.*Store\.(location|passwordPath)|{re.escape(KRB5_CONF)}"
 #: What Java's `String.trim` removes.
 _TRIMMED = "".join(map(chr, range(33)))
 
 
 def collect(result: Translation, environment: Mapping[str, str]) -> None:
-    """Fill in `result.settings`. As in ZooKeeper, a key of zoo.cfg wins over a JVM flag."""
+    """Read zoo.cfg, its dynamic file and the JVM flags into `result.settings`. As in ZooKeeper, the files win."""
     in_file = _file_settings(result.path, result)
     if result.jvm.gap:
         _add_script_flags(result, environment)
@@ -68,12 +69,12 @@ def collect(result: Translation, environment: Mapping[str, str]) -> None:
 
 
 def reason(error: Exception) -> str:
-    """Why a file could not be read, without its path."""
+    """Return the message of an error from reading a file, without the file's path."""
     return str(error.strerror if isinstance(error, OSError) else error)
 
 
 def properties(text: str) -> Iterator[Setting]:
-    """The entries of a Java properties file, trimmed as ZooKeeper trims them. Raises ValueError for a bad escape."""
+    """Yield the entries of a Java properties file, trimmed as in ZooKeeper. Raises ValueError for a bad escape."""
     for entry in javaproperties.parse(text):
         if isinstance(entry, javaproperties.KeyValue):
             raw = re.sub(r"^\s*[^=:\s]*\s*[=:]?", "", entry.source).strip()
@@ -132,7 +133,7 @@ def _add_flag(flag: str, source: str, result: Translation) -> None:
 
 
 def _setting(flag: str, source: str) -> Setting | None:
-    """The setting of a flag `-Dname=value`, unless it is about the JVM or a library."""
+    """Parse a JVM flag `-Dname=value` into a setting. Return None if it is not a ZooKeeper property."""
     name, _, value = flag.removeprefix("-D").partition("=")
     if flag.startswith("-D") and (name.startswith(PREFIX) or UNPREFIXED.fullmatch(name)):
         return Setting(name.removeprefix(PREFIX), value, source)
@@ -142,7 +143,7 @@ def _setting(flag: str, source: str) -> Setting | None:
 def _read_scripts(result: Translation, environment: Mapping[str, str]) -> Script:
     directory = os.path.dirname(result.path)
     home = os.path.dirname(os.path.abspath(directory))
-    # What zkEnv.sh has set by then. JAVA_OPTS of the process is meant for other programs.
+    # The variables that zkEnv.sh sets before it sources the scripts. An inherited JAVA_OPTS is for other programs.
     preset = {"ZOOCFGDIR": os.path.abspath(directory), "ZOOBINDIR": f"{home}/bin", "ZOOKEEPER_PREFIX": home}
     script = Script({**preset, **environment, "JAVA_OPTS": ""})
     for path in (os.path.join(directory, name) for name in SCRIPTS):

@@ -1,4 +1,4 @@
-"""ZooKeeper's TLS settings. Clients, members and metrics have the same keys, each behind a prefix of their own."""
+"""Translates ZooKeeper's TLS settings. Clients, members and metrics use the same keys with different prefixes."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from znoded.config.tls_tables import PROTOCOLS, SUITES
 from znoded.config.zoo_cfg.translation import Translation, is_on, names
 
 CLIENTS, QUORUM, METRICS = "ssl", "ssl.quorum", "metricsProvider.ssl"
-#: Store -> its keys in a TLS table. That of the trust store's location depends on the table.
+#: ZooKeeper's name for a store -> the key of its password in a TLS table.
 _PASSWORDS = {"keyStore": "password", "trustStore": "ca_password"}
 
 
 def client_auth(prefix: str, result: Translation) -> str:
-    """`clientAuth`: need, want or none."""
+    """Return the `clientAuth` setting under `prefix`: "need" (the default), "want" or "none"."""
 
     def convert(text: str) -> str:
         if text.lower() in ("need", "want", "none", ""):
@@ -25,7 +25,10 @@ def client_auth(prefix: str, result: Translation) -> str:
 
 
 def put_table(result: Translation, table: str, prefix: str, asked_by: str, asks_for: str) -> bool:
-    """Fill a TLS table for the setting `asked_by`; False, with nothing put, if a store is missing."""
+    """Translate the TLS settings under `prefix` to `table`. If a store is missing, set nothing and return False.
+
+    `enabled_by` names the setting that turned TLS on, for messages. `auth_mode` is "need", "want" or "none".
+    """
     is_cell = table == "cluster.tls"
     stores = {"keyStore": "certificate"}
     if is_cell or asks_for != "none":
@@ -49,7 +52,10 @@ def put_table(result: Translation, table: str, prefix: str, asked_by: str, asks_
 
 
 def _location(store: str, asked_by: str, result: Translation) -> str | None:
-    """The content tells the format, as it does in Java for JKS and PKCS12."""
+    """Return the absolute path of a key or trust store, or report a problem and return None.
+
+    The format is detected later from the content, as Java does for JKS and PKCS12.
+    """
     path, kind = result.text(f"{store}.location"), result.text(f"{store}.type")
     if not path:
         result.refuse(f"{store}.location", f"is missing: {asked_by} needs the path of a PEM, PKCS12 or JKS file here")
@@ -61,7 +67,7 @@ def _location(store: str, asked_by: str, result: Translation) -> str | None:
 
 
 def _put_list(result: Translation, dotted: str, key: str, known: Collection[str]) -> None:
-    """What znoded does not have is left out, which only narrows the list."""
+    """Translate a list of protocols or cipher suites. Names not in `known` are dropped, which is only stricter."""
     if not (listed := result.get(key, names)):
         return
     unknown = ", ".join(name for name in listed if name not in known)

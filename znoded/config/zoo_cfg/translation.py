@@ -1,4 +1,4 @@
-"""ZooKeeper's settings from all their sources, and what has been made of them so far."""
+"""The state of a zoo.cfg translation, and parsers for the values of ZooKeeper's settings."""
 
 from __future__ import annotations
 
@@ -23,27 +23,27 @@ class Setting:
     value: str
     #: The file or environment variable with the JVM flag that sets it; empty for a key of zoo.cfg.
     source: str = ""
-    #: The value with its escapes, as it stands in zoo.cfg.
+    #: The value as written in zoo.cfg, with its escapes.
     raw: str = ""
 
     @property
     def name(self) -> str:
-        """How messages call it."""
+        """The setting's name in messages: its key, and its source if it is a JVM flag."""
         key = self.key if self.key.isprintable() and 0 < len(self.key) <= 80 else shown(self.key)
         return f"{key} (in {self.source})" if self.source else key
 
 
 @dataclass(frozen=True, slots=True)
 class Jvm:
-    """What is known of a running ZooKeeper's process. The default is for none."""
+    """The flags and working directory of a running ZooKeeper's JVM. The defaults mean that no process was found."""
 
-    #: How messages call it.
+    #: The process's name in messages.
     name: str = ""
-    #: Of two for one property the later counts.
+    #: The last flag for a property wins.
     flags: tuple[str, ...] = field(default=(), repr=False)
-    #: Its working directory; empty for ours.
+    #: The JVM's working directory; empty to use the current directory.
     directory: str = ""
-    #: Why it may have more flags; empty if these are all.
+    #: Why `flags` may be incomplete; empty if they are complete.
     gap: str = "no Java process that this user can see runs ZooKeeper with this zoo.cfg"
 
 
@@ -51,22 +51,22 @@ NO_JVM = Jvm()
 
 
 class Ignored(ValueError):
-    """Raised by a converter for a value that ZooKeeper passes over too. Its text says why."""
+    """Raised by a converter for a value that ZooKeeper ignores too. The message gives the reason."""
 
 
 @dataclass(slots=True)
 class Translation:
-    """What a zoo.cfg says, in the terms of `znoded.config.schema`."""
+    """A zoo.cfg being translated: ZooKeeper's settings, and the znoded tables, notes and problems produced so far."""
 
     path: str
     overrides: Mapping[str, object]
-    #: Whether a setting that ZooKeeper ignores is left out. Otherwise it counts as its author meant it.
+    #: Whether to skip settings that ZooKeeper ignores. Otherwise they are applied as the user intended.
     as_zookeeper: bool = False
     jvm: Jvm = NO_JVM
     settings: dict[str, Setting] = field(default_factory=dict)
-    #: JVM flags that hold or not, depending on conditions in a shell script.
+    #: JVM flags that a shell script sets only conditionally.
     conditional: list[Setting] = field(default_factory=list)
-    #: Nested tables, as from TOML.
+    #: The output: nested tables, as if read from TOML.
     table: dict[str, Any] = field(default_factory=dict)
     #: Dotted key of the table -> the name of the setting that it came from.
     origins: dict[str, str] = field(default_factory=dict)
@@ -76,7 +76,7 @@ class Translation:
     handled: set[str] = field(default_factory=set)
 
     def text(self, key: str) -> str | None:
-        """The value of a setting, which counts as handled from now on; None if it is absent or cannot be known."""
+        """Return a setting's value and mark it handled. Return None if it is absent or comes from a shell command."""
         self.handled.add(key)
         setting = self.settings.get(key)
         if setting and setting.source and UNKNOWN in setting.value:
@@ -85,7 +85,10 @@ class Translation:
         return setting.value if setting else None
 
     def get(self, key: str, convert: Callable[[str], Value]) -> Value | None:
-        """As `text`, converted. `convert` raises `Ignored`, or ValueError with what it expects."""
+        """Return a setting's value parsed by `convert`, or None if it is absent or unusable. Mark it handled.
+
+        `convert` raises `Ignored`, which adds a note, or ValueError with the expected form, which adds a problem.
+        """
         text = self.text(key)
         try:
             return None if text is None else convert(text)
@@ -97,16 +100,16 @@ class Translation:
         return None
 
     def locate(self, path: str) -> str:
-        """Find a file in ZooKeeper's working directory. That may not be known, so else it is beside zoo.cfg."""
+        """Resolve `path` against ZooKeeper's working directory; if not found there, against zoo.cfg's directory."""
         found = os.path.join(self.jvm.directory, path)
         return found if os.path.exists(found) else os.path.join(os.path.dirname(self.path), path)
 
     def matching(self, pattern: str) -> list[str]:
-        """The keys that match a regular expression."""
+        """Return the sorted keys of the settings that fully match a regular expression."""
         return sorted(key for key in self.settings if re.fullmatch(pattern, key, re.DOTALL))
 
     def put(self, dotted: str, value: object, key: str) -> None:
-        """Set a dotted key of the table, and remember which setting it came from."""
+        """Set a dotted key in the output table, and record that it came from the ZooKeeper setting `key`."""
         *tables, name = dotted.split(".")
         inner = self.table
         for table in tables:
@@ -115,7 +118,7 @@ class Translation:
         self.origins[dotted] = self._name(key)
 
     def result(self, dotted: str) -> Any:
-        """What the command line or an earlier step gave a dotted key; None if neither did."""
+        """Return the value that the command line or an earlier step set for a dotted znoded key, or None."""
         if dotted in self.overrides:
             return self.overrides[dotted]
         inner: Any = self.table
@@ -124,12 +127,12 @@ class Translation:
         return inner
 
     def note(self, key: str, message: str) -> None:
-        """Tell the operator something about a setting."""
+        """Add a note about a setting for the operator, and mark the setting handled."""
         self.handled.add(key)
         self.notes.append(f"{self._name(key)}: {message}")
 
     def refuse(self, key: str, message: str, cause: Exception | None = None) -> None:
-        """Refuse the start because of a setting. `cause` is the error from reading a file that it names."""
+        """Record a problem with a setting, which prevents startup. `cause` is any error from reading its file."""
         self.handled.add(key)
         self.problems.append(Problem(self._name(key), message, isinstance(cause, FileNotFoundError)))
 
@@ -138,14 +141,14 @@ class Translation:
 
 
 def integer(text: str) -> int:
-    """A number in a key that ZooKeeper parses itself: decimal, and anything else is an error."""
+    """Parse a decimal integer, as ZooKeeper does for its own zoo.cfg keys. Raises ValueError."""
     if re.fullmatch(r"[+-]?[0-9]{1,18}", text):
         return int(text)
     raise ValueError("a whole number")
 
 
 def property_integer(text: str) -> int:
-    """A number in a system property: decimal, hexadecimal or octal. Java uses the default for anything else."""
+    """Parse a decimal, hex or octal system property. Raises `Ignored` otherwise, as Java then uses the default."""
     for pattern, base in ((r"(?:0[xX]|#)([0-9A-Fa-f]{1,15})", 16), (r"0([0-7]{1,18})", 8), (r"(0|[1-9]\d{0,17})", 10)):
         if match := re.fullmatch(f"([+-]?){pattern}", text):
             return int(match[1] + match[2], base)
@@ -153,29 +156,29 @@ def property_integer(text: str) -> int:
 
 
 def port(text: str) -> int:
-    """A port to listen on."""
+    """Parse a port number. Raises ValueError."""
     if re.fullmatch(r"\+?[0-9]{1,18}", text) and int(text) <= PORT_MOST:
         return int(text)
     raise ValueError(f"a port, a whole number from 0 to {PORT_MOST}")
 
 
 def boolean(text: str) -> bool:
-    """A switch that ZooKeeper parses itself: true or false in any case, and anything else is an error."""
+    """Parse `true` or `false`, ignoring case, as ZooKeeper does for its own zoo.cfg keys. Raises ValueError."""
     if text.lower() in ("true", "false"):
         return text.lower() == "true"
     raise ValueError("true or false")
 
 
 def property_boolean(text: str) -> bool:
-    """A switch in a system property. Java takes anything but `true` for false."""
+    """Parse a boolean system property. As in Java, anything but `true` is false."""
     return text.lower() == "true"
 
 
 def is_on(text: str) -> bool:
-    """A protection's switch. ZooKeeper takes only `true`, but whoever wrote `yes` or `true # why` wanted it too."""
+    """Return whether a security flag is meant to be on. Unlike ZooKeeper, also accept `yes` or `true # comment`."""
     return re.match(r"""["']?(true|yes|on|1)\b""", text, re.IGNORECASE) is not None
 
 
 def names(text: str) -> list[str]:
-    """A list with commas between its items."""
+    """Split a comma-separated list, dropping empty items."""
     return [name.strip() for name in text.split(",") if name.strip()]

@@ -1,4 +1,4 @@
-"""`group.N` and `weight.N`, which are accepted if their quorums are exactly the majorities of the voters.
+"""Checks ZooKeeper's hierarchical quorums (`group.N`, `weight.N`), accepted only if equal to simple majorities.
 
 In ZooKeeper a quorum has more than half of the weight in more than half of the groups that have any weight.
 """
@@ -15,14 +15,14 @@ _NUMBER = r"\s*\+?[0-9]{1,18}\s*"
 
 
 class Group(NamedTuple):
-    """`weights` is voter -> weight. `half` is rounded down, and counts what was given to servers that do not vote."""
+    """A quorum group: each voter's weight, and half of the total weight (rounded down, non-voters included)."""
 
     weights: Mapping[int, int]
     half: int
 
 
 def check_quorum_is_a_majority(voters: Collection[int], result: Translation) -> None:
-    """Refuse every group and weight if together they change a quorum."""
+    """Reject all `group.N` and `weight.N` settings unless their quorums are exactly the majorities of `voters`."""
     keys, problems = result.matching(r"(group|weight)\..*"), len(result.problems)
     groups = [result.get(key, _members) or [] for key in keys if key.startswith("group.")] or [list(voters)]
     weights = dict.fromkeys(voters, 1)
@@ -50,7 +50,7 @@ def _weight(text: str) -> int:
 
 
 def _difference(voters: Collection[int], listed: list[list[int]], weights: Mapping[int, int]) -> str:
-    """A case in which the groups decide otherwise than a majority; empty if there is none."""
+    """Describe a case in which the groups' quorum differs from a simple majority; empty if there is none."""
     everybody = [number for members in listed for number in members]
     if twice := {number for number in everybody if everybody.count(number) > 1}:
         return f"{_servers(twice)} would count twice"
@@ -68,7 +68,7 @@ def _difference(voters: Collection[int], listed: list[list[int]], weights: Mappi
 
 
 def _fewest(groups: list[Group], count: int, weight_needed: Callable[[Group], int]) -> list[int]:
-    """The fewest voters that have the needed weight in `count` groups."""
+    """Return the smallest set of voters that reaches `weight_needed` in each of `count` groups."""
     choices = sorted((_heaviest(group.weights, weight_needed(group)) for group in groups), key=len)
     return [number for choice in choices[:count] for number in choice]
 
