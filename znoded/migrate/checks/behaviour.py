@@ -1,6 +1,7 @@
-"""Compares what ZooKeeper is seen to refuse with what the member refuses. Its files may not have all of its flags.
+"""Probes which clients and requests ZooKeeper refuses, and compares that with this member's configuration.
 
-No try changes a znode. What only a write or a secret would show is left to `settings` and to the rehearsal.
+ZooKeeper's files may not show all of its flags. No probe changes a znode: differences that only a write or a secret
+would reveal are left to `settings.py` and `rehearsal.py`.
 """
 
 from __future__ import annotations
@@ -23,29 +24,32 @@ from znoded.jute.records import ConnectRequest
 from znoded.migrate.checks.named import Check, Problem
 from znoded.migrate.checks.probe import Prober
 
-#: Those that change nothing, and cost a server little.
+#: The four-letter words to probe. All are read-only and cheap.
 _WORDS = ("conf", "cons", "envi", "mntr", "ruok", "stat", "wchs")
-#: Opens a session and closes it, which takes a login if anything does.
+#: Requests that open and close a session. The close fails if the server requires a login.
 _HANDSHAKE = frame(ConnectRequest(0, 0, 1, 0, bytes(16), False).encode())
 _VISIT = _HANDSHAKE + frame(INT.pack(1) + INT.pack(Op.CLOSE_SESSION))
-#: The length of the frame that answers a handshake, and what the error in the next one says of a required login.
+#: The size of the handshake's response frame, and whether each error code in the next reply means "login required".
 _WELCOME_BYTES, _REQUIRES_LOGIN = 41, {INT.pack(0): False, INT.pack(ErrorCode.SESSION_CLOSED_REQUIRE_AUTH): True}
 
 
 @dataclass(slots=True)
 class Behaviour:
-    """What a server did with a client without credentials. None: it did not show."""
+    """How a ZooKeeper server was observed to treat a client without credentials. None means unknown."""
 
     requires_login: bool | None = None
     requires_certificate: bool | None = None
     skips_acls: bool | None = None
-    #: Whether it answered, by the size of a request in bytes, and by four-letter word.
+    #: Whether the server answered, by request size in bytes and by four-letter word.
     sizes: dict[int, bool] = field(default_factory=dict)
     words: dict[str, bool] = field(default_factory=dict)
 
 
 async def try_port(prober: Prober, address: str, is_tls: bool, config: Config) -> Behaviour:
-    """Try at a client port what the walk of the tree does not show. That walk has no TLS."""
+    """Probe a client port for its allowed four-letter words and request sizes.
+
+    A TLS port, which `TreeWalk` cannot read, is also probed for a required certificate or login.
+    """
     ask, seen = partial(prober.answer_to, address=address, is_tls=is_tls), Behaviour()
     if is_tls and (answer := await ask(b"srvr")) is not None:
         seen.requires_certificate = not answer
@@ -57,7 +61,8 @@ async def try_port(prober: Prober, address: str, is_tls: bool, config: Config) -
             seen.words[word] = b"not in the whitelist" not in answer
     for size in (config.limits.frame_bytes, config.limits.frame_bytes + 1):
         answer = await ask(_unknown_session(size))
-        if answer == b"":  # it must refuse twice, and answer a small request in between: in an election it answers none
+        # A server in an election answers nothing, so require two refusals with a small request answered in between.
+        if answer == b"":
             answer = await ask(_unknown_session(size)) if await ask(_unknown_session(0)) else None
         if answer is not None:
             seen.sizes[size] = bool(answer)
@@ -65,15 +70,15 @@ async def try_port(prober: Prober, address: str, is_tls: bool, config: Config) -
 
 
 def _unknown_session(size: int) -> bytes:
-    """Ask for a session that never was. A server answers that, with any padding, unless the frame is too large.
+    """Return a connect request for a nonexistent session, padded to `size`. Servers answer unless it is too large.
 
-    The id is random because ZooKeeper closes other connections with the same one, and all members may try at once.
+    The id is random because ZooKeeper closes other connections with the same id, and all members may probe at once.
     """
     return frame(ConnectRequest(0, 0, 1, 1 + secrets.randbits(31), bytes(16), False).encode().ljust(size, b"\0"))
 
 
 def mismatches(behaviours: Mapping[str, Behaviour], config: Config) -> Iterator[Problem | str]:
-    """Problems and notes, each once for all the servers or addresses that it is about."""
+    """Yield a problem or a note for each way that the servers' behaviour differs from `config`, naming the servers."""
     places: dict[tuple[Check | None, str], list[str]] = {}
     for place, seen in sorted(behaviours.items()):
         for found in (*_of_access(seen, config), *_of_requests(seen, config)):
@@ -98,7 +103,10 @@ def _of_access(seen: Behaviour, config: Config) -> Iterator[tuple[Check, str]]:
 
 
 def _of_requests(seen: Behaviour, config: Config) -> Iterator[tuple[Check | None, str]]:
-    """As in `settings`, a member may take more by choice, and a ZooKeeper that answers every word relies on none."""
+    """Yield (check, message) for differences in request size and four-letter words. A check of None means a note.
+
+    As in `settings.py`, a member may be set to accept more, and no word counts as needed if ZooKeeper allows them all.
+    """
     size, allowed = config.limits.frame_bytes, config.words.allow
     if seen.sizes.get(size + 1) and size < CELL_COMMAND_BYTES_MOST - config.limits.identity_bytes_per_connection:
         yield Check.MAX_BUFFER, f"takes requests above {size} bytes (jute.maxbuffer): raise limits.frame_bytes"

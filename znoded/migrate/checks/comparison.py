@@ -1,7 +1,7 @@
-"""Compares the cluster's tree with the old servers' while it follows, and disturbs no client.
+"""Compares the cluster's tree with those of ZooKeeper's servers during a live migration, without disturbing clients.
 
-ZooKeeper's digest also covers what its servers differ in by themselves. So a digest that differs proves nothing: a
-second link then fetches the leader's snapshot, and `differences` decides.
+ZooKeeper's digest covers fields in which even its own servers differ, so a mismatch proves nothing. On a mismatch, a
+second observer connection fetches the leader's snapshot, and `differences` decides whether a write was lost.
 """
 
 from __future__ import annotations
@@ -40,26 +40,26 @@ from znoded.tree.znode import pzxid_of
 
 log = Logger()
 
-#: How long the cluster may need to apply what an old server has shown, and how often that is looked at.
+#: How long to wait for the cluster to reach an old server's zxid, and the polling interval.
 CATCH_UP_S, LOOK_S = 10.0, 0.01
 WALKS_MOST, RETRY_S = 3, 1.0
-#: While a problem stands, the next snapshot is fetched after a time that doubles from the first to the second.
+#: The initial and maximum delay between snapshot fetches while a problem persists.
 BACK_OFF_S, BACK_OFF_MOST_S = 1.0, 300.0
-#: Of each kind and server.
+#: The most differences to report per kind and server.
 DIFFERENCES_SHOWN = 3
-#: Added to the member's number, so that ZooKeeper's log tells the second link from the first.
+#: Added to the member's number, so that the snapshot connection has its own server id in ZooKeeper's log.
 _SECOND_LINK = 1 << 16
 _NO_DIGEST = "ZooKeeper has sent no digest: 3.6 and later send one with each write, unless it is switched off"
 _RESYNC = ": if the others are right, stop that server, move its version-2 directories away and start it again"
 _LEADER = "ZooKeeper's leader"
 
-#: A znode's count of creates and its pzxid.
+#: The number of children ever created under a znode, and its pzxid.
 _Counts = tuple[int, int]
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """`digest` is "equal", "different" or "unknown". `loss` names a write that one side lacks for certain."""
+    """A tree comparison's result. `digest` is "equal", "different" or "unknown"; `loss` names a proven lost write."""
 
     digest: str = "unknown"
     problems: list[Problem] = field(default_factory=list)
@@ -68,11 +68,11 @@ class Outcome:
 
 
 class NotCompared(MigrationError):
-    """Why not."""
+    """The trees could not be compared. The message gives the reason."""
 
 
 class _Moment(NamedTuple):
-    """A copy of the cluster's tree, and where the migration stood then."""
+    """A copy of the cluster's tree, with the migration's state at the time of the copy."""
 
     tree: Tree
     zxid: int
@@ -82,17 +82,17 @@ class _Moment(NamedTuple):
 
 
 class _Explained(NamedTuple):
-    """A comparison that passed. It holds while the leader is the same and the digests stay as far apart."""
+    """A cached comparison that passed. Valid while ZooKeeper's epoch and the gap between the digests are unchanged."""
 
     epoch: int
     gap: int | None
-    #: By path: ours, and the leader's.
+    #: Path -> (the cluster's counts, the ZooKeeper leader's counts).
     counts: Mapping[bytes, tuple[_Counts, _Counts]]
     outcome: Outcome
 
 
 class _Failed(NamedTuple):
-    """A comparison with a snapshot that did not pass. It holds for a while, if the link stays the same."""
+    """A cached comparison that failed. It is reused until `until_s`, unless the link to ZooKeeper changes."""
 
     generation: int
     outcome: Outcome
@@ -101,7 +101,7 @@ class _Failed(NamedTuple):
 
 
 class _Bystander:
-    """The `link.Host` of a second link, which changes nothing."""
+    """A no-op `link.Host`, for a connection that only fetches ZooKeeper's snapshot."""
 
     outstanding_bytes = 0
 
@@ -119,7 +119,7 @@ class _Bystander:
 
 
 class Comparison:
-    """Compares the trees, at any member. `connect` is for client ports, and `servers()` are the old servers."""
+    """Compares any member's tree with those of the ZooKeeper `servers()`. `connect` dials their client ports."""
 
     def __init__(
         self,
@@ -136,15 +136,15 @@ class Comparison:
         self._follower, self._connect, self._offload, self._servers = follower, connect, offload, servers
         self._explained = _Explained(0, 0, {}, Outcome())
         self._failed: _Failed | None = None
-        #: What the last walks showed, by the name of the server.
+        #: The access rules observed during the latest tree walks, by server name.
         self.behaviours: dict[str, Behaviour] = {}
-        #: Costs ZooKeeper nothing while the digests agree, or differ as they did at the last snapshot.
+        #: Compares with ZooKeeper's leader. Fetches no snapshot while the digests match, or differ as they did before.
         self.with_leader = Rounds(self._with_leader).next
-        #: Reads the whole tree from each of them.
+        #: Compares with every old server, reading its whole tree.
         self.with_every_server = Rounds(self._with_every_server).next
 
     def end_back_off(self) -> None:
-        """The next comparison with the leader may fetch a snapshot at once."""
+        """Allow the next comparison with ZooKeeper's leader to fetch a snapshot immediately."""
         self._failed = self._failed and self._failed._replace(until_s=0.0)
 
     async def _with_leader(self) -> Outcome:
@@ -178,7 +178,7 @@ class Comparison:
                 return Outcome(digest, notes=[*notes, failed])
             differs = f"the digest of the tree at zxid {moment.zxid:#x} is {ours}, ZooKeeper's is {moment.digest}"
             return Outcome(digest, [Problem(Check.DIGEST, f"{differs}, and {failed}")])
-        # A counter that is behind at the leader is a reason to cut over: the cluster goes on from its own.
+        # A lower counter at ZooKeeper's leader is a reason to cut over: the cluster continues from its own counter.
         outcome = _judged(_LEADER, found, Check.DIGEST, (Kind.HARMLESS, Kind.COUNTER_BEHIND))
         outcome = replace(outcome, digest=digest, notes=notes + outcome.notes)
         if not outcome.problems:
@@ -209,7 +209,7 @@ class Comparison:
             ended = await Conversation(self._reactor, follower.connect, address, link).ended
             if dumps and link.epoch == moment.epoch:
                 theirs: Tree = await self._offload(partial(tree_of, dumps.pop(), moment.tree))
-                if theirs.zxid < moment.zxid and moment.zxid % (1 << 32):  # it informs before it applies
+                if theirs.zxid < moment.zxid and moment.zxid % (1 << 32):  # a leader sends INFORM before it applies
                     raise NotCompared("it has not applied its last txns yet; try again")
                 return theirs
             if dumps:
@@ -223,7 +223,7 @@ class Comparison:
         return Outcome(problems=problems, notes=[note for each in outcomes for note in each.notes])
 
     async def _with_server(self, server: OldServer) -> Outcome:
-        """An election or a pause of the server may break a walk off."""
+        """Compare the tree with one ZooKeeper server's. Retries, since an election or a pause can abort the read."""
         why = "the cluster does not follow ZooKeeper"
         for _ in range(WALKS_MOST):
             try:
@@ -235,7 +235,10 @@ class Comparison:
         return Outcome(problems=[Problem(Check.OLD_SERVERS, f"old server {server.number} was not compared: {why}")])
 
     async def _walk(self, server: OldServer, moment: _Moment) -> Outcome:
-        """Raises NotCompared if the server let it in. Otherwise another try would be of no use."""
+        """Read a server's tree through its client port, and compare it with the cluster's.
+
+        A failure raises NotCompared if the server had granted access. Otherwise a retry is useless, so it is a note.
+        """
         name, causes = f"old server {server.number}", []
         for address in server.clients:
             walk = TreeWalk(server.number, moment.tree, moment.zxid)
@@ -265,7 +268,7 @@ class Comparison:
         return _Moment(copy_of(self._tree), *where)
 
     async def _differences(self, theirs: Tree, moment: _Moment, their_zxid: int) -> list[Difference]:
-        """Waits until the cluster has all that the server had when it was read. Raises NotCompared."""
+        """Wait until the cluster reaches `their_zxid`, then return how the two trees differ. Raises NotCompared."""
         deadline_s = self._reactor.seconds() + CATCH_UP_S
         while self._tree.zxid < their_zxid and self._reactor.seconds() < deadline_s:
             await deferLater(self._reactor, LOOK_S)
@@ -301,7 +304,7 @@ def _counts(tree: Tree, path: bytes) -> _Counts:
 
 
 def _gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_Counts, _Counts]]) -> int | None:
-    """What is left of the difference between the digests once the leader's known counts are put in for ours."""
+    """Return ZooKeeper's digest minus ours, discounting the known differences in `counts`. None without a digest."""
     if moment.digest is None:
         return None
     gap = moment.digest - our_digest
@@ -319,7 +322,7 @@ def _gap(moment: _Moment, our_digest: int, counts: Mapping[bytes, tuple[_Counts,
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Whether the cluster can take ZooKeeper's place. `problems` block the cutover, `notes` do not.
+    """The result of verifying that the cluster can replace ZooKeeper. `problems` block the cutover, `notes` do not.
 
     `digest` is "equal", "different" or "unknown".
     """
@@ -333,6 +336,6 @@ class Verdict:
 
 
 def verify(tree: Tree, compared: Outcome, config: Config) -> Verdict:
-    """Add the findings about the data to a comparison. It walks the tree, so it runs on a copy, in a thread."""
+    """Check the tree against `config`, and add the problems in `compared`. Slow: run it on a copy, in a thread."""
     problems = compared.problems + findings(tree, config)
     return Verdict(tree.zxid, len(tree.nodes), compared.digest, problems, compared.notes)

@@ -1,12 +1,12 @@
-"""The one rule for how an old server's tree may differ from the cluster's. No I/O, but it walks both trees.
+"""Classifies the differences between a ZooKeeper server's tree and the cluster's. No I/O, but it walks both trees.
 
-Servers that committed the same txns still differ, because each replays its own fuzzy snapshots:
+Servers that committed the same txns can still differ in these ways, because each replays its own fuzzy snapshots:
 
-    a pzxid, and the count of creates behind cversion      ZOOKEEPER-3125, 3145, 3249
-    an ACL that is missing from the cache, or another one  ZOOKEEPER-3306
-    /zookeeper/config, and the usage of quotas             no txn writes them alike
+    a pzxid, and the create count that cversion is based on  ZOOKEEPER-3125, 3145, 3249
+    an ACL that is missing from the cache, or is wrong       ZOOKEEPER-3306
+    /zookeeper/config, and quota usage                       no txn writes them identically
 
-Anything else that a server dates at or before the cluster's last txn has to be what the cluster has.
+Everything else with a zxid up to the cluster's last txn must be equal on both sides.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ _SEQUENCE_NUMBER = re.compile(rb"[0-9]{10}\Z")
 class Kind(Enum):
     #: One side lacks a committed write.
     LOST_WRITE = auto()
-    #: Under the same aversion. Nothing tells which side is right.
+    #: The ACLs differ although the aversions are equal. There is no way to tell which side is right.
     ACL = auto()
-    #: The counter of sequential names: the side with the lower one would give out numbers again.
+    #: The server's counter for sequential names is higher or lower. The lower side would reissue numbers.
     COUNTER_AHEAD = auto()
     COUNTER_BEHIND = auto()
     HARMLESS = auto()
 
 
 class Difference(NamedTuple):
-    """The text continues the name of the old server."""
+    """One difference between a server's tree and the cluster's. `text` follows the server's name in a message."""
 
     kind: Kind
     path: bytes
@@ -48,16 +48,17 @@ class Difference(NamedTuple):
 
 
 def _counter_lead(stat: Stat, other: Stat) -> int:
-    """A Stat's cversion is twice the creates less the children."""
+    """Return how many more child creates `stat` counts than `other`, given cversion = 2 * creates - children."""
     return lead(stat.cversion + stat.num_children, other.cversion + other.num_children) // 2
 
 
 def differences(
     theirs: Tree, ours: Tree, our_zxid: int, later: Tree | None = None, is_mixed: bool = False
 ) -> Iterator[Difference]:
-    """Each znode of `theirs` was read at `our_zxid` or after it, and before `later`, if the cluster got that far.
+    """Yield the differences between a ZooKeeper server's tree, `theirs`, and the cluster's tree at `our_zxid`.
 
-    `is_mixed`: parts of `ours` are from a later snapshot than `our_zxid`. Only nodes, ACLs and sessions are read.
+    Each znode of `theirs` must have been read at or after `our_zxid`. `later` is the cluster's tree after those reads,
+    if it got that far. `is_mixed` means that `ours` has parts of a later snapshot. Reads only nodes, ACLs and sessions.
     """
     gone, added = list(ours.nodes.keys() - theirs.nodes.keys()), []
     for path, node in theirs.nodes.items():
@@ -83,7 +84,7 @@ def differences(
 
 
 def is_same_znode(node: bytes, other: bytes) -> bool:
-    """Whether one create made both."""
+    """Return whether two encoded znodes stem from the same create, going by czxid and ctime."""
     one, two = parsed_stat(node), parsed_stat(other)
     return (one.czxid, one.ctime) == (two.czxid, two.ctime)
 
@@ -126,7 +127,10 @@ def _of_znode(
 def _unseen_changes(
     theirs: Tree, ours: Tree, our_zxid: int, gone: list[bytes], added: list[bytes]
 ) -> Iterator[Difference]:
-    """The cluster has not seen the txns after `our_zxid`, so only a parent tells a deleted child from a lost one."""
+    """Yield the lost writes among the znodes that `theirs` lacks (`gone`) or has newly created (`added`).
+
+    The cluster has not seen the txns after `our_zxid`, so only the parent's Stat tells a deleted child from a lost one.
+    """
     added_below = Counter(map(parent_of, added))
 
     def lacks_creates(parent: bytes) -> bool:
@@ -140,8 +144,8 @@ def _unseen_changes(
         if parent not in theirs.nodes:
             continue
         pzxid, owner = parsed_stat(theirs.nodes[parent]).pzxid, owner_of(own)
-        # Before 3.6 a closeSession lists no paths, so its replay may leave the parent's pzxid behind. That of a delete
-        # can too, but a server that has dropped a live child looks the same.
+        # Before 3.6 a closeSession lists no paths, so replaying it may leave the parent's pzxid stale. Replaying a
+        # delete can too, but that is indistinguishable from a server that has lost a live child.
         if pzxid <= our_zxid and not (owner and owner not in theirs.sessions):
             yield _lost(path, f"lacks {shown(path)}, and has not deleted it")
         elif lacks_creates(parent):

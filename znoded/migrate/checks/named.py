@@ -1,7 +1,7 @@
-"""The named checks of a live migration: which steps each one guards, and what an operator's waivers leave. No I/O.
+"""Defines the named checks of a live migration and the steps that each guards, and applies waivers. No I/O.
 
-Whatever can block a step is a `Problem` of one `Check`. `status.problems_of` finds those of the cluster and the old
-servers, `comparison.verify` those of the data and the settings. A step judges all of them before it proposes anything.
+Anything that blocks a step is a `Problem` of one `Check`. `status.problems_of` finds problems with the cluster and the
+old servers, and `comparison.verify` with the data and the settings. A step evaluates them all before it proposes.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from znoded.migrate.errors import MigrationError
 
-#: What follows a cutover.
+#: The instructions that the operator gets after a cutover.
 RETIRE_OLD_SERVERS = (
     "stop the old servers and disable their units; unless znoded migrate run has stopped them, also rename myid and "
     "version-2 in their dataDir, and leave the rest of it, which may hold a member's data"
@@ -21,7 +21,7 @@ RETIRE_OLD_SERVERS = (
 
 
 class Check(Enum):
-    """The name that `--waive` takes, then the steps that the check guards."""
+    """A check that can block migration steps. Its value is its name for `--waive`, then the steps that it guards."""
 
     LINK = "link", "cutover"
     MEMBERS = "members", "verify", "cutover"
@@ -53,23 +53,22 @@ class Check(Enum):
         self.label, self.steps = label, steps
 
 
-#: By name.
 CHECKS = {check.label: check for check in Check}
 
 
 class Problem(NamedTuple):
-    """Why a check fails. The text names the cause and the remedy."""
+    """One reason why a check fails. `text` gives the cause and the remedy."""
 
     check: Check
     text: str
 
 
 class UnknownCheck(MigrationError):
-    """A waiver names no check."""
+    """The operator tried to waive a check that does not exist."""
 
 
 def checks_named(names: Iterable[str]) -> frozenset[Check]:
-    """A check of another step is accepted, so that one list serves a whole migration. Raises UnknownCheck."""
+    """Look up checks by name, for any step, so that one waiver list serves a whole migration. Raises UnknownCheck."""
     try:
         return frozenset(CHECKS[name] for name in names)
     except KeyError as error:
@@ -78,7 +77,7 @@ def checks_named(names: Iterable[str]) -> frozenset[Check]:
 
 @dataclass(slots=True)
 class Judgement:
-    """The texts of the problems by the name of their check: those that block, and those that were waived."""
+    """Problem messages by check name, split into those that block a step (`failed`) and those that were `waived`."""
 
     failed: dict[str, list[str]] = field(default_factory=dict)
     waived: dict[str, list[str]] = field(default_factory=dict)
@@ -89,7 +88,7 @@ class Judgement:
 
 
 def judge(problems: Iterable[Problem], waived: Collection[Check]) -> Judgement:
-    """The checks stay in the order of their first problem."""
+    """Split problems into failed and waived, grouped by check in order of first appearance."""
     judgement = Judgement()
     for check, text in problems:
         (judgement.waived if check in waived else judgement.failed).setdefault(check.label, []).append(text)
@@ -97,5 +96,5 @@ def judge(problems: Iterable[Problem], waived: Collection[Check]) -> Judgement:
 
 
 def lines_of(texts_by_check: dict[str, list[str]]) -> list[str]:
-    """A line for each problem, which begins with the name to waive."""
+    """Format each problem as a line "[check] message", which shows the name to pass to `--waive`."""
     return [f"[{name}] {text}" for name, texts in texts_by_check.items() for text in texts]

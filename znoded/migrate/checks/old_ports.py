@@ -1,4 +1,4 @@
-"""What one member finds at the ports of ZooKeeper's servers, and the alarm for one that opens after the cutover."""
+"""Scans the ports of ZooKeeper's servers from one member, and logs an alarm if one is open after the cutover."""
 
 from __future__ import annotations
 
@@ -17,44 +17,44 @@ from znoded.tree.migration.state import Phase
 
 log = Logger()
 
-#: After the cutover the leader looks at the old client ports so often.
+#: The interval at which the Raft leader scans the old client ports after the cutover.
 WATCH_S = 10.0
-#: A port that does not say what it is may be a busy member's. It is an alarm after so many looks in a row.
+#: An unidentified open port raises an alarm only after this many scans in a row, since it may be a busy member's.
 UNIDENTIFIED_LOOKS = 6
 
 
 @dataclass(kw_only=True)
 class Sight:
-    """What a member sees of the old client addresses."""
+    """The result of one member's scan of ZooKeeper's client addresses."""
 
-    #: What was found at those that are not closed.
+    #: Address -> a description of the probe's result, for each address that is not closed.
     open_ports: dict[str, str] = field(default_factory=dict)
-    #: Those at which ZooKeeper serves, and whether with TLS.
+    #: Address -> whether it uses TLS, for each address at which ZooKeeper serves clients.
     serving: dict[str, bool] = field(default_factory=dict)
-    #: How many addresses the servers have outside their `server.N` lines, and those that this member knows for sure.
+    #: How many client addresses exist outside the `server.N` lines, and which of them this member knows for certain.
     addresses_needed: int = 0
     addresses_known: list[str] = field(default_factory=list)
 
 
 def accepting(open_ports: dict[str, str]) -> dict[str, str]:
-    """Those of `Sight.open_ports` at which a connection was made."""
+    """Filter `PortScan.open_ports` to the addresses that accepted a connection."""
     return {address: text for address, text in open_ports.items() if not text.startswith(UNREACHABLE)}
 
 
 class OldPorts:
-    """`follower` is None at a member without `[migrate]`, which knows the replicated addresses only."""
+    """Probes ZooKeeper's ports. Without `[migrate]`, `follower` is None and only replicated addresses are known."""
 
     def __init__(
         self, state: ServerState, follower: Follower | None, prober: Prober, leads: Callable[[], bool]
     ) -> None:
         self._state, self._follower, self._prober, self._leads = state, follower, prober, leads
         self._looks_open: dict[str, int] = {}
-        #: The addresses that were an alarm at the last `watch`.
+        #: The addresses for which the last `watch` found cause for alarm.
         self.alarming: set[str] = set()
 
     @property
     def servers(self) -> list[OldServer]:
-        """Those of the file, those that the cluster remembers, and those of a `reconfig` during the current link."""
+        """All known ZooKeeper servers: from zoo.cfg, from the replicated state, and as announced on the link."""
         migration, follower = self._state.tree.migration, self._follower
         configured = follower.ensemble.servers if follower else ()
         announced = follower.link.servers if follower and follower.link else ()
@@ -62,12 +62,12 @@ class OldPorts:
 
     @property
     def listed(self) -> tuple[str, ...]:
-        """`migrate.client_addresses`."""
+        """The ZooKeeper client addresses that the operator has listed in `migrate.client_addresses`."""
         return self._state.config.migrate.client_addresses if self._state.config.migrate else ()
 
     @property
     def addresses(self) -> list[str]:
-        """All client addresses."""
+        """All known client addresses of ZooKeeper's servers, without duplicates."""
         return list(dict.fromkeys([*(address for server in self.servers for address in server.clients), *self.listed]))
 
     async def look(self) -> Sight:
@@ -83,7 +83,10 @@ class OldPorts:
         )
 
     async def _certain_addresses(self, shared: SharedPort) -> list[str]:
-        """If this server's clients have an interface of their own, the file does not tell those of the others."""
+        """Return the client addresses that can be inferred for certain from a port that all servers use.
+
+        If zoo.cfg binds the port to a separate client interface, the other servers' interfaces are unknown.
+        """
         hosts: Iterable[str] = shared.hosts
         if shared.interface and shared.interface not in hosts:
             own, *others = await gatherResults([self._prober.ips_of(host) for host in (shared.interface, *hosts)])
@@ -92,19 +95,22 @@ class OldPorts:
         return [f"{host}:{shared.port}" for host in hosts]
 
     async def has_leader(self) -> bool:
-        """Whether a quorum port is open, which only that of ZooKeeper's leader is."""
+        """Return whether ZooKeeper has a leader, judging by the quorum ports: only a leader's is open."""
         peers = [server.peer for server in self.servers if not server.is_observer]
         return any(await gatherResults([Deferred.fromCoroutine(self._prober.accepts(peer)) for peer in peers]))
 
     async def clients_at(self, addresses: Iterable[str]) -> dict[int, tuple[str, str]]:
-        """For each session that `cons` shows at these addresses: its client's address, and the server's."""
+        """Send `cons` to each address, and return session id -> (client address, server address)."""
         servers = list(addresses)
         found = await gatherResults([Deferred.fromCoroutine(self._prober.clients_at(each)) for each in servers])
         by_server = zip(servers, found, strict=True)
         return {session: (client, server) for server, clients in by_server for session, client in clients.items()}
 
     async def watch(self) -> None:
-        """The link cannot do this: an old server that lost its data, or runs standalone, is never linked to."""
+        """At the Raft leader after the cutover, scan the old client ports and log an alarm for each newly open one.
+
+        The link cannot detect this: it never connects to an old server that has lost its data or runs standalone.
+        """
         migration = self._state.tree.migration
         is_watching = migration is not None and migration.phase is Phase.OWN and self._leads()
         found = accepting((await self.look()).open_ports) if is_watching else {}

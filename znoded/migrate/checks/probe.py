@@ -1,4 +1,4 @@
-"""Finds out what listens at an address of ZooKeeper's. Only a refused connection or this cluster counts as closed."""
+"""Identifies the server at a ZooKeeper address. A port counts as closed if it refuses connections or is ours."""
 
 from __future__ import annotations
 
@@ -24,37 +24,37 @@ from znoded.net.reactor.interface import Reactor
 from znoded.server.cluster_probe import THIS_CLUSTER, question_for
 from znoded.tree.sessions import as_long
 
-#: The IP addresses of a host, without brackets.
+#: Resolves a host to its IP addresses, without brackets.
 Resolve = Callable[[str], Deferred[list[str]]]
 
-#: For all that is done at one address.
+#: The timeout for the whole probe of one address.
 PROBE_S = 2.0
-#: Begins the text for an address that neither refuses nor accepts a connection.
+#: The message prefix for an address that neither refuses nor accepts a connection.
 UNREACHABLE = "cannot be checked"
-#: The text for one that accepts a connection and gives no known answer.
+#: The message for an address that accepts a connection but sends no recognized response.
 UNIDENTIFIED = "is open (it does not say what it is)"
 #: Enough for `cons` with 20,000 connections.
 _ANSWER_BYTES_MOST = 4 << 20
 _IPS_MOST = 16
-#: This machine has no IPv6.
+#: The errors that mean that this machine has no IPv6.
 _NO_FAMILY = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.ENETUNREACH)
 _CONNECTION = re.compile(rb"^ ?/(\S{1,80}:[0-9]{1,5})\[[0-9]+\]\([^\n]*?\bsid=0x([0-9a-f]{1,16})\b", re.MULTILINE)
 
 
 class Found(IntEnum):
-    """Of a name with several IP addresses, the greatest counts."""
+    """The state of a probed port. If a host name has several IP addresses, the highest value wins."""
 
     NO_IPV6 = auto()
     CLOSED = auto()
     UNREACHABLE = auto()
-    #: A server of an ensemble, as far as it says.
+    #: A server that appears to belong to a ZooKeeper ensemble.
     ZOOKEEPER = auto()
     #: Anything else that accepts connections.
     OTHER = auto()
 
 
 class Finding(NamedTuple):
-    """`text` follows the address in a message. It is empty if the address is closed."""
+    """The result of probing an address. `text` follows the address in a message, and is empty for a closed port."""
 
     found: Found
     text: str = ""
@@ -66,7 +66,7 @@ _UNIDENTIFIED = Finding(Found.OTHER, UNIDENTIFIED)
 
 
 def finding_of(answer: bytes) -> Finding:
-    """What the answer to `question_for` shows."""
+    """Identify a server from its response to the probe request. This cluster's own port counts as closed."""
     mode = re.search(rb"^Mode: ([a-z-]{1,20})$", answer, re.MULTILINE)
     if answer == THIS_CLUSTER:
         return _CLOSED
@@ -84,12 +84,12 @@ def finding_of(answer: bytes) -> Finding:
 
 @implementer(IOpenSSLClientConnectionCreator)
 class _Exchange(Protocol):
-    """Sends a request and collects the answer. It also makes its own TLS connection, which trusts any certificate."""
+    """Sends one request and collects the response. Also acts as a TLS connection creator that trusts any server."""
 
     def __init__(self, request: bytes) -> None:
         self.done: Deferred[None] = Deferred()
         self.answer = bytearray()
-        #: Why there was no connection.
+        #: The error of the connection attempt, if it failed.
         self.failure: Failure | None = None
         self.saw_certificate = False
         self._request = request
@@ -136,14 +136,14 @@ class _Exchange(Protocol):
 
 
 class _Knock(_Exchange):
-    """Only connects."""
+    """Connects and disconnects at once, to test whether a port is open."""
 
     def connectionMade(self) -> None:
         self.abort()
 
 
 class Prober:
-    """No method fails, and none takes longer than `PROBE_S`."""
+    """Probes ZooKeeper's ports over short connections. No method raises, or takes longer than `PROBE_S`."""
 
     def __init__(
         self,
@@ -156,11 +156,11 @@ class Prober:
         self._cluster_id, self._resolve = cluster_id, resolve
 
     def ips_of(self, host: str) -> Deferred[list[str]]:
-        """Empty if the name cannot be resolved."""
+        """Resolve a host to its IP addresses. The list is empty if the lookup fails or times out."""
         return self._resolve(host.strip("[]")).addTimeout(PROBE_S, self._reactor).addErrback(lambda _failure: [])
 
     async def look_at(self, address: str) -> Finding:
-        """A client may take any IP address of a name, so all are tried."""
+        """Identify the server at HOST:PORT. Tries every IP address of the host, since a client may use any of them."""
         deadline_s = self._reactor.seconds() + PROBE_S
         host, port = Address.parse(address)
         ips = (await self.ips_of(host))[:_IPS_MOST]
@@ -169,20 +169,20 @@ class Prober:
         return max(await gatherResults(looks), default=unresolved)
 
     async def clients_at(self, address: str) -> dict[int, str]:
-        """The address of each session's client at an old server. Empty unless it answers `cons` without TLS."""
+        """Return session id -> client address from a server's `cons` output. Empty unless it answers without TLS."""
         exchange = await self._run(_Exchange(b"cons"), address, self._reactor.seconds() + PROBE_S)
         found = _CONNECTION.findall(exchange.answer)
         return {as_long(int(session, 16)): client.decode(errors="replace") for client, session in found}
 
     async def answer_to(self, request: bytes, address: str, is_tls: bool) -> bytes | None:
-        """What a server sends before it closes the connection. None if it is not reached, or is silent."""
+        """Send `request` and return the bytes received until the server closes. None if it is unreachable or hangs."""
         deadline_s = self._reactor.seconds() + PROBE_S
         exchange = await self._run(_Exchange(request), address, deadline_s, is_tls)
         is_unknown = exchange.failure or is_tls != exchange.saw_certificate or self._reactor.seconds() >= deadline_s
         return bytes(exchange.answer) or (None if is_unknown else b"")
 
     async def accepts(self, address: str) -> bool:
-        """Whether a connection can be made."""
+        """Return whether `address` accepts a TCP connection."""
         return (await self._run(_Knock(b""), address, self._reactor.seconds() + PROBE_S)).failure is None
 
     async def _look_at(self, address: str, deadline_s: float) -> Finding:
@@ -194,7 +194,7 @@ class Prober:
         if finding is not _UNIDENTIFIED or not plain.transport or self._reactor.seconds() >= deadline_s:
             return finding
         secure = await self._run(_Exchange(question), address, deadline_s, is_tls=True)
-        if secure.saw_certificate and not secure.answer:  # it wants a client certificate
+        if secure.saw_certificate and not secure.answer:  # the server requires a client certificate
             return Finding(Found.ZOOKEEPER, "is open (TLS)", is_tls=True)
         return finding_of(bytes(secure.answer))._replace(is_tls=True)
 

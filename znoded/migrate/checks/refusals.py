@@ -1,7 +1,7 @@
-"""Whether a member would refuse a change that ZooKeeper has committed, if it ordered the writes itself.
+"""Decides whether this member would have refused a change that ZooKeeper has committed.
 
-It only reads the tree, which must be as it is before that change. It judges by the member's own configuration, which
-is in force whenever that member leads. A txn names no identities, so ACLs and roles are not judged.
+The tree is only read, and must be in its state before the change. The rules come from the member's own configuration,
+which is in force whenever that member leads. A txn carries no identities, so permissions and roles are not checked.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from znoded.tree.tenants.state import is_policy_path
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, data_bytes_of
 
-#: Each rule, with its cause and remedy.
+#: Rule name -> a message with the cause of the refusal and its remedy.
 RULES = {
     **{name: option.refusal for name, option in REPLICATED.items() if option.refusal},
     "frame_bytes": "the request is too large: raise limits.frame_bytes",
@@ -44,13 +44,13 @@ _AUTH_ENTRY_BYTES = 16
 
 
 class Rules:
-    """The rules of one configuration."""
+    """Checks ZooKeeper's committed changes against the write limits of one member's configuration."""
 
     def __init__(self, config: Config) -> None:
         self._limits, self._options = config.limits, tree_options(config)
 
     def broken_by(self, tree: Tree, change: Change, session_id: int = 0) -> Iterator[str]:
-        """The keys in `RULES` of the rules that a session's change breaks."""
+        """Yield the name (a key of `RULES`) of each rule that `change` breaks."""
         if type(change) is CreateSession and len(tree.sessions) >= self._limits.sessions:
             yield "sessions"
         elif type(change) is Create:
@@ -108,7 +108,7 @@ class Rules:
                 yield "tenant_value"
 
     def _is_full(self, tree: Tree, added_bytes: int) -> bool:
-        """As in `keyspace.check`, a multi may use what it has freed."""
+        """Return whether the tree would outgrow its limit. As in `keyspace.check`, a multi may reuse freed space."""
         setting_bytes = self._limits.keyspace_bytes
         limit_bytes = (tree.keyspace_default_bytes if setting_bytes is None else setting_bytes) or keyspace.NO_LIMIT
         before_bytes = tree.keyspace_bytes if tree.undo is None else tree.undo.keyspace_bytes
@@ -116,7 +116,7 @@ class Rules:
 
 
 def request_bytes(op: int, changes: tuple[Change, ...]) -> int:
-    """The size of the smallest request that leads to this txn. It may lack a sequence number and the ids of `auth`."""
+    """Return a lower bound on the size of a txn's request. Sequence suffixes and ids from `auth` are not counted."""
     headers_bytes = _MULTI_HEADER_BYTES * (len(changes) + 1) if op == Op.MULTI else 0
     return _REQUEST_HEADER_BYTES + headers_bytes + sum(map(_record_bytes, changes))
 

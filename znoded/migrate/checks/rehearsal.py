@@ -1,7 +1,7 @@
-"""The rehearsal: while the cluster follows, each member notes what it would have refused of ZooKeeper's writes.
+"""The rehearsal: while the cluster follows ZooKeeper, each member records which writes it would have refused.
 
-The notes are in the member's memory and decide nothing. They have a fixed size, and begin anew when it restarts, as it
-does for a new configuration. A survey collects them, and `judge_rehearsal` makes one result of them. No I/O.
+The records never affect a write. They are bounded and in memory, so a restart, such as for a new configuration, resets
+them. `survey.py` collects them from all members, and `judge_rehearsal` merges them. No I/O.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from znoded.migrate.checks.settings import differences
 from znoded.migrate.errors import shown
 from znoded.tree.tree import Tree
 
-#: A restart of ZooKeeper's leader pauses writes for up to 12 s, and a client needs time to reconnect.
+#: Shorter session timeouts get a warning: a ZooKeeper leader restart pauses writes for up to 12 s, plus a reconnect.
 SAFE_TIMEOUT_MS = 15_000
 ADDRESSES_SHOWN = SESSIONS_SHOWN = 20
 
 
 @dataclass(slots=True)
 class Load:
-    """Of the writes that a member has seen. Times are ZooKeeper's, and a second is one of its clock."""
+    """Statistics on the ZooKeeper writes that a member has seen. Times and rates use ZooKeeper's clock."""
 
     writes: int = 0
     since_ms: int = 0
@@ -40,7 +40,7 @@ class Load:
 
 @dataclass(slots=True)
 class Refusals:
-    """How many writes broke one rule, and the last of them."""
+    """The number of writes that broke one rule, with the path and zxid of the latest."""
 
     writes: int
     path: str
@@ -48,7 +48,7 @@ class Refusals:
 
 
 class Rehearsal:
-    """One member's notes. `service` is the translation of ZooKeeper's settings."""
+    """Records the ZooKeeper writes that this member would have refused. `service` is the translated zoo.cfg."""
 
     def __init__(self, tree: Tree, config: Config, service: Translation) -> None:
         self._tree, self._config, self._service = tree, config, service
@@ -59,11 +59,11 @@ class Rehearsal:
 
     @property
     def largest_request_bytes(self) -> int:
-        """So much ZooKeeper is known to take."""
+        """The size of the largest request that ZooKeeper has been seen to accept."""
         return self._load.largest_request_bytes
 
     def note(self, txn: Txn, change: Change) -> None:
-        """A change of a txn is about to be applied."""
+        """Count a change and record the rules that it breaks. Call this before the change is applied."""
         if txn.op == Op.RECONFIG:
             return
         if txn.zxid != self._zxid:
@@ -89,7 +89,7 @@ class Rehearsal:
             self._refused[rule] = Refusals(before.writes + 1, _path_of(change), zxid)
 
     def report(self) -> dict[str, Any]:
-        """For a survey: the notes, and how this member's settings differ from ZooKeeper's."""
+        """Return the write statistics, the refusals, and the settings that differ from ZooKeeper's, ready for JSON."""
         found = list(differences(self._config, self._service, self._tree))
         return {
             "problems": [(each.check.label, each.text) for each in found if isinstance(each, Problem)],
@@ -106,7 +106,7 @@ def _path_of(change: Change) -> str:
 
 
 class Result(NamedTuple):
-    """`figures` is the `rehearsal` in the answer of `verify`."""
+    """The merged rehearsal reports of all members. `metrics` becomes the `rehearsal` field of the verify response."""
 
     problems: list[Problem]
     notes: list[str]
@@ -115,7 +115,7 @@ class Result(NamedTuple):
 
 @dataclass(slots=True)
 class _Merged:
-    """Texts, with the members that have each."""
+    """Deduplicates messages from several members, and remembers which members reported each."""
 
     members: dict[tuple[str, str], list[int]] = field(default_factory=dict)
 
@@ -128,7 +128,7 @@ class _Merged:
 
 
 def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts: Mapping[int, str]) -> Result:
-    """`reports` are by member. `hosts` has the address of each session's client, as far as it is known."""
+    """Merge the members' rehearsal `reports` into problems, notes and metrics. `hosts` maps session ids to hosts."""
     merged = _Merged()
     for member, report in sorted(reports.items()):
         for label, text in (*report["problems"], *(("", note) for note in report["notes"])):
@@ -166,13 +166,13 @@ def judge_rehearsal(tree: Tree, reports: Mapping[int, Mapping[str, Any]], hosts:
 
 
 def _most_refused(reports: Iterable[Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
-    """Any member may come to lead, so the strictest counts."""
+    """Return, for each rule, the member's record with the most refused writes, since any member may become leader."""
     counts = [each for report in reports for each in report["refused"].items()]
     return dict(sorted(counts, key=lambda each: each[1]["writes"]))
 
 
 def _heaviest(loads: list[dict[str, Any]]) -> dict[str, Any]:
-    """Members that started at different times have seen different parts of the same writes."""
+    """Merge the members' write statistics by maximum. Each has seen the same writes, but only since its own start."""
     loads = loads or [asdict(Load())]
     largest = max(loads, key=lambda load: load["largest_request_bytes"])
     return max(loads, key=lambda load: load["writes"]) | {
@@ -183,7 +183,7 @@ def _heaviest(loads: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def _crowds(clients: Counter[str], sessions: int, reports: Mapping[int, Mapping[str, Any]]) -> Iterator[Problem]:
-    """Clients that could not all connect, however they spread over the members."""
+    """Yield a problem if the clients exceed the members' combined connection limits, in total or from one host."""
     for key, crowds in (("connections_per_address", clients.most_common(1)), ("connections", [("all", sessions)])):
         room = sum(report[key] or math.inf for report in reports.values()) or math.inf
         for host, count in crowds:

@@ -1,8 +1,8 @@
 """Compares a member's configuration with ZooKeeper's settings, so that nothing changes for clients unnoticed.
 
-`TABLE` has a row for every key that the translation of a zoo.cfg can set. A difference fails the row's check if clients
-would get less, if a protection would be lost, or if ZooKeeper's value was set and the member has only its default.
-Any other difference is a note. It reads the CA files, and nothing else.
+`TABLE` has a row for every key that a translated zoo.cfg can set. A difference fails the row's check if clients would
+lose a capability, if security would be weaker, or if ZooKeeper's value was set and the member uses its default.
+Any other difference is only a note. The only I/O is reading CA files.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from znoded.tree.tree import Tree
 
 
 class Pair(NamedTuple):
-    """The two values of a key, and what else a rule may look at. `is_dropped`: only ZooKeeper's was set."""
+    """ZooKeeper's and the member's value of one setting, with context. `is_dropped` if only ZooKeeper's was set."""
 
     theirs: Any
     ours: Any
@@ -41,7 +41,7 @@ class Pair(NamedTuple):
 
 
 class Kind(Enum):
-    """Only a VALUE is shown. A PLACE has files or addresses, which differ as a matter of course."""
+    """How a setting is reported. Only a VALUE is printed. A LOCATION (files or addresses) is expected to differ."""
 
     VALUE = auto()
     SECRET = auto()
@@ -49,7 +49,7 @@ class Kind(Enum):
 
 
 class Row(NamedTuple):
-    """`fails` is asked only if the values differ. `unset` is ZooKeeper's value without the setting."""
+    """The rule for comparing one setting. `fails` runs only if the values differ. `unset` is ZooKeeper's default."""
 
     setting: str
     check: Check
@@ -59,7 +59,7 @@ class Row(NamedTuple):
     kind: Kind = Kind.VALUE
 
 
-# ---- rules
+# ---- predicates for `Row.fails`
 
 
 def _always(pair: Pair) -> bool:
@@ -83,7 +83,7 @@ def _if_lost(pair: Pair) -> bool:
 
 
 def _if_lower(pair: Pair) -> bool:
-    """0 is no limit."""
+    """Return whether the member's limit is lower than ZooKeeper's (0 is unlimited), or only ZooKeeper's was set."""
     return pair.is_dropped or (pair.theirs is not None and (pair.ours or math.inf) < (pair.theirs or math.inf))
 
 
@@ -96,14 +96,20 @@ def _if_a_user_is_missing(pair: Pair) -> bool:
 
 
 def _if_a_word_is_missing(pair: Pair) -> bool:
-    """`*` names no word that anybody relies on, and the default list has those of monitoring tools."""
+    """Return whether the member lacks a four-letter word from ZooKeeper's whitelist, or only ZooKeeper's was set.
+
+    A whitelist of `*` passes: it shows no reliance on any word, and the member's default covers monitoring tools.
+    """
     if pair.theirs is None or EVERY_WORD in pair.theirs:
         return False
     return pair.is_dropped or (EVERY_WORD not in pair.ours and _if_one_is_missing(pair))
 
 
 def _if_frames_are_smaller(pair: Pair) -> bool:
-    """Above what a cluster can log, the rehearsal shows whether anybody needs more."""
+    """Return whether the member's request size limit is lower than ZooKeeper's, or only ZooKeeper's was set.
+
+    ZooKeeper's limit is capped at the size that a cluster can log. The rehearsal shows whether any client needs more.
+    """
     most = CELL_COMMAND_BYTES_MOST - pair.config.limits.identity_bytes_per_connection
     return pair.is_dropped or bool(pair.ours < min(pair.theirs, most))
 
@@ -113,17 +119,17 @@ def _if_a_quota_changes(pair: Pair) -> bool:
 
 
 def _if_plain_clients_differ(pair: Pair) -> bool:
-    """The addresses are the member's own."""
+    """Return whether only one side serves clients without TLS. The addresses themselves are expected to differ."""
     return any(map(_is_exposed, pair.ours)) if pair.theirs == [] else not pair.ours
 
 
 def _if_another_service(pair: Pair) -> bool:
-    """The host in a principal is the server's own."""
+    """Return whether the two Kerberos principals name different services. Their host parts are expected to differ."""
     return bool(pair.theirs and pair.ours) and pair.theirs.partition("/")[0] != pair.ours.partition("/")[0]
 
 
 def _if_a_ca_is_missing(pair: Pair) -> bool:
-    """A trust store that cannot be read here is left to the operator, with a note."""
+    """Return whether ZooKeeper trusts a CA that the member does not. An unreadable trust store gets only a note."""
     tls, theirs = pair.config.client.tls, pair.service.result("client.tls")
     if not (pair.theirs and pair.ours and tls):
         return _if_lost(pair)
@@ -149,7 +155,7 @@ def _if_peers_need_no_login(pair: Pair) -> bool:
 
 
 def _if_laxer_on(listener: Callable[[Config], str | None]) -> Callable[[Pair], bool]:
-    """For a TLS table. On a listener that only this machine reaches, nothing is lost."""
+    """Return a predicate for whether a listener's TLS is weaker than ZooKeeper's. A loopback listener always passes."""
 
     def fails(pair: Pair) -> bool:
         endpoint, theirs, ours = listener(pair.config), pair.theirs, pair.ours
@@ -185,12 +191,13 @@ _SUPERUSER = "another client would pass every ACL"
 _HANDSHAKES = "other TLS handshakes would succeed"
 _UNPROTECTED = "the port would be less protected"
 
-#: By dotted key; a table stands for the keys in it that have no row. None: the member has its own, or needs none.
+#: The rules by dotted config key. A table's row covers its keys that have no row. None means that a key is not
+#: compared.
 TABLE: dict[str, Row | None] = {
     "member": None,
     "data_dir": None,
     "log.dir": None,
-    "tick_ms": None,  # clients see it only in the two timeouts
+    "tick_ms": None,  # affects clients only through the two session timeouts
     "limits.session_timeout_min_ms": Row("minSessionTimeout", Check.SESSION_TIMEOUTS, _if_set, _TIMEOUTS),
     "limits.session_timeout_max_ms": Row("maxSessionTimeout", Check.SESSION_TIMEOUTS, _if_set, _TIMEOUTS),
     "limits.connections_per_address": Row("maxClientCnxns", Check.CONNECTIONS, _if_lower, _CONNECTIONS, 60),
@@ -208,7 +215,7 @@ TABLE: dict[str, Row | None] = {
         _if_dropped,
         "containers and TTL nodes would go at other times",
     ),
-    # A reconfig names ZooKeeper's servers, so that none could be repeated at the cluster.
+    # Never fails: existing reconfig requests name ZooKeeper's servers, so they would not work at the cluster anyway.
     "tree.reconfig": Row("reconfigEnabled", Check.SETTINGS, _never, ""),
     "words.allow": Row(
         "4lw.commands.whitelist", Check.SETTINGS, _if_a_word_is_missing, "other words would be answered"
@@ -278,7 +285,7 @@ TABLE: dict[str, Row | None] = {
         kind=Kind.PLACE,
     ),
 }
-#: Settings without a key here that clients would miss: when each is in use, whether that fails, and the effect.
+#: ZooKeeper settings that znoded lacks: key -> (pattern of values that enable it, whether the check fails, effect).
 UNTRANSLATED: dict[str, tuple[str, bool, str]] = {
     "allowSaslFailedClients": ("true", True, "a client whose SASL login fails would be disconnected"),
     "znode.container.maxNeverUsedIntervalMs": ("[1-9].*", True, "a container that never had a child would stay"),
@@ -293,7 +300,7 @@ _DEFAULTS = Config()
 
 
 def differences(config: Config, service: Translation, tree: Tree) -> Iterator[Problem | str]:
-    """Problems and notes. `service` is the translation of ZooKeeper's settings."""
+    """Yield a problem or a note for each difference between `config` and `service`, the translated zoo.cfg."""
     if not service.table:
         return
     for problem in service.problems:
@@ -314,12 +321,12 @@ def differences(config: Config, service: Translation, tree: Tree) -> Iterator[Pr
 
 
 def _is_of_interest(note: str) -> bool:
-    """Whether a note says that a setting was left out or changed. Most other notes are about tuning."""
+    """Return whether a zoo.cfg translation note says that a setting was dropped or changed. Most concern tuning."""
     return any(words in note for words in ("has no effect, as in ZooKeeper:", "is lowered", "not offer", "not found"))
 
 
 def _pair(dotted: str, row: Row, config: Config, service: Translation, tree: Tree) -> Pair | None:
-    """None if the values are equal, or are in a table that one side lacks: the table's row has that."""
+    """Return both sides' values of a key. None if they are equal, or a side lacks the table (which has its own row)."""
     table = dotted.rpartition(".")[0]
     if table in TABLE and not (service.result(table) and _value(config, table)):
         return None

@@ -1,6 +1,6 @@
-"""Asks every member what it sees: whose clients it has, which old client ports are open, and how the link is.
+"""Collects a report from every member: its sessions, the open ZooKeeper client ports, and the state of the link.
 
-Question and answers are NOTE commands with JSON, so they reach every member that applies the log.
+Requests and responses are NOTE commands with JSON, so they reach every member that applies the log.
 """
 
 from __future__ import annotations
@@ -29,55 +29,55 @@ from znoded.tree.migration.commands import note
 from znoded.tree.migration.state import ELSEWHERE, Phase
 from znoded.zab_raft.replica.replica import Replica
 
-#: A member's answer may have to wait for a round of probes that it began for somebody else.
+#: The survey's timeout. A member may first have to finish a round of probes for an earlier request.
 SURVEY_S = 2 * PROBE_S + 2.0
-#: A restarted member applies old questions again; it answers so many of the last ones.
+#: A member answers only this many of the latest requests, since after a restart it applies old requests again.
 _QUESTIONS_MOST = 16
 
 
 @dataclass
 class Report(Sight):
-    """One member's answer. That of an older version lacks the newer fields."""
+    """One member's response to a survey. Older versions omit the newer fields."""
 
     member: int
     is_configured: bool
     sessions: list[int] = field(default_factory=list)
-    #: What `Rehearsal.report` gives.
+    #: The result of `Rehearsal.report`.
     rehearsal: dict[str, Any] = field(default_factory=dict)
-    #: Only the leader knows the rest.
+    #: Only the Raft leader sets the fields from here on.
     leads: bool = False
     link_address: str = ""
     link_problem: str = ""
     lag_txns: int = 0
-    #: The sessions that last were at a member or a proxy, by the host of their client.
+    #: Client host -> the sessions that were last connected to a member or a proxy.
     sessions_by_host: dict[str, list[int]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Surveyed:
-    """`reports` are by member number; those of `members` that did not answer in time are missing."""
+    """The result of a survey. `reports` is keyed by member number, and omits members that did not respond in time."""
 
     reports: dict[int, Report]
     members: set[int]
     strays: Strays
     servers: list[OldServer]
-    #: `migrate.client_addresses` of the member that asked.
+    #: `migrate.client_addresses` of the member that ran the survey.
     listed: Sequence[str]
 
     @property
     def serving(self) -> dict[str, bool]:
-        """`Sight.serving` of all members."""
+        """The addresses at which any member saw ZooKeeper serve clients, each mapped to whether it uses TLS."""
         return {address: is_tls for each in self.reports.values() for address, is_tls in each.serving.items()}
 
     @property
     def client_hosts(self) -> dict[int, str]:
-        """By session, for the clients of the cluster."""
+        """A map from session id to client host, for the cluster's own clients."""
         by_host = (item for each in self.reports.values() for item in each.sessions_by_host.items())
         return {session: host for host, sessions in by_host for session in sessions}
 
 
 class Survey:
-    """Asks and answers at one member."""
+    """Requests a migration report from every member through the Raft log, and responds to such requests."""
 
     def __init__(
         self,
@@ -108,7 +108,10 @@ class Survey:
         return {each.number for each in self._replica.membership.members.values()} or {self._state.config.member}
 
     async def _look(self) -> Surveyed:
-        """A session that begins during the survey is in no report, and is not missed."""
+        """Collect all members' reports, and find the sessions that may still be connected to ZooKeeper.
+
+        A session that opens at the cluster meanwhile may be in no report, but does not count as unconnected.
+        """
         state, strays = self._state, Strays()
         sessions, reports = set(state.tree.sessions), await self._ask()
         if state.config.member not in reports:
@@ -127,7 +130,7 @@ class Survey:
         return self._reports
 
     def _noted(self, payload: bytes) -> None:
-        """Called while the log is applied: it must not raise, also at the note of a later version."""
+        """Handle a NOTE command. This runs while the log is applied, so it must not raise, even on a newer format."""
         with suppress(ValueError, TypeError, KeyError, AttributeError):
             self._take(json.loads(payload))
 

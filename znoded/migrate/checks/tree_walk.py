@@ -1,6 +1,6 @@
-"""Reads an old server's tree through its client port, and keeps what differs from the cluster's. No I/O, and no clock.
+"""Reads a ZooKeeper server's tree through its client port, and records how it differs from ours. No I/O, and no clock.
 
-Only ZooKeeper's leader sends snapshots, so the other servers can only be asked as a client asks them.
+Only ZooKeeper's leader sends snapshots, so the other servers must be read with ordinary client requests.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ from znoded.tree.reconfig import CONFIG
 from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, aversion_of, czxid_of, stat_of
 
-#: So much is asked for at a time, which leaves the server to its clients.
+#: Limits on the requests in flight and their expected reply bytes, so that the server's clients are not starved.
 WINDOW_REQUESTS, WINDOW_BYTES = 200, 1 << 20
 SESSION_TIMEOUT_MS = 30_000
-#: After this time no further znode is asked for, so that `verify` answers before its caller gives up.
+#: No further znodes are requested after this time, so that `verify` responds before its caller times out.
 WALK_MS_MOST = 180_000
 #: Length, xid, op.
 _REQUEST = struct.Struct(">iii")
-#: In a reply, behind the xid and the zxid.
+#: The offset of a reply's error code, after the xid and the zxid.
 _ERROR_AT, _NO_ERROR = 12, INT.pack(0)
 _OPEN_ACL = ACL_VECTOR.encode(OPEN_ACL)
 _SERVER_ID_SHIFT = 56
@@ -45,23 +45,23 @@ _WITH_WATCH_FLAG = (Op.GET_DATA, Op.EXISTS, Op.GET_CHILDREN)
 
 
 def _needs_login(acl: Acls) -> bool:
-    """Whether no client may read without a login, wherever it is."""
+    """Return whether the ACL denies reads to every client that has not logged in, whatever its IP address."""
     return bool(acl) and not any(each.perms & READ and each.scheme in (b"world", b"ip") for each in acl)
 
 
 class TreeWalk:
-    """A `conversation.Dialogue` with the server of this number. `ours` is a copy of the tree as of `our_zxid`."""
+    """A sans-I/O client that reads the tree of ZooKeeper server `number`, to compare it with `ours` at `our_zxid`."""
 
     def __init__(self, number: int, ours: Tree, our_zxid: int) -> None:
         self.has_ended, self.problem = False, ""
-        #: The right server gave it a session, and wants no login.
+        #: Whether the expected server granted a session, and requires no login.
         self.is_let_in = False
         self._requires_login: bool | None = None
-        #: The znodes with an ACL of their own whose data it showed.
+        #: The paths with a non-open ACL whose data the server returned.
         self._shown: list[bytes] = []
-        #: The server's at the end of the walk.
+        #: The server's zxid at the end of the walk.
         self.zxid = 0
-        #: How many znodes' data the server did not show, and how many it was not asked for.
+        #: The number of znodes whose data the server refused, and the number not requested.
         self.unreadable, self.unread = 0, len(ours.nodes)
         self._number, self._ours, self._our_zxid = number, ours, our_zxid
         self._nodes: dict[bytes, bytes | None] = {}
@@ -77,7 +77,7 @@ class TreeWalk:
         self._has_session = self._is_closing = False
 
     def their_tree(self) -> Tree:
-        """The znodes and ACLs that were read. It walks the whole tree."""
+        """Reconstruct the server's tree by applying the recorded differences to a copy of ours. Visits every znode."""
         theirs = copy_of(self._ours)
         for path, node in self._nodes.items():
             if node is None:
@@ -86,12 +86,12 @@ class TreeWalk:
                 theirs.nodes[path] = node
         for path in list(theirs.nodes) if self._listings else ():
             if path != b"/" and path not in self._listings.get(parent_of(path), (path,)):
-                del theirs.nodes[path]  # a znode that its parent does not list is in no snapshot
+                del theirs.nodes[path]  # a snapshot would omit a znode that its parent does not list
         theirs.acls |= self._acls
         return theirs
 
     def behaviour(self) -> Behaviour:
-        """Whom the server was seen to refuse. It may walk all ACLs."""
+        """Return whether the server was seen to require a login, and to skip ACL checks. May scan all ACLs."""
         acls = (self._ours.acls[path] for path in self._shown if path not in self._acls)
         skips_acls = False if self.unreadable else any(map(_needs_login, acls)) or None
         return Behaviour(requires_login=self._requires_login, skips_acls=skips_acls)
@@ -125,7 +125,7 @@ class TreeWalk:
             self.has_ended, self.problem = True, self.problem or problem
 
     def _plan(self) -> Iterator[tuple[Op, bytes]]:
-        """Parents first, in case the time runs out: it is their counts that servers differ in."""
+        """Yield the (op, path) requests. Parents, whose counters often differ, go first in case time runs out."""
         yield Op.SYNC, b"/"
         parents = self._ours.created
         for path in chain(parents, filterfalse(parents.__contains__, self._ours.nodes)):
@@ -145,7 +145,7 @@ class TreeWalk:
             self._close("")
 
     def _ask(self, op: Op, path: bytes, record: bytes) -> None:
-        """Most replies are known beforehand, and need not be decoded."""
+        """Queue a request, and remember the reply that our tree predicts, so that most replies need no decoding."""
         own, usual = self._ours.nodes.get(path), b""
         if own and op is Op.GET_DATA:
             usual = _NO_ERROR + own
@@ -156,7 +156,7 @@ class TreeWalk:
         self._output.append(_REQUEST.pack(_REQUEST.size - INT.size + len(record), next(self._xids), op) + record)
 
     def _close(self, problem: str) -> None:
-        """A session that is left to expire would block the cutover."""
+        """End the walk by closing its session. A session that is left to expire would block the cutover."""
         self._is_closing, self.problem = True, problem
         self._ask(Op.CLOSE_SESSION, b"", b"")
 
@@ -199,7 +199,7 @@ class TreeWalk:
             self._nodes[path] = None
         elif op is Op.GET_DATA:
             self.unreadable += 1
-            self._follow_ups.append((Op.EXISTS, path))  # before 3.8.4 and 3.9.2 it needs no permission
+            self._follow_ups.append((Op.EXISTS, path))  # needs no permission before 3.8.4 and 3.9.2
 
     def _read(self, op: Op, path: bytes, reader: Reader) -> None:
         own = self._ours.nodes.get(path)

@@ -1,8 +1,8 @@
-"""Finds the sessions whose clients may be at an old server.
+"""Finds the sessions whose clients may still be connected to a ZooKeeper server.
 
-A session without a connection at a member may be at a proxy, abandoned by its client, or back at an old server. Only
-the last blocks a cutover, and only ZooKeeper can tell: it knows which server took the session last. So the cluster's
-leader asks through its link. Question and answer are NOTE commands with JSON, as those of a survey.
+A session without a connection at a member may be at a proxy, abandoned, or back at a ZooKeeper server. Only the last
+case blocks a cutover, and only ZooKeeper knows which server owns a session. So the Raft leader queries it over the
+link. Members exchange the request and the response as NOTE commands with JSON, as in `survey.py`.
 """
 
 from __future__ import annotations
@@ -30,23 +30,23 @@ from znoded.tree.sessions import AT_A_PROXY, attach_member, split_id
 from znoded.tree.tree import Tree
 from znoded.zab_raft.replica.replica import Replica
 
-#: Each question is a txn at ZooKeeper, so no more sessions than this are asked about at a time.
+#: The most sessions to query at a time, because each query costs ZooKeeper a txn.
 ASKED_MOST = 1_000
-#: How long the leader waits for ZooKeeper, and the member that asked for the leader.
+#: How long the Raft leader waits for ZooKeeper, and how long the requesting member waits for the Raft leader.
 ZOOKEEPER_S, LEADER_S = 3.0, 6.0
 ADDRESSES_MOST = 1_000
 
 
 @dataclass(slots=True)
 class Strays:
-    """The sessions that are not known to be at the cluster, and the addresses that their clients last had there."""
+    """The sessions that may be connected to ZooKeeper, with the client addresses that the cluster last saw for them."""
 
     sessions: list[int] = field(default_factory=list)
     addresses: dict[int, str] = field(default_factory=dict)
 
 
 class Whereabouts:
-    """Asks at any member, and answers at the leader."""
+    """Finds the sessions that may be connected to ZooKeeper. Any member can ask; the Raft leader queries ZooKeeper."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class Whereabouts:
         notes.append(self._noted)
 
     async def strays(self, unconnected: Collection[int]) -> Strays:
-        """Of these sessions, and all that last were at an old server. One that stays unanswered counts as there."""
+        """Return the sessions last seen at ZooKeeper, plus each of `unconnected` not confirmed to be at the cluster."""
         tree, suspects = self._state.tree, set(unconnected)
         told: dict[str, Any] = {"cleared": [], "addresses": []}
         if suspects and tree.migration is not None and tree.migration.is_up:
@@ -80,7 +80,7 @@ class Whereabouts:
         self._replica.propose([note(wall_ms(), json.dumps(told).encode())])
 
     def _noted(self, payload: bytes) -> None:
-        """Called while the log is applied: it must not raise, also at the note of a later version."""
+        """Handle a NOTE command. This runs while the log is applied, so it must not raise, even on a newer format."""
         with suppress(ValueError, TypeError, KeyError, AttributeError):
             told = json.loads(payload)
             if "locate" in told and self._replica.leads:
@@ -93,7 +93,10 @@ class Whereabouts:
         self._reactor.callLater(0, lambda: None if waiting.called else waiting.callback(result))
 
     async def _locate(self, ids: list[int], token: str) -> None:
-        """If there are too many to ask about, one that a proxy keeps hearing counts as being there."""
+        """At the Raft leader, ask ZooKeeper which of the sessions `ids` are still ours, and broadcast the result.
+
+        If there are too many to query, a session that was recently active at a proxy is assumed to be ours.
+        """
         state, link = self._state, self._follower.link if self._follower else None
         now_ms, sessions = state.monotonic_ms(), state.tree.sessions
         tracked = [live for each in ids if (live := state.sessions.get(each)) and each in sessions]
@@ -127,19 +130,19 @@ class Whereabouts:
         return [each for each, has_moved in answers.items() if not has_moved]
 
 
-# ---- those sessions, described for the operator
+# ---- session details for the operator
 
 STRAGGLERS_SHOWN, EPHEMERALS_SHOWN = 100, 5
 
 
 @dataclass(frozen=True, slots=True)
 class Straggler:
-    """A session that blocks the cutover, with what helps to find its client. An unknown text is empty."""
+    """A session that blocks the cutover, with details that help to find its client. Unknown strings are empty."""
 
     session: str
-    #: The client's address: at the old server if that tells it, else the last one at the cluster.
+    #: The client's address as an old server reports it, or else as the cluster last saw it.
     address: str
-    #: The old client address at which it is connected.
+    #: The address of the old server to which the client is connected.
     connected_at: str
     #: The `server.N` that opened the session.
     opened_at: str
@@ -151,7 +154,7 @@ class Straggler:
 def stragglers_of(
     tree: Tree, strays: Strays, clients: Mapping[int, tuple[str, str]], servers: Iterable[OldServer], viewer: Viewer
 ) -> list[Straggler]:
-    """The stragglers, owners of ephemerals first. `clients` are as from `OldPorts.clients_at`."""
+    """Describe the sessions that block the cutover, ephemeral owners first. `clients` is from `OldPorts.clients_at`."""
     openers = {each.number % 256: f"server.{each.number} ({each.peer.rpartition(':')[0]})" for each in servers}
     sessions = [tree.sessions[each] for each in strays.sessions if each in tree.sessions]
     found = []

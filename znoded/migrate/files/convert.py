@@ -1,7 +1,7 @@
-"""ZooKeeper's state as a tree of znoded, and a tree as ZooKeeper's snapshot. No I/O.
+"""Converts ZooKeeper's state to a znoded tree, and a tree to a ZooKeeper snapshot. No I/O.
 
-ZooKeeper stores the count of a znode's creates, and marks containers and TTL nodes in the owner field. The tree stores
-the Stat as clients see it, and keeps those beside it.
+ZooKeeper stores the number of children ever created as the cversion, and marks containers and TTL nodes in the owner
+field. The tree stores the Stat as clients see it, and keeps that number and the znode's kind in separate tables.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ from znoded.tree.tree import Tree
 from znoded.tree.znode import STAT_BYTES, lead, with_data_unnoticed
 
 _NO_DATA = encode_buffer(b"")
-#: Of a new server's /zookeeper/config. What an ensemble has there are its own addresses, where Curator would go.
+#: An empty /zookeeper/config, as on a new server. The imported value would send Curator to the old servers.
 _NEW_CONFIG = _NO_DATA + STORED_STAT.pack(0, 0, 0, 0, 0, 0, -1, 0, 0)
 
 
 def to_tree(state: ZooKeeperState) -> Tree:
-    """A tree with all of the state in its next checkpoint. The state is used up: a large one is not held twice."""
+    """Build a tree from `state`, marked dirty for the next checkpoint. Consumes `state`, to avoid a second copy."""
     tree = Tree()
     state.add_reserved()
     if CONFIG not in state.nodes:
@@ -65,7 +65,10 @@ def to_tree(state: ZooKeeperState) -> Tree:
 
 
 def _served_node(tree: Tree, path: bytes, node: bytes) -> bytes:
-    """The id of a session of server 255 can look like a TTL mark, so the sessions are asked first."""
+    """Convert a znode from ZooKeeper's stored form to the tree's, and record its owner, kind and create count.
+
+    The owner is first looked up as a session, because a session id from server 255 can look like a TTL mark.
+    """
     czxid, mzxid, ctime, mtime, version, creates, aversion, owner, pzxid = STORED_STAT.unpack(node[STAT_AT:])
     if owner and owner in tree.sessions:
         tree.sessions[owner].own(path)
@@ -83,7 +86,7 @@ def _served_node(tree: Tree, path: bytes, node: bytes) -> bytes:
 
 
 def to_snapshot(tree: Tree, zxid: int) -> Iterator[bytes]:
-    """The chunks of the file `snapshot.<zxid>`. The tree must not change until the last one is taken."""
+    """Encode the tree lazily as chunks of the file `snapshot.<zxid>`. The tree must not change meanwhile."""
     sessions = {session.id: session.timeout_ms for session in tree.sessions.values()}
     return write_snapshot(zxid, sessions, tree.acls, _stored_nodes(tree))
 
@@ -97,12 +100,12 @@ def _stored_nodes(tree: Tree) -> Iterator[tuple[bytes, bytes]]:
 
 
 def tree_digest(tree: Tree) -> int:
-    """ZooKeeper's digest of the tree, version 2."""
+    """Compute the tree's digest as ZooKeeper does (digest version 2)."""
     return as_long(sum(node_digest(path, stored_node(tree, path)) for path in tree.nodes) % (1 << 64))
 
 
 def stored_node(tree: Tree, path: bytes) -> bytes:
-    """A znode in the form of `ZooKeeperState.nodes`."""
+    """Return the znode at `path` in ZooKeeper's stored form, as used in `ZooKeeperState.nodes`."""
     node = with_data_unnoticed(tree.nodes[path], _NO_DATA) if path == CONFIG else tree.nodes[path]
     czxid, mzxid, ctime, mtime, version, _, aversion, owner, _, _, pzxid = STAT.unpack(node[-STAT_BYTES:])
     if path in tree.kinds:

@@ -1,4 +1,4 @@
-"""Reading a ZooKeeper data directory: the newest valid snapshot, and the logs behind it. Nothing in it is changed."""
+"""Reads a ZooKeeper data directory, without changing it: loads the newest valid snapshot and replays the later logs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from znoded.tree.migration.apply import follows
 
 FOLDER = "version-2"
 _COUNTER_MASK = (1 << EPOCH_SHIFT) - 1
-#: Of the first write of a standalone server, and of an ensemble.
+#: The zxid of the very first write, on a standalone server and in an ensemble.
 _FIRST_ZXIDS = (1, 1 << EPOCH_SHIFT | 1)
 _RESERVED = frozenset((b"/", b"/zookeeper", b"/zookeeper/config", b"/zookeeper/quota"))
 _SNAPSHOT_NAME = re.compile(r"snapshot\.([0-9a-f]{1,15}|[0-7][0-9a-f]{15})(?:\.gz|\.snappy)?")
@@ -34,12 +34,12 @@ _LOG_NAME = re.compile(r"log\.([0-9a-f]{1,15}|[0-7][0-9a-f]{15})")
 _EPOCH = re.compile(rb"\s*([0-9]{1,9})\s*")
 _OTHER_SERVER = "use the directory of another server of the ensemble, or a backup"
 
-#: Told the name of the file being read, how many of its bytes are read, and its size.
+#: A progress callback. It gets the name of the current file, the bytes read so far, and the file's size.
 Progress = Callable[[str, int, int], None]
 
 
 class File(NamedTuple):
-    """A snapshot or a log, and the zxid in its name."""
+    """A snapshot or transaction log file, with the zxid from its name."""
 
     zxid: int
     path: Path
@@ -47,7 +47,7 @@ class File(NamedTuple):
 
 @dataclass
 class Loaded:
-    """What a directory holds. In an ensemble, the server with the highest `rank` has all committed writes."""
+    """The result of loading a directory. In an ensemble, the one with the highest `rank` has all committed writes."""
 
     state: ZooKeeperState
     snapshot: Path | None
@@ -58,19 +58,19 @@ class Loaded:
 
 
 class ZooKeeperDirectory:
-    """A dataDir and its dataLogDir, or their `version-2` folders. Every method raises MigrationError or OSError."""
+    """Reads a dataDir and dataLogDir, or their `version-2` folders. Methods may raise MigrationError or OSError."""
 
     def __init__(self, data_dir: str, log_dir: str | None = None, progress: Progress | None = None) -> None:
         self._data = _folder(data_dir)
         self._log = _folder(log_dir) if log_dir else self._data
-        # ZooKeeper makes this folder at its start, so a directory without it may be a disk that is not mounted.
+        # ZooKeeper creates `version-2` at startup, so a log directory without it may be an unmounted disk.
         self._is_log_dir_known = log_dir is not None and self._log.absolute().name == FOLDER
         self._progress = progress
         self._snapshots = _files(self._data, _SNAPSHOT_NAME)
         self._logs = _files(self._log, _LOG_NAME)
 
     def load(self, snapshot_only: bool = False, check_digest: bool = True) -> Loaded:
-        """The state that ZooKeeper had. With `snapshot_only`, the operator says that no log is missing."""
+        """Load and validate ZooKeeper's last state. `snapshot_only` accepts a snapshot that no log follows."""
         if why := why_fenced(*(str(each.parent) for each in (self._data, self._log) if each.name == FOLDER)):
             raise MigrationError(why)
         if not self._snapshots and not self._logs:
@@ -116,7 +116,7 @@ class ZooKeeperDirectory:
         return loaded
 
     def last_zxid(self) -> int:
-        """The zxid of the last write that left a trace here; an election alone leaves none. Reads one log."""
+        """Return the zxid of the last write in the files, ignoring elections. Reads only the newest non-empty log."""
         zxids = [snapshot.zxid for snapshot in self._snapshots if snapshot.zxid & _COUNTER_MASK]
         for log in reversed(self._logs):
             if logged := max((zxid_of(payload) for _, payload in self._records(log.path, [])), default=0):
@@ -133,7 +133,7 @@ class ZooKeeperDirectory:
                 notes.append(f"{path} is corrupt {error}")
                 continue
             except MemoryError as error:
-                error.__traceback__ = None  # it holds what was read
+                error.__traceback__ = None  # the traceback keeps the partly read state alive
                 raise MigrationError(f"{path} is too large for the memory of this process, or corrupt") from None
             state.zxid = zxid
             return Loaded(state, path, notes=[f"{note}; an older snapshot was used" for note in notes]), trailer
@@ -143,14 +143,18 @@ class ZooKeeperDirectory:
         return Loaded(ZooKeeperState.new(), None, notes=notes), Trailer(False, True, 0, None)
 
     def _shares_a_write(self, loaded: Loaded) -> bool:
-        """Whether the snapshot and the log before it have a write in common. Raises if they date it differently."""
+        """Return whether the snapshot and the preceding log share a write, which shows they are from one cluster.
+
+        Raises MigrationError if they record different times for that write.
+        """
         logs = [log for log in self._logs if log.zxid <= loaded.state.zxid]
         if not logs:
             return False
         nodes = (node for path, node in loaded.state.nodes.items() if not path.startswith(b"/zookeeper/"))
         stats = (STORED_STAT.unpack(node[STAT_AT:]) for node in nodes)
         times_ms = {mzxid: mtime for _, mzxid, _, mtime, *_ in stats if mzxid >= logs[-1].zxid}
-        with suppress(Corrupt, JuteError, OSError), logs[-1].path.open("rb") as file:  # the replay may not need it
+        # the replay may not need this log
+        with suppress(Corrupt, JuteError, OSError), logs[-1].path.open("rb") as file:
             for _, payload in TxnLog(file):
                 if (zxid := zxid_of(payload)) in times_ms:
                     if decode_txn(payload).time_ms == times_ms[zxid]:
@@ -162,9 +166,9 @@ class ZooKeeperDirectory:
         return False
 
     def _replay(self, loaded: Loaded, digest: int | None, check_versions: bool) -> tuple[int | None, int]:
-        """Returns the digest that the tree must have now, if one is known, and the last zxid in the logs.
+        """Replay the logs onto `loaded.state`. Return the expected digest (None if unknown) and the last logged zxid.
 
-        Zxids do not show a hole that ends at an election. Without digests, the versions of znodes may.
+        Zxids do not reveal a gap that ends at an election. In logs without digests, a skipped znode version may.
         """
         state, logged_zxid, start_epoch = loaded.state, 0, loaded.state.zxid >> EPOCH_SHIFT
         first = max((place for place, log in enumerate(self._logs) if log.zxid <= state.zxid + 1), default=0)
@@ -208,17 +212,21 @@ class ZooKeeperDirectory:
             notes.append(f"{path} ends in a torn record at offset {log.torn_offset}, as after a crash; it was dropped")
 
     def _is_lone_snapshot(self, trailer: Trailer) -> bool:
-        """What tools write for ZooKeeper to start from. A server leaves more: older snapshots, epochs or a digest."""
+        """Return whether the directory holds just one snapshot, as tools write it for ZooKeeper to start from.
+
+        A running server leaves more: older snapshots, epoch files or a digest.
+        """
         is_alone = len(self._snapshots) == 1 and not self._logs and not self._current_epoch()
         return is_alone and trailer.is_bare and self._snapshots[0].zxid > 0
 
     def _check_logs_are_there(self, state: ZooKeeperState, snapshot_zxid: int, logged_zxid: int) -> None:
-        """ZooKeeper starts without its logs, and serves the state of the snapshot as if it were the newest.
+        """Raise MigrationError if the transaction logs that follow the snapshot are missing.
 
-        Only a member of an ensemble can have a snapshot that is ahead of its logs: one that its leader sent.
+        ZooKeeper itself would start anyway, and serve the stale snapshot. Only in an ensemble can a snapshot validly be
+        ahead of the logs, because the leader may have sent it.
         """
         if not self._logs:
-            # Elections alone leave snapshots too, at the first zxid of an epoch.
+            # An election writes a snapshot at the epoch's first zxid, even if no client ever wrote.
             is_unused = not snapshot_zxid & _COUNTER_MASK and not state.sessions and state.nodes.keys() <= _RESERVED
             is_missing = not (is_unused and self._is_log_dir_known)
         else:
@@ -230,7 +238,7 @@ class ZooKeeperDirectory:
             )
 
     def _check_end(self, loaded: Loaded, trailer: Trailer) -> None:
-        """The replay has to get as far as any snapshot shows the server to have been."""
+        """Raise MigrationError if the replay ended before the zxid of any snapshot, or left a znode without its ACL."""
         state = loaded.state
         for zxid, path in (*self._snapshots, (trailer.end_zxid, loaded.snapshot)):
             if zxid > state.zxid and zxid & _COUNTER_MASK:
@@ -245,7 +253,7 @@ class ZooKeeperDirectory:
             )
 
     def _current_epoch(self) -> int:
-        """0 for a standalone server, which has no such file."""
+        """Return the number in the `currentEpoch` file, or 0 if there is no such file, as on a standalone server."""
         path = self._data / "currentEpoch"
         if not path.exists():
             return 0
@@ -286,15 +294,15 @@ def _files(folder: Path, pattern: re.Pattern[str]) -> list[File]:
 # ---- compressed snapshots
 
 CHUNK_BYTES = 1 << 20
-#: snappy-java's own framing: this, a version, the oldest compatible version, then blocks with their lengths.
+#: snappy-java's framing: this magic, a version, the oldest compatible version, then length-prefixed blocks.
 _SNAPPY_MAGIC = b"\x82SNAPPY\x00"
 _SNAPPY_HEADER_BYTES = 16
-#: It writes blocks of 32 KiB.
+#: A sanity limit: snappy-java writes blocks of 32 KiB.
 _SNAPPY_BLOCK_BYTES_MOST = 16 << 20
 
 
 def chunks_of(name: str, file: BinaryIO) -> Iterator[bytes]:
-    """Raises Corrupt, with the offset in the compressed file."""
+    """Yield a file's bytes, decompressed according to the suffix of `name`. Raises Corrupt with the file offset."""
     if name.endswith(".gz"):
         return _gzip_chunks(file)
     if name.endswith(".snappy"):
@@ -303,7 +311,7 @@ def chunks_of(name: str, file: BinaryIO) -> Iterator[bytes]:
 
 
 def _gzip_chunks(file: BinaryIO) -> Iterator[bytes]:
-    """A stream that is cut short just ends: the snapshot's own seal tells whether all of it was there."""
+    """Decompress a gzip file in chunks. Truncation is no error here: the snapshot's own checksum detects it."""
     with gzip.GzipFile(fileobj=file) as unpacked:
         try:
             yield from iter(lambda: unpacked.read1(CHUNK_BYTES), b"")

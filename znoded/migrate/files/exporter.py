@@ -1,4 +1,4 @@
-"""The export: a tree becomes a data directory that ZooKeeper 3.8 and 3.9 start from (protocol facts 14.6)."""
+"""Exports a tree as a data directory from which ZooKeeper 3.8 and 3.9 can start (protocol facts 14.6)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from znoded.tree.tree import Tree
 from znoded.tree.znode import data_bytes_of
 from znoded.zab_raft.storage.files import Files
 
-#: The top byte of its session ids is what marks a TTL node.
+#: The server id whose session ids start with 0xFF, the byte that also marks a TTL node.
 _TTL_SERVER = 255
 SESSIONS_SHOWN = 50
 
@@ -34,7 +34,7 @@ def check_target(out_dir: str) -> None:
 
 
 def check_writable(out_dir: str) -> None:
-    """Raise OSError unless a file can be made in the directory, or where it will be created."""
+    """Raise OSError unless a file can be created in `out_dir`, or in its nearest ancestor if it does not exist."""
     path = Path(out_dir).absolute()
     place = next(each for each in (path, *path.parents) if os.path.lexists(each))
     try:
@@ -45,13 +45,16 @@ def check_writable(out_dir: str) -> None:
 
 
 def why_not_exportable(tree: Tree) -> str:
-    """Empty unless a move is unfinished: ZooKeeper would serve the frozen or partial copy as a second writable one."""
+    """Return why the tree cannot be exported, or "" if it can.
+
+    During a tenant move, ZooKeeper would serve the tenant's frozen or partial data as a second writable copy.
+    """
     names = ", ".join(map(shown, tree.moves.unfinished()))
     return names and f"the move of tenant {names} is unfinished; finish or abort it with znoded tenant move"
 
 
 def write_export(out_dir: str, zxid: int, snapshot: Iterable[bytes]) -> Path:
-    """Write a snapshot's chunks as `version-2/snapshot.<zxid>`, durably, and whole or not at all. Returns its path."""
+    """Write a snapshot's chunks to `version-2/snapshot.<zxid>`, atomically and durably. Return the file's path."""
     check_target(out_dir)
     folder, files = Path(out_dir, FOLDER), Files()
     path = folder / f"snapshot.{zxid:x}"
@@ -68,7 +71,7 @@ def write_export(out_dir: str, zxid: int, snapshot: Iterable[bytes]) -> Path:
 
 
 def export_report(tree: Tree) -> list[str]:
-    """Lines for the operator: which sessions will not survive, and what ZooKeeper needs."""
+    """Return report lines that list the sessions lost by an export, and the settings that ZooKeeper will need."""
     return [*_session_lines(lost_sessions(tree)), *(f"note: {line}" for line in requirements(tree))]
 
 
@@ -87,7 +90,7 @@ def _session_lines(lost: list[Session]) -> Iterator[str]:
 
 
 def lost_sessions(tree: Tree) -> list[Session]:
-    """Those that ZooKeeper will not resume: it takes only the password that it would have given."""
+    """Return the sessions that ZooKeeper cannot resume, because it would have issued a different password."""
     return [
         session
         for session in tree.sessions.values()
@@ -96,7 +99,7 @@ def lost_sessions(tree: Tree) -> list[Session]:
 
 
 def requirements(tree: Tree) -> Iterator[str]:
-    """What ZooKeeper needs in order to serve all of this tree, and what it will not do."""
+    """Yield a note for each setting that ZooKeeper needs for this tree, and each feature in use that it lacks."""
     if timed := sum(kind != CONTAINER for kind in tree.kinds.values()):
         yield f"{timed} znodes have a TTL: set extendedTypesEnabled=true in zoo.cfg, or ZooKeeper deletes them at start"
     if any(session.ephemerals and split_id(session.id)[0] == _TTL_SERVER for session in tree.sessions.values()):

@@ -1,4 +1,4 @@
-"""What in ZooKeeper's data would not work at a member with a given configuration. All of it is kept all the same."""
+"""Finds ZooKeeper data that would not work under a member's configuration. Such data is reported, but still kept."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from znoded.tree.znode import data_bytes_of
 
 
 def findings(tree: Tree, config: Config) -> list[Problem]:
-    """One for each kind of problem, with an example and the setting that mends it."""
+    """Return one problem, with an example and a remedy, for each way in which the tree conflicts with `config`."""
     return [*_acl_schemes(tree, config), *_sizes(tree, config), *_sessions(tree, config)]
 
 
@@ -30,7 +30,8 @@ def _acl_schemes(tree: Tree, config: Config) -> Iterator[Problem]:
         scheme, what = scheme_of(name), f"ACL entries of scheme {shown(name)}, which no client could match"
         if scheme.is_valid is None:
             yield _problem(Check.ACL_SCHEMES, found, what, "znoded has no such scheme, so change these ACLs")
-        elif not scheme.is_enabled(config) or (scheme is X509 and not (tls and tls.client_ca)):  # not the API's CA
+        elif not scheme.is_enabled(config) or (scheme is X509 and not (tls and tls.client_ca)):
+            # the HTTP API's CA does not count
             yield _problem(Check.ACL_SCHEMES, found, what, f"set {scheme.setting}")
 
 

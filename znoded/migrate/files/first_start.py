@@ -1,7 +1,7 @@
-"""A member whose data directory is a ZooKeeper's imports it at its first start, and watches it at each later one.
+"""Imports ZooKeeper's files from a member's data directory at its first start, and rechecks them at later starts.
 
-`DATA/imported` keeps the last zxid that was imported. ZooKeeper's files stay, so an old unit or init script can start
-it again. If it then took writes, there are two histories, and only the operator can choose one.
+`DATA/imported` records the last imported zxid. ZooKeeper's files stay, so an old unit or init script can restart
+ZooKeeper. If it then accepts writes, there are two histories, and only the operator can choose between them.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ log = Logger()
 
 
 async def take_over_zookeeper_data(config: Config, reactor: Reactor) -> None:
-    """Do what a start has to do about ZooKeeper's files, if there are any. Raises what the functions below raise."""
+    """Import ZooKeeper's files at startup if needed; otherwise check that they have not changed since the import.
+
+    Raises MigrationError, StorageError or OSError.
+    """
     is_due = config.migrate is None and not os.path.exists(_record_path(config))
     if is_due and find_zookeeper_data(config.data_dir, config.log.dir):
         erase_if_unused(config.data_dir, OfflineTree(), config.log.dir)
@@ -45,13 +48,13 @@ async def take_over_zookeeper_data(config: Config, reactor: Reactor) -> None:
 
 
 def needs_import(config: Config) -> bool:
-    """Whether there is ZooKeeper's data, and none of znoded's."""
+    """Return whether the member's directories hold ZooKeeper data, but no znoded data yet."""
     found = find_zookeeper_data(config.data_dir, config.log.dir)
     return found is not None and not found.superseded
 
 
 def steps_to_import(config: Config) -> str:
-    """How a cluster that has been started comes to import ZooKeeper's files."""
+    """Return instructions that tell the operator how to make an already started cluster import ZooKeeper's files."""
     own_log = f", and the folder znoded out of {config.log.dir}" if config.log.dir else ""
     return (
         f"stop all members; at each, move everything but myid and a {FOLDER} with that data out of "
@@ -60,7 +63,7 @@ def steps_to_import(config: Config) -> str:
 
 
 async def _check_zookeeper_is_stopped(config: Config, reactor: Reactor) -> None:
-    """It holds no lock on its files, but it does hold the client port."""
+    """Raise MigrationError if a client port is in use. ZooKeeper locks no files, so only its ports show it runs."""
     for endpoint in (*config.client.listen, *config.client.tls_listen):
         try:
             port = await listen(reactor, endpoint, Factory.forProtocol(Protocol))
@@ -70,7 +73,7 @@ async def _check_zookeeper_is_stopped(config: Config, reactor: Reactor) -> None:
 
 
 def _import_in_place(config: Config) -> None:
-    """Make the data directory a seed of the data in it. Blocks. Raises MigrationError, StorageError, OSError."""
+    """Import ZooKeeper's files into the same data directory. Blocks. Raises MigrationError, StorageError, OSError."""
     log.info("importing ZooKeeper's data from {path}", path=config.data_dir)
     os.makedirs(config.data_dir, exist_ok=True)
     imported = Import(Source(config.data_dir, config.log.dir or config.data_dir))

@@ -1,4 +1,4 @@
-"""The offline import: a stopped ZooKeeper's directory becomes a seed, from which a cluster of any size starts."""
+"""The offline import: converts a stopped ZooKeeper's files to a seed, the initial data for a cluster of any size."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from znoded.tree.create import CONTAINER
 from znoded.tree.tenants.state import ROOT as POLICIES
 from znoded.tree.tree import Tree
 
-#: Sessions alone make no snapshot this large, so a large tree is not loaded just to see that it has znodes.
+#: A larger snapshot must contain znodes, not just sessions, so it need not be loaded to find that out.
 MAX_EMPTY_SNAPSHOT_BYTES = 1 << 20
 
 
 class Source(NamedTuple):
-    """ZooKeeper's dataDir and dataLogDir, and the checks that the operator has waived."""
+    """The input of an import: ZooKeeper's dataDir and dataLogDir, and the checks that the operator has waived."""
 
     data_dir: str
     log_dir: str | None = None
@@ -29,7 +29,7 @@ class Source(NamedTuple):
 
 
 class Import:
-    """ZooKeeper's data, read into a tree. Raises MigrationError or OSError."""
+    """Loads ZooKeeper's files into `tree`, ready to `write`. The constructor raises MigrationError or OSError."""
 
     def __init__(self, source: Source, progress: Progress | None = None) -> None:
         directory = ZooKeeperDirectory(source.data_dir, source.log_dir, progress)
@@ -38,11 +38,11 @@ class Import:
         if ZooKeeperDirectory(source.data_dir, source.log_dir).last_zxid() > self.last_zxid:
             raise MigrationError(f"ZooKeeper is still writing to {source.log_dir or source.data_dir}: stop it first")
         self.tree: Tree = to_tree(self._loaded.state)
-        self.tree.zxid = self._loaded.rank  # by which the members choose among their seeds
+        self.tree.zxid = self._loaded.rank  # bootstrapping members choose among their seeds by this zxid
 
     @property
     def notes(self) -> list[str]:
-        """What was passed over or dropped on the way."""
+        """Warnings for the operator about data that the import skipped, dropped or left inactive."""
         policies = self.tree.children.get(POLICIES)
         if not policies:
             return self._loaded.notes
@@ -53,7 +53,7 @@ class Import:
         return [*self._loaded.notes, inactive]
 
     def summary(self) -> Iterator[tuple[str, str]]:
-        """Names and values for the operator."""
+        """Yield (label, value) pairs that summarize the import for the operator."""
         loaded, tree = self._loaded, self.tree
         containers = sum(kind == CONTAINER for kind in tree.kinds.values())
         ephemerals = sum(len(session.ephemerals or ()) for session in tree.sessions.values())
@@ -67,12 +67,12 @@ class Import:
         yield "digest", "matches ZooKeeper's" if loaded.is_digest_verified else "not checked"
 
     def write(self, data_dir: str, member: int | None = None, beside: Collection[str] = ()) -> None:
-        """Make the seed, whole or not at all. Raises StorageError or OSError."""
+        """Atomically store the tree in `data_dir`, for a cluster to bootstrap from. Raises StorageError or OSError."""
         seed_from_import(data_dir, self.tree, member=member, beside=beside)
 
 
 def zookeeper_may_have_writes(data_dir: str, log_dir: str | None = None) -> bool:
-    """False only if ZooKeeper's files can be imported, and no client ever wrote to their tree. Blocks."""
+    """Return whether a client ever wrote to ZooKeeper's tree, or True if its files cannot be imported. Blocks."""
     try:
         if any(each.stat().st_size > MAX_EMPTY_SNAPSHOT_BYTES for each in Path(data_dir, FOLDER).glob("snapshot.*")):
             return True
@@ -82,6 +82,6 @@ def zookeeper_may_have_writes(data_dir: str, log_dir: str | None = None) -> bool
 
 
 def is_within(path: str, directory: str) -> bool:
-    """Whether `path` is `directory` or lies below it."""
+    """Return whether `path` is `directory` or is inside it, after resolving symlinks."""
     path, directory = os.path.realpath(path), os.path.realpath(directory)
     return os.path.commonpath((path, directory)) == directory

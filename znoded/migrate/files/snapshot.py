@@ -1,4 +1,4 @@
-"""ZooKeeper's snapshot format (protocol facts 14.2): chunks of bytes to a state and back. No I/O."""
+"""Decodes and encodes ZooKeeper's snapshot format (protocol facts 14.2). No I/O."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from znoded.migrate.files.state import ROOT, STAT_AT, STORED_STAT, ZooKeeperStat
 from znoded.tree.acl import Acls
 from znoded.tree.sessions import as_long
 
-#: Twice the largest frame that znoded can be configured to take.
+#: The largest valid length field: twice the largest frame that znoded can be configured to accept.
 BUFFER_BYTES_MOST = 128 << 20
-#: For the entries of one ACL, and for the bytes of a scheme or an id.
+#: The limit on the number of entries in an ACL, and on the bytes in a scheme or an id.
 MAX_ACL_SIZE = 1 << 20
-#: In the header's database id, which ZooKeeper does not read: this snapshot is exact, and no log belongs to it.
+#: The header's database id (which ZooKeeper ignores) in znoded's exports. An export is not fuzzy, and has no log.
 EXPORT_ID = int.from_bytes(b"znoded", "big")
 _HEADER = struct.Struct(">4siq")
 _MAGIC, _VERSION = b"ZKSN", 2
@@ -32,17 +32,17 @@ _CHUNK_BYTES = 1 << 20
 
 
 class Trailer(NamedTuple):
-    """What a snapshot file tells beside the state. `end_zxid` is where the server was at its end, 0 if unknown."""
+    """A snapshot file's metadata. `end_zxid` is the server's zxid when it finished the file, or 0 if unknown."""
 
     is_export: bool
-    #: Nothing follows the first seal.
+    #: Whether the file ends at its first seal (checksum and end marker), without a digest or a zxid.
     is_bare: bool
     end_zxid: int
     digest: int | None
 
 
 class Stream:
-    """Values from chunks of bytes, with the running Adler-32. Raises Corrupt where the bytes end too soon."""
+    """Reads values from chunks of bytes and keeps a running Adler-32. Raises Corrupt if the input ends too soon."""
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
         self._chunks = iter(chunks)
@@ -57,11 +57,11 @@ class Stream:
 
     @property
     def checksum(self) -> int:
-        """Of all that was taken."""
+        """The Adler-32 of all bytes consumed so far."""
         return adler32(self._data[: self._position], self._dropped_checksum)
 
     def has(self, size_bytes: int) -> bool:
-        """Whether so many more bytes can be taken."""
+        """Return whether `size_bytes` more bytes are available, buffering further chunks as needed."""
         missing = self._position + size_bytes - len(self._data)
         if missing <= 0:
             return True
@@ -83,7 +83,7 @@ class Stream:
         return self._data[start : self._position]
 
     def count(self, limit: int = BUFFER_BYTES_MOST) -> int:
-        """A length or a number of items; -1 is null."""
+        """Read a length or an item count, where -1 means null. Raises Corrupt if it is out of range."""
         count: int = INT.unpack(self.take(INT.size))[0]
         if not -1 <= count <= limit:
             raise Corrupt(self.offset - INT.size, f"{count} is not a valid length")
@@ -95,7 +95,7 @@ class Stream:
 
 
 def read_snapshot(chunks: Iterable[bytes]) -> tuple[ZooKeeperState, Trailer]:
-    """The state in a snapshot file, after decompression. Its zxid is in the file's name only. Raises Corrupt."""
+    """Parse a decompressed snapshot file. The caller sets the state's zxid from the file name. Raises Corrupt."""
     stream = Stream(chunks)
     magic, _version, database_id = _HEADER.unpack(stream.take(_HEADER.size))
     if magic != _MAGIC:
@@ -107,7 +107,7 @@ def read_snapshot(chunks: Iterable[bytes]) -> tuple[ZooKeeperState, Trailer]:
 
 
 def read_state(stream: Stream) -> ZooKeeperState:
-    """Sessions, ACLs and znodes: a snapshot without header and seal, as a leader sends it. Raises Corrupt."""
+    """Parse a snapshot's body (sessions, ACLs and znodes), which is also what a leader sends. Raises Corrupt."""
     state = ZooKeeperState()
     for _ in range(stream.count()):
         session_id, timeout_ms = _SESSION.unpack(stream.take(_SESSION.size))
@@ -139,7 +139,7 @@ def read_state(stream: Stream) -> ZooKeeperState:
 
 
 def _refuse_repeat(stream: Stream, is_repeated: bool, what: str) -> None:
-    """Zeros read as the same record again and again, so a padded file would be read to its end."""
+    """Raise Corrupt if a record is a duplicate. Zero padding would otherwise parse as one record over and over."""
     if is_repeated:
         raise Corrupt(stream.offset, f"{what} is listed twice, as in a snapshot that is cut short and padded")
 
@@ -152,12 +152,13 @@ def _read_acl(stream: Stream) -> Acls:
 
 
 def _is_sealed(stream: Stream) -> bool:
+    """Consume a seal (a checksum and an end marker), and return whether it matches the bytes before it."""
     seal = LONG.pack(stream.checksum) + _END
     return stream.take(_SEAL_BYTES) == seal
 
 
 def _read_trailer(stream: Stream) -> tuple[int, int | None]:
-    """The last zxid and the digest. Both are optional and untagged; the state is whole without them."""
+    """Read the optional, untagged fields at a snapshot's end. Return (last zxid or 0, digest or None)."""
     if stream.has(_DIGEST.size + _SEAL_BYTES):
         zxid, version, digest = _DIGEST.unpack(stream.take(_DIGEST.size))
         if _is_sealed(stream) and zxid:
@@ -172,7 +173,7 @@ def _read_trailer(stream: Stream) -> tuple[int, int | None]:
 def write_snapshot(
     zxid: int, sessions: Mapping[int, int], acls: Mapping[bytes, Acls], nodes: Iterable[tuple[bytes, bytes]]
 ) -> Iterator[bytes]:
-    """The chunks of a snapshot file. The arguments are as in `ZooKeeperState`, and parents come before children."""
+    """Encode a snapshot file in chunks. The arguments are as in `ZooKeeperState`; `nodes` must list parents first."""
     keys = {acl: key for key, acl in enumerate(dict.fromkeys(acls.values()), 1)}
     chunk = bytearray(_HEADER.pack(_MAGIC, _VERSION, EXPORT_ID) + encode_int(len(sessions)))
     chunk += b"".join(_SESSION.pack(*session) for session in sessions.items())

@@ -1,7 +1,7 @@
-"""ZooKeeper's state in ZooKeeper's terms, and the replay of transactions over a fuzzy snapshot (protocol facts 14.4).
+"""Holds ZooKeeper's state in its stored form, and replays transactions onto a fuzzy snapshot (protocol facts 14.4).
 
-A snapshot is written while the server goes on, so it may hold effects of the transactions that follow it. The replay
-therefore refuses nothing: each transaction assigns absolute values, and the last one to touch a znode is right.
+The server keeps applying writes while it takes a snapshot, so the snapshot may contain effects of later transactions.
+The replay therefore tolerates conflicts: transactions assign absolute values, and the last one to touch a znode wins.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from znoded.tree.paths import parent_of
 from znoded.tree.sessions import as_long
 from znoded.tree.znode import next_count
 
-#: czxid, mzxid, ctime, mtime, version, count of creates, aversion, owner or mark, pzxid.
+#: A Stat on disk: czxid, mzxid, ctime, mtime, version, number of children created, aversion, owner or mark, pzxid.
 STORED_STAT = struct.Struct(">qqqqiiiqq")
 STAT_AT = -STORED_STAT.size
-#: In place of an owner: a container, and the top three bytes of a TTL node, whose others are its TTL in ms.
+#: Special owner values. The TTL mark fills the top three bytes, and the other five hold the TTL in ms.
 CONTAINER_MARK = as_long(0x80 << 56)
 TTL_MARK = as_long(0xFF << 56)
 TTL_MASK = (1 << 40) - 1
@@ -34,9 +34,10 @@ _VERSION_PLACE, _CREATES_PLACE = 4, 5
 
 
 class ZooKeeperState:
-    """`nodes` maps a path to its data as a buffer and its `STORED_STAT`; `acls` has no entry for the open ACL.
+    """ZooKeeper's znodes, ACLs and sessions, as loaded from a snapshot and updated by replaying transactions.
 
-    `unknown_acls` are the znodes whose ACL the snapshot lacks: the replay has to bring it.
+    `nodes` maps a path to its length-prefixed data followed by its `STORED_STAT`. `acls` omits the open ACL.
+    `unknown_acls` lists the znodes whose ACL is missing from the snapshot, so that the replay must supply it.
     """
 
     def __init__(self) -> None:
@@ -46,29 +47,29 @@ class ZooKeeperState:
         self.children: dict[bytes, dict[bytes, None]] = {}
         self.acls: dict[bytes, Acls] = {}
         self.unknown_acls: set[bytes] = set()
-        #: Id -> timeout in ms.
+        #: Session id -> timeout in ms.
         self.sessions: dict[int, int] = {}
-        #: The ids of the sessions that ended during the replay, the highest for each server.
+        #: Server id -> the highest id among that server's sessions that ended during the replay.
         self.ended_sessions: dict[int, int] = {}
-        #: Owner or mark -> its znodes.
+        #: Owner field (a session id, or a container or TTL mark) -> the paths of the znodes that have it.
         self.owned: dict[int, dict[bytes, None]] = {}
         self._interned: dict[Acls, Acls] = {}
 
     @classmethod
     def new(cls) -> ZooKeeperState:
-        """The state of a server that has never been written to."""
+        """Return the state of a server that has never been written to."""
         state = cls()
         state.add_reserved()
         return state
 
     def add_reserved(self) -> None:
-        """Make those of a new server's znodes that are not there."""
+        """Create /, /zookeeper and /zookeeper/quota if they are missing."""
         for path in (ROOT, b"/zookeeper", b"/zookeeper/quota"):
             if path not in self.nodes:
                 self.add(path, encode_buffer(b"") + bytes(STORED_STAT.size))
 
     def add(self, path: bytes, node: bytes) -> None:
-        """Add a znode. Raises MigrationError for a path that ZooKeeper cannot have, or one without its parent."""
+        """Add or replace a znode. Raises MigrationError if the path is invalid or its parent is missing."""
         if path != ROOT:
             parent, slash, name = path.rpartition(b"/")
             if not slash or not name or parent == ROOT or b"\0" in name:
@@ -84,7 +85,7 @@ class ZooKeeperState:
             self.owned.setdefault(LONG.unpack(node[_OWNER])[0], {})[path] = None
 
     def set_acl(self, path: bytes, acl: Acls | None) -> None:
-        """ZooKeeper lets everybody through an ACL without entries."""
+        """Set a znode's ACL. An empty ACL counts as the open ACL, as it does in ZooKeeper."""
         self.unknown_acls.discard(path)
         if not acl or acl == OPEN_ACL:
             self.acls.pop(path, None)
@@ -92,7 +93,7 @@ class ZooKeeperState:
             self.acls[path] = self._interned.setdefault(acl, acl)
 
     def replay(self, txn: Txn) -> None:
-        """Apply the next transaction. Raises MigrationError for a path that ZooKeeper cannot have."""
+        """Apply the next transaction. Raises MigrationError if it creates an invalid path."""
         self.zxid, self.time_ms = txn.zxid, txn.time_ms
         if txn.has_failed:
             return
@@ -111,9 +112,10 @@ class ZooKeeperState:
                 self._close_session(txn.session, change.paths)
 
     def skipping_znode(self, txn: Txn) -> bytes | None:
-        """The znode whose version or count of creates this transaction would raise by more than one, if any.
+        """Return the path whose version or child-create count `txn` would raise by more than one, or None.
 
-        A fuzzy snapshot can only be ahead of a transaction. Only the first change counts: the others may build on it.
+        Such a jump reveals missing transactions, because a fuzzy snapshot can only be ahead of the log. Only the first
+        change of a multi is checked, since later changes may build on it.
         """
         change = txn.changes[0] if txn.changes and not txn.has_failed else None
         if type(change) is SetData:
@@ -140,7 +142,7 @@ class ZooKeeperState:
         return len(orphans)
 
     def digest(self) -> int:
-        """ZooKeeper's digest of the tree, version 2."""
+        """Compute the state's digest as ZooKeeper does (digest version 2)."""
         return as_long(sum(map(node_digest, self.nodes, self.nodes.values())) % (1 << 64))
 
     def _create(self, txn: Txn, create: Create) -> None:
@@ -161,7 +163,7 @@ class ZooKeeperState:
             self.nodes[parent] = parent_node[:_CVERSION_AT] + INT.pack(cversion) + middle + LONG.pack(txn.zxid)
 
     def _delete(self, path: bytes) -> None:
-        """Children belong to a later znode of this name, which the transactions that follow create again."""
+        """Delete a znode and its subtree. Children can only stem from later txns, which will create them again."""
         parent = parent_of(path)
         parent_node = self.nodes.get(parent)
         if parent_node is None or path == ROOT:
@@ -204,11 +206,11 @@ class ZooKeeperState:
 
 
 def node_digest(path: bytes, node: bytes) -> int:
-    """What one znode, in the form of `ZooKeeperState.nodes`, adds to the digest."""
+    """Return one znode's contribution to the tree digest. `node` has the form used in `ZooKeeperState.nodes`."""
     if path.startswith(b"/zookeeper/"):
         return 0
     stat = node[STAT_AT:]
-    fields = stat[:16] + stat[52:] + stat[16:52]  # pzxid comes third here
+    fields = stat[:16] + stat[52:] + stat[16:52]  # the digest has pzxid as its third field
     return crc32(fields, crc32(node[INT.size : STAT_AT], crc32(b"" if path == ROOT else path)))
 
 

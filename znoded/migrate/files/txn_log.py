@@ -1,4 +1,4 @@
-"""ZooKeeper's transaction log format (protocol facts 14.3), read from any seekable stream."""
+"""Reads ZooKeeper's transaction log format (protocol facts 14.3) from a seekable stream."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
 
 _MAGIC = b"ZKLG"
 _HEADER_BYTES = 16
-#: Adler-32 of the payload, and its length.
+#: A record's prefix: the Adler-32 and the length of its payload.
 _PREFIX = struct.Struct(">qi")
 _END_MARK = b"B"
-#: Where a record may begin: a checksum that is not 0 in eight bytes, and a length that is not 0.
+#: Matches the possible start of a record: a nonzero 32-bit checksum in eight bytes, then a nonzero length.
 _CANDIDATE = re.compile(rb"(?=\0{4}(?!\0{4})....(?!\0{4})[\0-\x08]...)", re.DOTALL)
 _CHUNK_BYTES = 1 << 20
-#: So much is checksummed in the search for a valid record. A torn record never comes near it.
+#: The most bytes to checksum while searching for a valid record after a broken one. A torn record needs far fewer.
 _SEARCH_BYTES_MOST = 1 << 30
 
 
 class TxnLog:
-    """Iterate over it for the offset and payload of each record. Raises Corrupt.
+    """Iterates over a transaction log file, yielding each record's offset and payload. Raises Corrupt.
 
-    Afterwards `torn_offset` is where a record begins that a crash cut short, None if the log ends cleanly.
+    Afterwards, `torn_offset` is the offset of a last record that a crash truncated, or None if the log ends cleanly.
     """
 
     def __init__(self, file: BinaryIO) -> None:
@@ -45,7 +45,7 @@ class TxnLog:
         elif header.strip(b"\0") and not _MAGIC.startswith(header):
             raise Corrupt(0, "this is not a transaction log of ZooKeeper 3.0 or later")
         else:
-            offset = 0  # a crash came before the header was synced
+            offset = 0  # the server crashed before the header was synced
         self._check_tail(offset)
 
     def _record(self, offset: int) -> bytes | None:
@@ -55,7 +55,7 @@ class TxnLog:
         return payload
 
     def _framed(self) -> tuple[int, bytes | None]:
-        """The checksum and the payload at the present place; no payload unless its end mark is there."""
+        """Read the next record's checksum and payload, unverified. The payload is None if the record is incomplete."""
         prefix = self._file.read(_PREFIX.size)
         checksum, size_bytes = _PREFIX.unpack(prefix) if len(prefix) == _PREFIX.size else (0, 0)
         if not TXN_HEADER.size <= size_bytes <= BUFFER_BYTES_MOST:
@@ -64,7 +64,10 @@ class TxnLog:
         return checksum, payload if self._file.read(1) == _END_MARK else None
 
     def _check_tail(self, end: int) -> None:
-        """ZooKeeper takes any broken record for the end of the log, and silently drops the valid ones behind it."""
+        """Scan the bytes after offset `end`: set `torn_offset` if any is nonzero, and raise Corrupt at a valid record.
+
+        ZooKeeper treats any broken record as the end of the log, and silently drops the valid records after it.
+        """
         file, start, searched_bytes = self._file, end, 0
         while file.seek(start) == start and (chunk := file.read(_CHUNK_BYTES + _PREFIX.size)):
             if chunk.count(0) != len(chunk):
@@ -83,6 +86,6 @@ class TxnLog:
 
 
 def zxid_of(payload: bytes) -> int:
-    """The zxid of a record, without decoding it."""
+    """Return a record's zxid, decoding only its header."""
     zxid: int = TXN_HEADER.unpack_from(payload)[2]
     return zxid

@@ -1,4 +1,4 @@
-"""The operator's steps of a live migration, at any member. Each checks, proposes, and waits for the effect."""
+"""Runs the operator's live migration steps. Each runs its checks, proposes a command and waits for its effect."""
 
 from __future__ import annotations
 
@@ -44,15 +44,15 @@ from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
 
-#: How long a step waits for the log, and how often it looks.
+#: How long a step waits for its command to take effect, and the polling interval.
 TIMEOUT_S, LOOK_S = 20.0, 0.01
-#: The leader compares digests so often, and less often for a large tree: that takes a thread some seconds.
+#: The leader's digest check interval. It grows with the tree, since a large digest occupies a thread for seconds.
 DIGEST_CHECK_S, DIGEST_ZNODES_PER_S = 30.0, 3_000
 _OPERATOR = Viewer((SUPER,))
 
 
 class StepRefused(MigrationError):
-    """Nothing was changed. If checks failed, `blockers` are their problems, which `failed_checks` has by name."""
+    """A migration step was refused and changed nothing. `blockers` lists the problems, `failed_checks` groups them."""
 
     def __init__(self, message: str, judgement: Judgement | None = None) -> None:
         super().__init__(message)
@@ -61,13 +61,14 @@ class StepRefused(MigrationError):
 
 
 class OutcomeUnknown(MigrationError):
-    """The command is proposed, and may still take effect."""
+    """A migration step timed out after it proposed its command, which may still take effect."""
 
 
 class Control:
-    """The steps at one member. `follower` is None without `[migrate]`.
+    """Runs migration steps (verify, cutover, finish ...) at any member. `follower` is None without `[migrate]`.
 
-    Without a `prober`, probes know neither DNS nor this cluster, and `verify` only walks the old servers.
+    Without a `prober`, port probes neither resolve names nor recognize this cluster, and `verify` only reads the old
+    servers' trees.
     """
 
     def __init__(
@@ -103,7 +104,7 @@ class Control:
             servers=lambda: self._ports.servers,
         )
         self._prober = prober
-        #: By old client address. It is kept for the cutover, when those ports are closed.
+        #: Probe results by old client address. They are cached for the cutover, when those ports are closed.
         self._behaviours: dict[str, Behaviour] = {}
         self._verifications = Rounds(self._verify)
         self._timer = Periodic(reactor, lambda: Deferred.fromCoroutine(self._check_digest()))
@@ -122,7 +123,7 @@ class Control:
         self._timer.stop()
 
     def metrics(self) -> Iterator[Metric]:
-        """None unless the cluster migrates."""
+        """Yield the migration's metrics, or nothing if the cluster is not migrating."""
         migration, follower = self._tree.migration, self._follower
         if migration is None:
             return
@@ -139,10 +140,10 @@ class Control:
         links = follower.link_count if follower else 0
         yield counter("migration_links", links, "links", "Links that this member has made", PARENT)
 
-    # ---- looking
+    # ---- status and verification
 
     async def status(self, viewer: Viewer | None = _OPERATOR, waive: Collection[Check] = ()) -> Status:
-        """`viewer` is None for a caller whom the client ports would not serve."""
+        """Return the phase, the next step and its blockers. `viewer` is None for a caller without client access."""
         if not self._availability.serving:
             raise StepRefused("the member is starting or stopping, or waits for the other members of its cluster")
         surveyed = None if self._tree.migration is None else await self._survey.look()
@@ -159,6 +160,7 @@ class Control:
         return status
 
     async def verify(self) -> Verdict:
+        """Compare the cluster's data and settings with ZooKeeper's, and return the problems found."""
         migration = await self._current(Phase.FOLLOWING)
         if not migration.has_whole_tree:
             raise StepRefused("the cluster does not have ZooKeeper's tree yet; znoded migrate status says why")
@@ -166,7 +168,8 @@ class Control:
         verdict, surveyed = await self._verifications.next(), await self._survey.look()
         clients = await self._ports.clients_at(surveyed.serving)
         hosts = surveyed.client_hosts | {session: host_of(address) for session, (address, _) in clients.items()}
-        servers = await self._comparison.with_every_server()  # after the survey, which would count its sessions
+        # after the survey, which would count the sessions that this opens
+        servers = await self._comparison.with_every_server()
         await self._try_ports(surveyed.serving)
         problems, notes, figures = self._rehearsed(surveyed.reports, hosts)
         problems += (each for each in problems_of(self._tree, surveyed) if each.check is Check.MEMBERS)
@@ -179,12 +182,12 @@ class Control:
             self._behaviours.update(zip(serving, await gatherResults(map(Deferred.fromCoroutine, tries)), strict=True))
 
     def shown_to(self, viewer: Viewer | None, answer: dict[str, object]) -> dict[str, object]:
-        """A status or a verdict, with only the paths that this caller could find by listing."""
+        """Return a status or verify response with the paths masked that `viewer` could not find by listing."""
         shown: dict[str, object] = without_hidden_paths(answer, self._tree, viewer)
         return shown
 
     def _rehearsed(self, reports: Mapping[int, Report], hosts: Mapping[int, str] | None = None) -> Result:
-        """The members' settings and what they would have refused."""
+        """Collect the members' settings that differ from ZooKeeper's, and the writes that they would have refused."""
         rehearsals = {number: each.rehearsal for number, each in reports.items() if each.rehearsal}
         result = judge_rehearsal(self._tree, rehearsals, hosts or {})
         for number in sorted(n for n, each in reports.items() if not each.rehearsal):
@@ -203,7 +206,10 @@ class Control:
         return verdict
 
     async def _check_digest(self) -> None:
-        """A new leader may lack writes and still send a DIFF. Only a write that its snapshot lacks is a divergence."""
+        """At the Raft leader, compare the tree with ZooKeeper's if a check is due. Propose DIVERGE for a lost write.
+
+        A new ZooKeeper leader may lack writes and still sync by DIFF. Only its snapshot proves the loss, not a digest.
+        """
         migration, now_s = self._tree.migration, self._reactor.seconds()
         if migration is None or migration.phase is not Phase.FOLLOWING or not migration.is_up:
             return
@@ -223,7 +229,7 @@ class Control:
         problems = list((await self._verifications.next()).problems) if step == "cutover" else []
         if step == "discard" and not self._migration.is_up and not await self._ports.has_leader():
             problems.append(Problem(Check.OLD_LEADER, "ZooKeeper has no leader to send its tree; start it first"))
-        surveyed = await self._survey.look()  # last: it ages fastest
+        surveyed = await self._survey.look()  # last, because its result goes stale fastest
         problems = [*problems_of(self._tree, surveyed), *self._rehearsed(surveyed.reports).problems, *problems]
         judgement = judge((each for each in problems if step in each.check.steps), waive)
         if judgement.failed:
@@ -231,7 +237,10 @@ class Control:
         return surveyed, judgement
 
     async def cutover(self, force: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
-        """`force` skips the checks, and without a link the marker too."""
+        """Make the cluster take over the ordering of writes from ZooKeeper.
+
+        `force` skips the checks. If the link is down, it also skips the marker txn that flushes ZooKeeper's writes.
+        """
         migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
         generation = migration.generation
         if not migration.has_whole_tree:
@@ -245,7 +254,7 @@ class Control:
         judgement = Judgement()
         if not force:
             _, judgement = await self._pass_checks("cutover", waive, "the cluster cannot take over yet")
-        # Without a link only a forced command has an effect. With one, forcing it skips the last look at the sessions.
+        # Without a link, only a forced command takes effect. With a link, forcing skips the final session check.
         is_forced = force or not migration.is_up or Check.SESSIONS in waive
         began_s = self._reactor.seconds()
         await self._decide(commands.cutover(wall_ms(), generation, is_forced), generation)
@@ -258,7 +267,7 @@ class Control:
         return {"zxid": self._tree.zxid, "took_ms": took_ms, "waived_checks": judgement.waived}
 
     async def retreat(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """Show Curator ZooKeeper's addresses, and make all clients reconnect."""
+        """Send clients back to ZooKeeper: list its addresses in /zookeeper/config for Curator, and disconnect them."""
         migration = await self._current(Phase.FOLLOWING)
         servers = [server for server in self._ports.servers if server.clients]
         if not servers:
@@ -272,7 +281,7 @@ class Control:
         return {"addresses": [server.clients[0] for server in servers], "waived_checks": judgement.waived}
 
     async def follow(self, discard: bool = False, waive: Collection[Check] = ()) -> dict[str, object]:
-        """End a retreat; with `discard`, take ZooKeeper's tree whatever the cluster has."""
+        """Stop sending clients back to ZooKeeper or, with `discard`, replace the cluster's tree with ZooKeeper's."""
         migration = await self._current(Phase.FOLLOWING, Phase.DIVERGED)
         if discard:
             reloaded_at = migration.generation + 3  # at the earliest: after the discard, LINK and LINK_UP
@@ -286,12 +295,12 @@ class Control:
         return {}
 
     async def finish(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """End the migration, and with it the watch over the old servers."""
+        """End the migration after the cutover, which also stops the monitoring of the old servers."""
         await self._current(Phase.OWN)
         return await self._checked_decision("finish", waive, Command.MIGRATION_FINISH, None)
 
     async def freeze(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """Stop ordering writes, once no lock-delay keeps a lock. A frozen cell stays so, for another export."""
+        """Stop writes for an export to ZooKeeper, once all lock-delays have expired. May be repeated while frozen."""
         await self._caught_up()
         tree = self._tree
         if self._phase not in (None, Phase.OWN, Phase.FROZEN):
@@ -321,7 +330,7 @@ class Control:
         return {"zxid": zxid, **sizes, "report": report, "follows": follows, "waived_checks": judgement.waived}
 
     def snapshot(self, zxid: int) -> Iterator[bytes]:
-        """The chunks of the export that `freeze` announced. Raises StepRefused as soon as the cluster has thawed."""
+        """Yield the tree frozen at `zxid` as chunks of a ZooKeeper snapshot. Raises StepRefused if it is unfrozen."""
         chunks = to_snapshot(self._tree, zxid)
         while self._phase is Phase.FROZEN and self._tree.zxid == zxid:
             if not (chunk := next(chunks, b"")):
@@ -330,12 +339,12 @@ class Control:
         raise StepRefused(f"the cluster is not frozen at zxid {zxid:#x}")
 
     async def thaw(self, waive: Collection[Check] = ()) -> dict[str, object]:
-        """The operator's word that the export has never served."""
+        """Resume writes after `freeze`. The operator must be sure that no ZooKeeper has served the exported data."""
         migration = await self._current(Phase.FROZEN)
         outcome = None if migration.was_finished else Phase.OWN
         return await self._checked_decision("thaw", waive, Command.MIGRATION_THAW, outcome) | {"zxid": self._tree.zxid}
 
-    # ---- the way through the log
+    # ---- reading the state and proposing commands
 
     @property
     def _phase(self) -> Phase | None:
@@ -360,6 +369,7 @@ class Control:
             raise StepRefused(otherwise)
 
     async def _current(self, *phases: Phase) -> Migration:
+        """Catch up with the log and return the migration's state. Raises StepRefused unless it is in `phases`."""
         await self._caught_up()
         if self._migration.phase not in phases:
             expected = " or ".join(phase.name.lower() for phase in phases)
@@ -367,7 +377,7 @@ class Control:
         return self._migration
 
     async def _caught_up(self) -> None:
-        """Return when this member has applied all that the cluster has committed."""
+        """Wait until this member has applied every committed entry. Raises StepRefused if it reaches no leader."""
         replica, answers = self._replica, list[bool]()
         if self._availability.serving and replica.standalone:
             return
@@ -381,6 +391,7 @@ class Control:
             raise StepRefused("the cluster has no leader, or this member does not reach it; nothing was done")
 
     async def _show_config(self, migration: Migration, text: bytes | None) -> None:
+        """Publish `text` as /zookeeper/config, or restore the cluster's own text if it is None."""
         generation = migration.generation
         self._propose(commands.decision(wall_ms(), Command.SHOW_CONFIG, generation, encode_buffer(text)))
         await self._until(lambda: self._generation != generation)
@@ -390,7 +401,10 @@ class Control:
     async def _checked_decision(
         self, step: str, waive: Collection[Check], op: int, outcome: Phase | None
     ) -> dict[str, object]:
-        """The command has no effect if the phase or the link changes during the checks."""
+        """Run the checks for `step`, propose `op`, and raise StepRefused unless the phase is then `outcome`.
+
+        The command has no effect if the phase or the link changes during the checks.
+        """
         generation = self._generation
         _, judgement = await self._pass_checks(step, waive, f"the cluster cannot {step} yet")
         await self._decide(commands.decision(wall_ms(), op, generation), generation)
@@ -398,7 +412,7 @@ class Control:
         return {"waived_checks": judgement.waived}
 
     async def _decide(self, command: bytes, generation: int) -> None:
-        """Return when the command has had its effect, or cannot have one any more."""
+        """Propose `command`, and wait until it has taken effect or another change has made it stale."""
         self._propose(command)
         await self._until(lambda: self._tree.migration is None or self._generation != generation)
 

@@ -1,4 +1,4 @@
-"""Runs a protocol without I/O over one connection, to its end."""
+"""Drives a sans-I/O protocol over one outgoing connection until the protocol ends."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ REFUSED = "the port is closed"
 
 
 class Dialogue(Interface):
-    """`problem` is empty if it came to its proper end."""
+    """A sans-I/O client protocol that `Conversation` can drive. `problem` says why it failed, or is empty."""
 
     problem: str
 
@@ -32,7 +32,7 @@ class Dialogue(Interface):
 
 
 class Conversation(Protocol):
-    """`ended` fires with the dialogue's problem."""
+    """Connects to an address and runs a `Dialogue` there. `ended` fires with an error text, or "" on success."""
 
     def __init__(self, reactor: Reactor, connect: Connect, address: str, dialogue: Dialogue) -> None:
         self.ended: Deferred[str] = Deferred()
@@ -69,6 +69,7 @@ class Conversation(Protocol):
         self._settle()
 
     def _settle(self) -> None:
+        """Send the dialogue's output or, if it has ended, close the connection and fire `ended`."""
         if not self._dialogue.has_ended:
             if (output := self._dialogue.take_output()) and self.transport is not None:
                 self.transport.write(output)

@@ -1,6 +1,6 @@
-"""Keeps a link to ZooKeeper's leader while this member leads the cluster. The Twisted shell around `link.Link`.
+"""Keeps a connection to ZooKeeper's leader while this member leads the cluster. The Twisted shell around `link.Link`.
 
-Only the leader's quorum port is open, so all of them are dialled, and the first that answers as a leader is kept.
+Only ZooKeeper's leader listens on its quorum port, so all voters are dialled and the first to answer as leader is kept.
 """
 
 from __future__ import annotations
@@ -38,22 +38,22 @@ from znoded.zab_raft.replica.replica import Replica
 
 log = Logger()
 
-#: Opens a connection to HOST:PORT for this protocol. The Deferred can be cancelled.
+#: Connects the given protocol to HOST:PORT. The Deferred can be cancelled.
 Connect = Callable[[str, Protocol], Deferred[Any]]
-#: Runs a job outside the reactor.
+#: Runs a job outside the reactor thread.
 Offload = Callable[[Callable[[], Any]], Deferred[Any]]
 
 TICK_MS = 50
-#: Between two attempts at one address; the longer one after the cutover, when nobody waits for the link.
+#: The delay before redialling an address. The longer delay applies after the cutover, when no client needs the link.
 REDIAL_MS, WATCH_REDIAL_MS = 200, 2_000
-#: A sync costs ZooKeeper's leader much. While links keep ending within this time, the pause doubles up to it.
+#: The longest reconnect backoff, and the uptime after which a link resets it. Syncs are costly for ZooKeeper's leader.
 BACKOFF_MS_MOST = 10_000
 NONCE_BYTES = 24
 _REFUSED = "connection refused"
 
 
 class _Connection(Protocol):
-    """One attempt at one address."""
+    """One connection attempt to a ZooKeeper quorum port. Once connected, it passes received bytes to its `Link`."""
 
     def __init__(self, follower: Follower, address: str) -> None:
         self.address = address
@@ -82,7 +82,7 @@ class _Connection(Protocol):
 
 
 class Follower:
-    """The part of a member that talks to ZooKeeper, and the `Host` of its links."""
+    """Connects to ZooKeeper's leader while this member leads, and reconnects on failure. Implements `link.Host`."""
 
     def __init__(
         self,
@@ -98,7 +98,7 @@ class Follower:
     ) -> None:
         self.ensemble = ensemble
         self.rehearsal = Rehearsal(state.tree, state.config, ensemble.service)
-        #: Links that came up in this process.
+        #: The number of links that have completed their sync in this process.
         self.link_count = 0
         self._state = state
         self._availability = availability
@@ -123,14 +123,14 @@ class Follower:
         self._timer.start(TICK_MS / 1000)
 
     def stop(self) -> None:
-        """The next leader's first command ends the link for the cluster."""
+        """Close all connections to ZooKeeper. The next Raft leader's first command records that the link is down."""
         self._listener.follower = None
         self._timer.stop()
         self._close_all("this member stops")
 
     @property
     def link(self) -> Link | None:
-        """The one that has found ZooKeeper's leader."""
+        """The link that has reached ZooKeeper's leader, or None."""
         return self._current.link if self._current else None
 
     @property
@@ -139,7 +139,7 @@ class Follower:
 
     @property
     def problem(self) -> str:
-        """Why the last attempts failed."""
+        """A message that says why the latest connection attempts failed; empty if none did."""
         telling = [f"{address}: {why}" for address, why in sorted(self._problems.items()) if why != _REFUSED]
         if telling or not self._problems:
             return "; ".join(telling)
@@ -159,7 +159,10 @@ class Follower:
         return self._replica.propose(with_time(commands, wall_ms()))
 
     def take_heard(self) -> Iterable[tuple[int, int]]:
-        """Not those whose clients are elsewhere: a full timeout that the cluster grants says nothing about them."""
+        """Return (id, timeout in ms) of the sessions active since the last call, and update the link's idle timeout.
+
+        Skips sessions that may be connected elsewhere: when the cluster resets their timeout, that is no sign of life.
+        """
         state = self._state
         ensemble = self.ensemble
         since_ms, self._heard_since_ms = self._heard_since_ms, state.monotonic_ms()
@@ -178,7 +181,7 @@ class Follower:
         if self._current is not None:
             self.settle(self._current)
 
-    # ---- Upstream
+    # ---- LinkListener
 
     def forward(self, link: int, index: int, command: bytes) -> None:
         if self.link is not None and self.link.id == link:
@@ -223,7 +226,7 @@ class Follower:
         self.settle(connection)
 
     def settle(self, connection: _Connection) -> None:
-        """Do what a call of its link has led to."""
+        """Send the link's output and react to its stage. Call this after every call into the connection's link."""
         link, transport = connection.link, connection.transport
         if link is None or transport is None:
             return
@@ -243,7 +246,10 @@ class Follower:
             log.info("migration: linked to ZooKeeper's leader {at}, epoch {epoch}", at=self.address, epoch=link.epoch)
 
     def doubt_max_buffer(self, unanswered_bytes: int) -> None:
-        """ZooKeeper ends the link at twice its `jute.maxbuffer`, and the client would repeat that request for good."""
+        """Lower the assumed `jute.maxbuffer` if the link closed while a very large request was in flight.
+
+        ZooKeeper closes the link at twice its `jute.maxbuffer`, and the client would retry that request forever.
+        """
         known_bytes = max(MAX_BUFFER_BYTES, self.rehearsal.largest_request_bytes)
         if unanswered_bytes > 2 * known_bytes:
             self.ensemble = replace(self.ensemble, max_buffer_bytes=known_bytes)
@@ -310,7 +316,10 @@ class Follower:
         return self._leads and not migration.link and self._current is None
 
     def _tick(self) -> None:
-        """Missed ticks are not made up for: a process that was stopped has yet to read what came meanwhile."""
+        """Advance the clock by one tick: report active sessions, time out links, and redial when due.
+
+        Missed ticks are not made up for, because a process that stalled has yet to read the packets that arrived.
+        """
         self._now_ms += TICK_MS
         migration = self.tree.migration
         if migration is None or not self._leads:
@@ -318,7 +327,7 @@ class Follower:
             self._backoff_ms.reset()
             self._paused_until_ms = 0
             return
-        # ZooKeeper asks twice in its tick, which is too seldom where the cluster grants shorter timeouts than it does.
+        # ZooKeeper pings twice per tick, which is too seldom if the cluster grants shorter session timeouts.
         due_ms = self._touched_at_ms + self._state.config.session_timeout_min_ms // 3
         if self.link is not None and self.link.stage is Stage.UP and self._now_ms >= due_ms:
             self.link.touch()
@@ -328,7 +337,7 @@ class Follower:
                 self.settle(connection)
         if migration.link not in (0, self._ended_link, self.link and self.link.id):
             if migration.phase is Phase.FOLLOWING:
-                self._listener.drop_clients()  # at once, and also if the disk is full
+                self._listener.drop_clients()  # without waiting for the log, whose disk may be full
             if self.propose([of_link(Command.LINK_DOWN, migration.link)]):
                 self._ended_link = migration.link
         if self._may_link and self._now_ms >= self._paused_until_ms:

@@ -1,10 +1,10 @@
-"""One connection to a quorum port of ZooKeeper, as an observer (protocol facts 15.3). No I/O, and no clock.
+"""The observer protocol on one connection to a ZooKeeper quorum port (protocol facts 15.3). No I/O, and no clock.
 
     LOGIN -> GREETING -> SYNC -> COMPARING -> UP           and from any of them: ENDED
      SASL    LEADERINFO  DIFF or SNAP         INFORMs become LEGACY_TXN commands
 
-Nothing is proposed before UPTODATE, because until then the leader may lack its quorum. What waits for an answer of
-ZooKeeper is known here only: when the link ends, the cluster closes the connections that wait.
+No txn is proposed before UPTODATE, because until then the leader may lack its quorum. Only the link tracks the requests
+in flight to ZooKeeper, so when it ends, the cluster closes the client connections that wait for replies.
 """
 
 from __future__ import annotations
@@ -46,15 +46,15 @@ from znoded.tree.migration.pieces import PIECE_BYTES
 from znoded.tree.migration.state import Migration, Phase
 from znoded.tree.tree import Tree
 
-#: Plus the member's number: a server id that no ensemble has.
+#: Added to the member's number to form the observer's server id, which no real ensemble uses.
 OBSERVER_ID = 0x7A6E << 32
-#: The log is given so much at a time.
+#: The link stops proposing while this many bytes are proposed but not yet applied.
 PROPOSED_BYTES = 4 << 20
-#: Txns that wait for the log, and requests that wait for ZooKeeper. Beyond either, the link ends.
+#: Limits on txns not yet proposed, and on requests in flight to ZooKeeper. Exceeding either ends the link.
 BACKLOG_BYTES_LIMIT = 512 << 20
 PENDING_BYTES_LIMIT = 256 << 20
 OWNER_QUESTIONS_LIMIT = 10_000
-#: What fits into a frame between members; a piece of a snapshot has other znodes beside a large one.
+#: The largest command that fits a frame between members. A snapshot piece may hold other znodes besides a large one.
 COMMAND_BYTES_MOST = CELL_COMMAND_BYTES_MOST + PIECE_BYTES
 SASL_URI = b"zookeeper-quorum/zk-quorum-sasl-md5"
 
@@ -64,31 +64,31 @@ _REQUEST = struct.Struct(">qii")
 _TOUCH = struct.Struct(">qi")
 _REVALIDATED = struct.Struct(">q?")
 _COUNTER_MASK = (1 << EPOCH_SHIFT) - 1
-#: Offered in place of a zxid, it gets a snapshot from every release.
+#: Sent as the last zxid, this makes every ZooKeeper release answer with a snapshot.
 _NOTHING = -1
 _FOREIGN = Asked()
-#: Negative, so that the txn of `ask_owner` is no foreign write.
+#: The cxid of `check_moved` requests. It is negative, so their txns do not count as writes of ZooKeeper's own clients.
 _OWNER_CXID = -(1 << 31)
 
 
 class Host(Protocol):
-    """What a link needs of the Raft leader that it runs at."""
+    """The interface through which a `Link` uses the Raft leader that it runs on."""
 
     @property
     def tree(self) -> Tree: ...
 
     @property
     def outstanding_bytes(self) -> int:
-        """Proposed here and not applied yet."""
+        """The size of the commands that this member has proposed but not yet applied."""
 
     def propose(self, commands: list[bytes]) -> bool:
-        """False if the log takes nothing."""
+        """Propose commands to Raft. Return False if the log accepts no writes."""
 
     def take_heard(self) -> Iterable[tuple[int, int]]:
-        """Id and timeout of the sessions that were heard at the cluster since the last call."""
+        """Return (id, timeout in ms) of each session whose client has contacted the cluster since the last call."""
 
     def offload(self, job: Callable[[], Resync], then: Callable[[Resync | Exception], None]) -> None:
-        """Run a long job elsewhere."""
+        """Run `job` outside the reactor thread, and call `then` with its result or exception."""
 
 
 class Stage(Enum):
@@ -102,6 +102,8 @@ class Stage(Enum):
 
 @dataclass(slots=True)
 class _Pending:
+    """A request that was forwarded to ZooKeeper and whose txn has not arrived yet."""
+
     session: int
     attach: int
     sequence: int
@@ -111,7 +113,10 @@ class _Pending:
 
 
 class Link:
-    """`take_output` has the bytes to send after any call. At `Stage.ENDED` the connection is to be closed."""
+    """Acts as an observer of ZooKeeper's leader: forwards the cluster's writes, and proposes committed txns to Raft.
+
+    After any call, the caller sends the bytes from `take_output`, or closes the connection if `has_ended`.
+    """
 
     def __init__(
         self,
@@ -124,20 +129,20 @@ class Link:
         wants_snapshot: bool = False,
         take_dump: Callable[[Dump], None] | None = None,
     ) -> None:
-        """`link` is its id (see `Migration.link`). `nonce` are random bytes for SASL.
+        """Create a link with the id `link` (see `Migration.link`). `nonce` is random bytes for SASL.
 
-        With `take_dump` it only fetches a snapshot, and ends.
+        With `take_dump`, the link only fetches a snapshot, passes it to that callback, and ends.
         """
         migration = host.tree.migration
         assert migration is not None
         self.id = link
         self.stage = Stage.GREETING if ensemble.login is None else Stage.LOGIN
-        #: Why it ended, and whether the next link should ask for a snapshot.
+        #: Why the link ended, and whether the next link should request a snapshot.
         self.problem = ""
         self.wants_snapshot = wants_snapshot
-        #: The leader's epoch, and the last txn that it sent.
+        #: The epoch of ZooKeeper's leader, and the zxid of the last txn received from it.
         self.epoch = self.received_zxid = 0
-        #: Those that the leader has announced, also in a `reconfig`.
+        #: The servers that ZooKeeper's leader has announced, in NEWLEADER or a `reconfig` txn.
         self.servers: list[OldServer] = []
         self._host, self._ensemble, self._member = host, ensemble, member
         self._take_dump = take_dump
@@ -153,7 +158,7 @@ class Link:
         self._staged: list[bytes] = []
         self._backlog: deque[bytes] = deque()
         self._backlog_bytes, self._backlog_limit_bytes = 0, BACKLOG_BYTES_LIMIT
-        #: By cxid, the oldest first.
+        #: The requests in flight to ZooKeeper, by cxid, oldest first.
         self._pending: dict[int, _Pending] = {}
         self._pending_bytes = 0
         self._revalidating: deque[_Pending | None] = deque()
@@ -161,7 +166,7 @@ class Link:
 
     @property
     def backlog(self) -> int:
-        """How many txns and pieces have come and wait for the log."""
+        """The number of received txns and snapshot pieces that have not been proposed to Raft yet."""
         return len(self._backlog) + len(self._staged)
 
     @property
@@ -170,7 +175,7 @@ class Link:
 
     @property
     def largest_unanswered_bytes(self) -> int:
-        """Of the requests that ZooKeeper was sent."""
+        """The size of the largest request in flight to ZooKeeper, or 0 if there is none."""
         sent = (each.size_bytes for each in self._pending.values() if not each.asked.is_placeholder)
         return max(sent, default=0)
 
@@ -191,7 +196,7 @@ class Link:
     # ---- events
 
     def opened(self) -> None:
-        """The connection is there."""
+        """Start the handshake. Call this once the connection is established."""
         if self.stage is Stage.LOGIN:
             self._output.append(encode_sasl(b""))
         else:
@@ -214,7 +219,7 @@ class Link:
         self._propose()
 
     def tick(self, elapsed_ms: int, silence_ms: int) -> None:
-        """Time has passed. A link that is up ends after `silence_ms` without a packet."""
+        """Advance the clock and enforce timeouts. A synced link ends after `silence_ms` without input."""
         self._now_ms += elapsed_ms
         ensemble, oldest = self._ensemble, next(iter(self._pending.values()), None)
         limit_ms = silence_ms if self.stage is Stage.UP else ensemble.init_ticks * ensemble.tick_ms
@@ -224,20 +229,20 @@ class Link:
             self.end(f"ZooKeeper has not answered a write for {self._now_ms - oldest.since_ms} ms")
 
     def applied(self) -> None:
-        """The cluster has applied a batch."""
+        """Handle an applied Raft batch: end this link if it is now obsolete, and otherwise propose more txns."""
         migration = self._host.tree.migration
         if migration is None or (migration.link != self.id and migration.generation != self._generation):
             self.end("the cluster has changed its phase or link")
         self._propose()
 
     def forward(self, index: int, command: bytes) -> None:
-        """Send ZooKeeper a command that the cluster has admitted."""
+        """Send the command at Raft log `index` to ZooKeeper as a request. Does nothing unless the link is up."""
         if self.stage is not Stage.UP:
             return
         _, session, attach, sequence, op, identities_bytes = HEAD.unpack_from(command)
         record_at = HEAD_BYTES + identities_bytes
         request = to_request(op, command[record_at:], self._abilities)
-        # Made of the log index, it cannot be mistaken for that of an earlier link, whose txn may still come.
+        # Derived from the log index, so it cannot collide with a cxid of an earlier link, whose txn may still arrive.
         cxid = -1 - index % (1 << 31)
         pending = self._pending[cxid] = _Pending(session, attach, sequence, request.asked, len(command), self._now_ms)
         self._pending_bytes += len(command)
@@ -249,9 +254,10 @@ class Link:
             self.end(f"more than {PENDING_BYTES_LIMIT} bytes of writes wait for ZooKeeper")
 
     def ask_owner(self, session: int, then: Callable[[bool], None]) -> None:
-        """Call `then(True)` if another server has taken the session from this link, as ZooKeeper refuses a write then.
+        """Ask ZooKeeper whether a session has moved from this link to another server, and call `then(has_moved)`.
 
-        The question does not keep the session alive. It may stay without an answer.
+        The query is a no-op write, which fails with SESSION_MOVED in that case. It does not keep the session alive.
+        `then` may never be called.
         """
         if self.stage is Stage.UP and len(self._owner_questions) < OWNER_QUESTIONS_LIMIT:
             self._owner_questions.append((session, then))
@@ -271,7 +277,7 @@ class Link:
             raise SaslFailure("ZooKeeper refuses the user or the password")
 
     def _greet(self) -> None:
-        """It claims epoch 0: a leader that still gathers its quorum would go on from a higher one."""
+        """Send OBSERVERINFO with epoch 0. A higher one could raise the epoch of a leader still forming its quorum."""
         self.stage = Stage.GREETING
         info = _OBSERVER_INFO.pack(OBSERVER_ID + self._member, _PROTOCOL_VERSION, 0)
         self._output.append(encode_packet(Kind.OBSERVERINFO, 0, info))
@@ -330,9 +336,9 @@ class Link:
         elif packet.kind is not Kind.TRUNC:
             raise ProtocolError(f"{packet.kind.name} in place of a sync")
         elif self.epoch == self._offered >> EPOCH_SHIFT and self._offered & _COUNTER_MASK:
-            self.end("the leader has not applied its last txns yet")  # it informs first
+            self.end("the leader has not applied its last txns yet")  # a leader sends INFORM before it applies
         elif not self._offered & _COUNTER_MASK or migration.phase is Phase.OWN:
-            self.wants_snapshot = True  # what was offered is no txn
+            self.wants_snapshot = True  # the offered zxid is not that of a txn
             self.end("the leader does not know the cluster's zxid")
         else:
             self._diverge(f"its leader of epoch {self.epoch} ends at zxid {packet.zxid:#x}")
@@ -355,6 +361,7 @@ class Link:
             self._host.offload(job, self._compared)
 
     def _compared(self, result: Resync | Exception) -> None:
+        """Handle the result of comparing the leader's snapshot with the cluster's tree."""
         if self.stage is not Stage.COMPARING:
             return
         if isinstance(result, Exception):
@@ -365,12 +372,13 @@ class Link:
         elif result.loss:
             self._diverge(result.loss)
         else:
-            # A leader's snapshot from before its first write has the zxid of the last epoch, or none at all.
+            # Before a leader's first write, its snapshot has a zxid of the previous epoch, or none at all.
             result = result._replace(zxid=max(result.zxid, self.epoch << EPOCH_SHIFT))
             self._go_up([commands.of_link(Command.LINK_LOAD, self.id, piece) for piece in result.pieces], result)
             self._propose()
 
     def _go_up(self, catching_up: list[bytes], result: Resync) -> None:
+        """Finish the sync: queue LINK, the catch-up commands, LINK_UP, and then the txns received meanwhile."""
         migration, staged, self._staged = self._migration, self._staged, []
         servers = encode_servers(merged(self._ensemble.servers, self.servers, decode_servers(migration.servers)))
         synced = commands.SYNCED.pack(self.epoch, result.zxid, result.stray_writes) + encode_buffer(servers)
@@ -380,7 +388,7 @@ class Link:
         self._backlog.append(commands.of_link(Command.LINK_UP, self.id, synced))
         self._backlog += map(self._command, staged)
         self._backlog_bytes = sum(map(len, self._backlog))
-        self._backlog_limit_bytes += sum(map(len, catching_up))  # a large snapshot is no lag
+        self._backlog_limit_bytes += sum(map(len, catching_up))  # a large snapshot does not count as lag
         if migration.phase is Phase.FROZEN:
             for session in self._host.tree.sessions.values():
                 self._revalidate(session.id, session.timeout_ms, None)
@@ -396,7 +404,7 @@ class Link:
     # ---- txns and sessions
 
     def _committed(self, txn: bytes) -> None:
-        decoded = decode_txn(txn)  # in full: every member has to be able to apply it
+        decoded = decode_txn(txn)  # decode it fully, because every member must be able to apply it
         zxid = decoded.zxid
         if zxid <= self.received_zxid:
             return
@@ -426,6 +434,7 @@ class Link:
             self.end(f"the cluster is more than {BACKLOG_BYTES_LIMIT} bytes behind ZooKeeper")
 
     def _command(self, txn: bytes) -> bytes:
+        """Wrap a txn in a LEGACY_TXN command, and complete the pending request that caused it, if any."""
         session, cxid, *_ = TXN_HEADER.unpack_from(txn)
         pending = self._pending.get(cxid)
         if pending is None or pending.session != session:
@@ -449,14 +458,14 @@ class Link:
             self.end("the cluster's log takes no writes; is the disk full?")
 
     def touch(self, zxid: int = 0) -> None:
-        """Report the sessions that were heard; none after the cutover, so that ZooKeeper lets them expire."""
+        """Send a PING that lists the active sessions. After the cutover it lists none, so ZooKeeper expires them."""
         if self._has_acknowledged:
             heard = self._host.take_heard()
             touches = b"" if self._migration.phase is Phase.OWN else b"".join(_TOUCH.pack(*each) for each in heard)
             self._output.append(encode_packet(Kind.PING, zxid, touches))
 
     def _revalidate(self, session: int, timeout_ms: int, pending: _Pending | None) -> None:
-        """ZooKeeper takes the session's writes from this link only, from now on."""
+        """Send REVALIDATE, after which ZooKeeper accepts the session's writes from this link only."""
         self._revalidating.append(pending)
         self._output.append(encode_packet(Kind.REVALIDATE, -1, _TOUCH.pack(session, timeout_ms)))
 

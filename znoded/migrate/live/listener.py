@@ -1,4 +1,4 @@
-"""What a live migration means for a member's clients: when they are sent away, and what waits for ZooKeeper."""
+"""Handles a server's live migration events: forwards writes, disconnects clients, and waits for ZooKeeper's commits."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 log = Logger()
 
-#: After a retreat, Curator has this long to read ZooKeeper's addresses before it is made to reconnect.
+#: How long Curator gets to read ZooKeeper's addresses after `migrate retreat`, before its connection is closed.
 RETREAT_S = 2.0
 _PHASE_LINES = {
     None: "migration finished: new sessions get secret passwords",
@@ -35,34 +35,34 @@ _PHASE_LINES = {
 
 
 class LinkListener(Protocol):
-    """The member's link to ZooKeeper, while it runs."""
+    """Receives the tree's events that concern the connection to ZooKeeper. Implemented by `Follower`."""
 
     def forward(self, link: int, index: int, command: bytes) -> None: ...
     def stray_write(self, link: int, txn: Txn) -> None: ...
     def rehearse(self, txn: Txn, change: Change) -> None: ...
     def applied(self) -> None:
-        """A batch was applied, or a snapshot loaded."""
+        """Called after a batch of Raft entries has been applied, or a snapshot loaded."""
 
 
 class MigrationListener(TreeObserver):
-    """The `Migration` hook of a front end."""
+    """Applies the tree's migration events to this server's clients and its link. The front end's `Migration` hook."""
 
     def __init__(self, state: ServerState, availability: Availability, backend: Backend, reactor: IReactorTime) -> None:
         self._state = state
         self._availability = availability
         self._backend = backend
         self._reactor = reactor
-        #: None at a proxy, and at a member without `[migrate]`.
+        #: The receiver of link events. None at a proxy, and at a member without `[migrate]`.
         self.follower: LinkListener | None = None
-        #: Called with each applied note of a member to the others.
+        #: Callbacks for each applied NOTE, a message that a member broadcasts through the log.
         self.notes: list[Callable[[bytes], None]] = []
         self._token = secrets.randbits(62)
-        #: One barrier is under way and the next one collects, so that a flood of handshakes does not reach ZooKeeper.
+        #: Callbacks for the one barrier in flight, and for the next. Batching shields ZooKeeper from handshake floods.
         self._pending: list[Callable[[bool], None]] = []
         self._collecting: list[Callable[[bool], None]] = []
 
     def confirm(self, then: Callable[[bool], None]) -> None:
-        """Call `then(True)` when all that ZooKeeper has committed is applied here, `then(False)` without a link."""
+        """Call `then(True)` once all of ZooKeeper's commits so far are applied, or `then(False)` if the link fails."""
         self._collecting.append(then)
         self._ask()
 
@@ -80,7 +80,7 @@ class MigrationListener(TreeObserver):
             then(False)
 
     def state_replaced(self) -> None:
-        """A barrier may have passed unseen."""
+        """Fail the pending `confirm` calls after a snapshot was loaded, since it may have skipped their barrier."""
         self._fail_barriers()
         self.before_replies()
 
@@ -88,7 +88,7 @@ class MigrationListener(TreeObserver):
         if self.follower:
             self.follower.applied()
 
-    # ---- what the tree calls
+    # ---- callbacks from the tree
 
     def forward(self, link: int, index: int, command: bytes) -> None:
         if self.follower:
@@ -124,7 +124,7 @@ class MigrationListener(TreeObserver):
             connection.route_sync(self._availability.follows)
         if state.tree.orders_writes:
             state.sessions.restart_clock(state.monotonic_ms())
-            self._reactor.callLater(0, self.barrier_passed, self._token)  # the marker was one too
+            self._reactor.callLater(0, self.barrier_passed, self._token)  # the cutover marker is a barrier too
         if migration is not None and migration.phase is Phase.DIVERGED:
             log.error(
                 "migration: DIVERGED from ZooKeeper, clients are refused: {reason}; see znoded migrate status",

@@ -1,7 +1,7 @@
-"""The addresses of ZooKeeper's servers as the cell remembers them.
+"""Parses, merges and encodes the cluster's list of ZooKeeper's servers and their addresses.
 
-They are replicated, and client addresses are only added: the operator removes them from zoo.cfg before the cutover, and
-that is when they have to be checked.
+The list is replicated, and client addresses are never removed from it. The operator deletes them from zoo.cfg before
+the cutover, which is just when they must be checked.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def decode_servers(stored: bytes) -> list[OldServer]:
 
 
 def servers_in(config_text: bytes) -> list[OldServer]:
-    """Those that the text of /zookeeper/config names."""
+    """Parse the `server.N` lines of a /zookeeper/config value, skipping invalid ones."""
     found = []
     for number, line in re.findall(r"^server\.([0-9]{1,18})=(.*)$", config_text.decode(errors="replace"), re.MULTILINE):
         with suppress(ValueError):
@@ -39,7 +39,7 @@ def servers_in(config_text: bytes) -> list[OldServer]:
 
 
 def merged(*lists: Iterable[OldServer]) -> list[OldServer]:
-    """All servers, with all their client addresses. Otherwise the first list that has a server counts."""
+    """Merge server lists by server number. Client addresses are combined; for other fields the first list wins."""
     found: dict[int, OldServer] = {}
     for server in (server for servers in lists for server in servers):
         first = found.get(server.number, server)
@@ -51,10 +51,10 @@ def merged(*lists: Iterable[OldServer]) -> list[OldServer]:
 def retreat_targets(
     servers: Iterable[OldServer], serving: Mapping[str, bool], listed: Iterable[str]
 ) -> list[OldServer]:
-    """The servers that serve, each with one address of its own. `serving` says of an address whether it has TLS.
+    """Return the ZooKeeper servers that clients can be sent back to, each with one distinct, working client address.
 
-    A client keeps its kind of connection, so a server's other port does not stand in for its first. A `listed`
-    address without TLS does, since the first may be a wrong guess.
+    `serving` maps each working address to whether it uses TLS. Clients cannot switch between plain and TLS, so only a
+    server's first port is used. That address may be a wrong guess, so a plain address from `listed` can replace it.
     """
     spares = [address for address in listed if serving.get(address) is False]
     found: dict[str, OldServer] = {}
@@ -66,7 +66,7 @@ def retreat_targets(
 
 
 def config_text(servers: Iterable[OldServer], version: int) -> bytes:
-    """A text for /zookeeper/config that sends Curator to these servers. It looks at the client addresses only."""
+    """Return a /zookeeper/config value that sends Curator to `servers`. Curator uses only the client addresses."""
     lines = [
         f"server.{each.number}={each.peer}:{_election_port(each)}:"
         f"{'observer' if each.is_observer else 'participant'};{each.clients[0]}\n"
@@ -77,5 +77,5 @@ def config_text(servers: Iterable[OldServer], version: int) -> bytes:
 
 
 def _election_port(server: OldServer) -> int:
-    """Nobody uses it, but ZooKeeper's parser, which Curator calls, refuses a line where it equals the quorum port."""
+    """Return a dummy election port. It must differ from the quorum port, or Curator fails to parse the server line."""
     return 3889 if server.peer.endswith(":3888") else 3888

@@ -1,6 +1,6 @@
-"""The packets of ZooKeeper's quorum port (protocol facts 15.2 and 15.6). No I/O.
+"""Encodes and decodes the packets of ZooKeeper's quorum port (protocol facts 15.2 and 15.6). No I/O.
 
-Neither a packet nor the snapshot behind SNAP has a length in front, so the reader walks through both to find their end.
+Neither a packet nor the snapshot after SNAP has a length prefix, so the reader parses both to find their end.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from znoded.migrate.errors import MigrationError
 from znoded.migrate.files.snapshot import BUFFER_BYTES_MOST
 from znoded.migrate.files.state import STORED_STAT
 
-#: A snapshot is held in memory until the sync is over.
+#: The size limit for a snapshot, which is held in memory until the sync ends.
 SNAPSHOT_BYTES_MOST = 8 << 30
 SASL_MAGIC = -0xA0DBCAFECAFE1234 % (1 << 64)
 
@@ -52,7 +52,7 @@ _KINDS = {int(kind): kind for kind in Kind}
 
 
 class Packet(NamedTuple):
-    """`snapshot` is that behind a SNAP, in chunks and with its signature."""
+    """A quorum packet. For SNAP, `snapshot` holds the chunks of the snapshot that follows, including its signature."""
 
     kind: Kind
     zxid: int
@@ -61,7 +61,7 @@ class Packet(NamedTuple):
 
 
 class SaslPacket(NamedTuple):
-    """`status` is 0 while the exchange goes on, 1 for success and -1 for an error."""
+    """A packet of the quorum SASL handshake. `status` is 0 for in progress, 1 for success and -1 for an error."""
 
     status: int
     token: bytes
@@ -72,7 +72,7 @@ class ProtocolError(MigrationError):
 
 
 def encode_packet(kind: Kind, zxid: int, data: bytes | None = None, identities: bytes = NULL) -> bytes:
-    """`identities` is an encoded vector, as commands carry it."""
+    """Encode a quorum packet. `identities` is an already encoded vector of auth ids, as found in commands."""
     return _HEAD.pack(kind, zxid) + encode_buffer(data) + identities
 
 
@@ -80,24 +80,24 @@ def encode_sasl(token: bytes, status: int = 0) -> bytes:
     return _SASL_HEAD.pack(SASL_MAGIC, status) + encode_buffer(token)
 
 
-#: Suspends itself until more bytes have come.
+#: A parser step that yields whenever it needs more input.
 _Waits: TypeAlias = Generator[None, None, None]
 
 
 class PacketReader:
-    """Takes the bytes of a connection in any pieces. With `has_sasl`, SASL packets come first, up to a final one."""
+    """An incremental parser of quorum packets. With `has_sasl`, it first expects the packets of a SASL handshake."""
 
     def __init__(self, has_sasl: bool = False) -> None:
         self._buffer = bytearray()
         self._position = 0
         self._found: list[Packet | SaslPacket] = []
-        #: What was walked through of a snapshot; None outside of one.
+        #: The chunks parsed so far of the current snapshot; None outside a snapshot.
         self._snapshot: list[bytes] | None = None
         self.snapshot_bytes = 0
         self._walk = self._packets(has_sasl)
 
     def feed(self, data: bytes) -> list[Packet | SaslPacket]:
-        """The packets that are complete now. Raises ProtocolError, after which nothing more is found."""
+        """Add received bytes and return the completed packets. After a ProtocolError, it returns no more packets."""
         self._buffer += data
         next(self._walk, None)
         found, self._found = self._found, []
@@ -144,7 +144,7 @@ class PacketReader:
         return tuple(chunks)
 
     def _skip_whole_nodes(self) -> None:
-        """Step over the znodes that have arrived in full. This loop sees every one of them."""
+        """Skip the snapshot's znodes that are fully buffered. This is the hot loop: it runs once per znode."""
         buffer, unpack, position = self._buffer, INT.unpack_from, self._position
         size_bytes, rest_bytes = len(buffer), INT.size + LONG.size + STORED_STAT.size
         while position + INT.size <= size_bytes:
@@ -160,7 +160,7 @@ class PacketReader:
         self._position = position
 
     def _count(self, most: int = BUFFER_BYTES_MOST) -> Generator[None, None, int]:
-        """A length or a number of items; -1 is null."""
+        """Read a length or an item count, where -1 means null. Raises ProtocolError if it is out of range."""
         yield from self._need(INT.size)
         count: int = INT.unpack(self._take(INT.size))[0]
         if not -1 <= count <= most:

@@ -1,4 +1,4 @@
-"""TLS towards a quorum port, for an ensemble with `sslQuorum`: the stores are those that its zoo.cfg names."""
+"""Client TLS for the quorum ports of an ensemble with `sslQuorum`, using the key and trust stores in its zoo.cfg."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from znoded.net.tls.key_stores import Password
 
 
 class QuorumContexts:
-    """The stores are read at the first attempt and when they change, so that no start depends on them."""
+    """Provides TLS contexts for quorum ports. Stores load on first use and on change, so startup never needs them."""
 
     def __init__(self, settings: QuorumTls) -> None:
         self._settings = settings
 
     def creator_for(self, host: str) -> _Creator:
-        """Raises TlsFilesError."""
+        """Return a Twisted TLS connection creator for `host`. Raises TlsFilesError if the stores cannot be loaded."""
         return _Creator(self._context, host if self._settings.verifies_host else None)
 
     @cached_property
@@ -33,7 +33,7 @@ class QuorumContexts:
                 own.path,
                 own.path,
                 trusted.path,
-                ciphers="DEFAULT",  # the old ensemble has chosen its suites
+                ciphers="DEFAULT",  # leave the choice of cipher suites to ZooKeeper
                 password=Password(own.password, own.password_path),
                 ca_password=Password(trusted.password, trusted.password_path),
             )
@@ -53,7 +53,7 @@ class _Creator:
                     f"its certificate is not for {self._host}; write the certificate's name into the server line, or "
                     "set ssl.quorum.hostnameVerification=false"
                 )
-                raise SSL.Error([("", "", why)])  # in the form of OpenSSL's errors, which Twisted takes apart
+                raise SSL.Error([("", "", why)])  # shaped like OpenSSL's errors, which Twisted unpacks
             return bool(is_valid)
 
         connection = self._context.clientConnectionForTLS(tlsProtocol)

@@ -1,8 +1,8 @@
-"""What is sent to ZooKeeper for a command of the cell. No I/O.
+"""Translates the cluster's commands into requests to ZooKeeper's leader. No I/O.
 
-ZooKeeper's leader trusts its observers, and one malformed record stops all writes of a 3.9 ensemble. So every record is
-decoded in full and encoded anew. What ZooKeeper must not or need not see becomes a placeholder, a multi of one check:
-its txn gives the cell's own answer its place in the order of the session's writes.
+The leader trusts its observers, and one malformed record stops all writes of a 3.9 ensemble. So every record is fully
+decoded and re-encoded. A command that ZooKeeper must not or need not see becomes a placeholder: a multi of one check.
+The cluster replies by itself when the placeholder's txn arrives, which keeps the session's replies in order.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _RECORDS: dict[int, type[Record]] = {
 
 
 class Request(NamedTuple):
-    """The op and the record for ZooKeeper, and what the txn will answer."""
+    """A request to ZooKeeper. `txn_request` has the details needed to reply to the client once the txn arrives."""
 
     op: int
     record: bytes
@@ -51,14 +51,14 @@ class Request(NamedTuple):
 
 
 class Abilities(NamedTuple):
-    """Of the ensemble. ZooKeeper 3.4 closes the link at a container or a TTL node."""
+    """Describes the requests that the ensemble accepts. ZooKeeper 3.4 disconnects on a container or TTL create."""
 
     max_buffer_bytes: int
     has_extended_types: bool = True
 
 
 def to_request(op: int, record: bytes, abilities: Abilities) -> Request:
-    """The request for a command with this op and record. Never raises."""
+    """Translate a command into a ZooKeeper request. Never raises: an invalid one becomes a no-op with an error code."""
     try:
         return _request(op, record, abilities)
     except Refused as refused:
@@ -98,18 +98,18 @@ def _request(op: int, record: bytes, abilities: Abilities) -> Request:
         return _placeholder(op, detail=encode_int(reader.int()))
     if op in (Command.BARRIER, Command.CUTOVER):
         return _placeholder(op, detail=record)
-    if op == Command.DECIDED_RECONFIG:  # one that was refused: the others are not forwarded
+    if op == Command.DECIDED_RECONFIG:  # only a refused reconfig is forwarded
         return _placeholder(op, reader.int())
     raise Refused(ErrorCode.RECONFIG_DISABLED if op == Op.RECONFIG else ErrorCode.UNIMPLEMENTED)
 
 
 def _for_all_releases(op: Op) -> Op:
-    """3.4 has no create2, which differs from create in the reply only."""
+    """Replace create2, which ZooKeeper 3.4 lacks, with create. The two differ only in their reply."""
     return Op.CREATE if op == Op.CREATE2 else op
 
 
 def _check(op: int, request: Record, abilities: Abilities) -> None:
-    """Refuse what some release of ZooKeeper does not refuse cleanly. Raises Refused or JuteError."""
+    """Raise Refused or JuteError for an invalid request that some ZooKeeper release would not reject cleanly."""
     match request:
         case SetDataRequest(None) | SetAclRequest(None):
             raise Refused(ErrorCode.BAD_ARGUMENTS)

@@ -1,7 +1,7 @@
-"""What a snapshot from ZooKeeper's leader means for the cell's tree. No I/O, but it walks both trees.
+"""Computes the changes that make the cluster's tree match a ZooKeeper snapshot. No I/O, but it walks both trees.
 
-A leader sends a snapshot to an observer that was away for long, but also when it has lost txns that the observer has.
-`differences` tells the two apart.
+A leader sends a snapshot when its observer is far behind, but also when the leader has lost txns that the observer has.
+`differences` distinguishes the two cases.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from znoded.tree.znode import aversion_of, czxid_of, pzxid_of, with_creates
 
 
 class Dump(NamedTuple):
-    """A leader's fuzzy snapshot, the zxid at its beginning, and the txns up to its end."""
+    """A fuzzy snapshot from ZooKeeper's leader, with the zxid at its start and the txns committed up to its end."""
 
     chunks: Iterable[bytes]
     zxid: int
@@ -32,7 +32,11 @@ class Dump(NamedTuple):
 
 
 class Resync(NamedTuple):
-    """`zxid` is the snapshot's, after its txns. With a `loss` there are no pieces."""
+    """The result of comparing ZooKeeper's snapshot with the cluster's tree.
+
+    `zxid` is the snapshot's, after its txns. `pieces` are the encoded changes to apply. If `loss` describes a write
+    that ZooKeeper has lost, there are no pieces.
+    """
 
     zxid: int
     pieces: Iterable[bytes] = ()
@@ -41,9 +45,9 @@ class Resync(NamedTuple):
 
 
 def resync(dump: Dump, ours: Tree, our_zxid: int, is_mixed: bool) -> Resync:
-    """The pieces that make our tree ZooKeeper's. Raises MigrationError or JuteError.
+    """Compute the changes that turn `ours` into the tree in `dump`. Raises MigrationError or JuteError.
 
-    `our_zxid` is 0 if nothing of ours counts. `is_mixed`: parts of ours are from a later snapshot than that.
+    An `our_zxid` of 0 skips the check for lost writes. `is_mixed` means that `ours` has parts of a later snapshot.
     """
     theirs = tree_of(dump, ours)
     found = list(differences(theirs, ours, our_zxid, is_mixed=is_mixed)) if our_zxid else []
@@ -54,7 +58,7 @@ def resync(dump: Dump, ours: Tree, our_zxid: int, is_mixed: bool) -> Resync:
 
 
 def count_strays(dump: Dump, our_zxid: int) -> Resync:
-    """After the cutover: how many writes of clients ZooKeeper has taken at least. Raises as `resync` does."""
+    """Count ZooKeeper's client writes since the cutover, as a lower bound. Raises MigrationError or JuteError."""
     state, zxid = read_state(Stream(dump.chunks)), dump.zxid
     changed = (STORED_STAT.unpack(node[STAT_AT:])[1] for path, node in state.nodes.items() if path != CONFIG)
     written = {mzxid for mzxid in changed if mzxid > our_zxid}
@@ -66,7 +70,7 @@ def count_strays(dump: Dump, our_zxid: int) -> Resync:
 
 
 def tree_of(dump: Dump, ours: Tree) -> Tree:
-    """The leader's tree. An ACL that its cache has lost is taken from ours. Raises MigrationError or JuteError."""
+    """Build a tree from `dump`, taking any ACL that it lacks from `ours`. Raises MigrationError or JuteError."""
     state = read_state(Stream(dump.chunks))
     state.zxid = dump.zxid
     for txn in dump.txns:
@@ -82,7 +86,7 @@ def tree_of(dump: Dump, ours: Tree) -> Tree:
 
 
 def _keep_ours(theirs: Tree, ours: Tree, found: list[Difference]) -> None:
-    """Where no write tells the two apart, nothing that the cluster's clients saw goes back."""
+    """Patch `theirs` to keep our ACLs, and the higher counters and pzxids, so clients see no value go backwards."""
     for kind, path, _ in found:
         if kind is Kind.ACL and path in ours.acls:
             theirs.acls[path] = ours.acls[path]
@@ -116,9 +120,10 @@ def _stored(tree: Tree, path: bytes) -> tuple[object, ...]:
 
 
 def copy_of(tree: Tree) -> Tree:
-    """A copy that another thread may read while the reactor goes on.
+    """Return a shallow copy of the tree that another thread can read while the reactor changes the original.
 
-    Each table is copied in one call of C code. The sets of children and the sessions' fields are not copied."""
+    Each table is copied in one C call. The sets of children and the session objects are still shared.
+    """
     copied = copy(tree)
     copied.nodes, copied.acls, copied.kinds = dict(tree.nodes), dict(tree.acls), dict(tree.kinds)
     copied.created, copied.children_bytes = dict(tree.created), dict(tree.children_bytes)

@@ -1,4 +1,4 @@
-"""Work that many may ask for at once, and that is done for all of them together."""
+"""Coalesces concurrent requests for an expensive asynchronous job into shared runs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Result = TypeVar("Result")
 
 
 class Rounds(Generic[Result]):
-    """One round runs at a time. Each caller gets the result of a round that began after the call."""
+    """Shares runs of a job among callers, one run at a time. `next` gives the result of a run begun after the call."""
 
     def __init__(self, work: Callable[[], Coroutine[Deferred[Any], Any, Result]]) -> None:
         self._work = work

@@ -1,4 +1,4 @@
-"""The routes of a live migration."""
+"""The admin HTTP routes of a live migration."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from znoded.migrate.live.control import Control, OutcomeUnknown, StepRefused
 
 log = Logger()
 
-#: Each step, with the fields that its JSON body may have, as examples.
+#: Each step's name, with an example JSON body that defines the allowed fields and their types.
 _WAIVE = {"waive": ["CHECK"]}
 STEPS: dict[str, dict[str, Any]] = {
     "cutover": {"force": True, **_WAIVE},
@@ -32,20 +32,20 @@ STEPS: dict[str, dict[str, Any]] = {
 
 
 class Migration:
-    """Any member takes the requests."""
+    """The request handlers for `/migration`. Any member can serve them."""
 
     def __init__(self, control: Control) -> None:
         self._control = control
 
     async def status(self, call: Call) -> Reply:
-        """The phase, the next step and what blocks it. Problems of the tree name znodes, so only a client gets them."""
+        """Report the phase, the next step and its blockers. Details that name znodes require client access."""
         viewer = _viewer_of(call)
         with refusals():
             status = await self._control.status(viewer, _waived_in_query(call))
         return json_reply(self._control.shown_to(viewer, asdict(status)), indent=2)
 
     async def verify(self, call: Call) -> Reply:
-        """Compare the tree with ZooKeeper's."""
+        """Compare the cluster's tree and settings with ZooKeeper's, and report the problems found."""
         with refusals():
             waived = _waived_in_query(call)
             verdict = await self._control.verify()
@@ -54,7 +54,7 @@ class Migration:
         return json_reply(self._control.shown_to(_viewer_of(call), asdict(verdict) | checks), indent=2)
 
     async def step(self, call: Call) -> Reply:
-        """One of `STEPS`."""
+        """Run the migration step that the route names (a key of `STEPS`), with arguments from the JSON body."""
         arguments = _arguments(call.body, STEPS[call.name])
         if arguments:
             log.info("migration: {name} with {arguments}", name=call.name, arguments=repr(arguments)[:1000])
@@ -64,7 +64,7 @@ class Migration:
             return json_reply(await getattr(self._control, call.name)(**arguments), indent=2)
 
     async def snapshot(self, call: Call) -> Download:
-        """The export that the step `freeze` announced."""
+        """Stream the frozen tree as a ZooKeeper snapshot. `?zxid=` must be the zxid that the `freeze` step returned."""
         zxid = call.number("zxid")
         if zxid is None:
             raise bad_request("expected ?zxid= with the zxid of the freeze")
@@ -78,7 +78,7 @@ class Migration:
 
 
 def migration_error(error: RouteError) -> RouteError:
-    """Below `/migration`, a wrong method has the status 404."""
+    """Turn the error for a wrong HTTP method into a 404, for the `/migration` routes. Other errors are unchanged."""
     return not_found(str(error)) if error.code == "no_such_route" else error
 
 
@@ -109,7 +109,7 @@ def _arguments(body: bytes, example: dict[str, Any]) -> dict[str, Any]:
 
 @contextmanager
 def refusals() -> Iterator[None]:
-    """Turn the errors of a step into those of a route."""
+    """Convert the exceptions of a migration step into HTTP errors."""
     try:
         yield
     except UnknownCheck as error:

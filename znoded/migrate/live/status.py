@@ -1,4 +1,4 @@
-"""Where a migration stands: the next step, what blocks it, and which of its paths a caller may see. No I/O."""
+"""Builds a migration's status (the next step and its blockers), and masks paths that a caller may not see. No I/O."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _STEPS = {
     "start-zookeeper": "start ZooKeeper from the export, without client ports; or znoded export --live --abort",
     "decide": "znoded migrate cutover --force keeps the cluster's data, znoded migrate follow --discard ZooKeeper's",
 }
-#: While the cluster follows, the first of these checks that fails names the step.
+#: The step that fixes each check. While the cluster follows, the first failing check determines the next step.
 _MENDED_BY = {
     Check.LINK: "follow",
     Check.RETREAT: "retreat",
@@ -49,7 +49,7 @@ _MENDED_BY = {
 
 @dataclass(slots=True)
 class Status:
-    """What GET /migration answers. `step` is a key of `_STEPS`, and `next` its text."""
+    """The response to GET /migration. `step` names the next step (a key of `_STEPS`), and `next` describes it."""
 
     phase: str
     zxid: int
@@ -63,7 +63,7 @@ class Status:
     sessions: int = 0
     sessions_elsewhere_count: int = 0
     sessions_elsewhere: list[str] = field(default_factory=list)
-    #: Of `sessions_elsewhere`, for a caller who may read the tree.
+    #: Details of `sessions_elsewhere`, only for a caller who may read the tree.
     stragglers: list[Straggler] = field(default_factory=list)
     last_foreign_write_ms: int = 0
     open_ports: list[str] = field(default_factory=list)
@@ -74,7 +74,7 @@ class Status:
     waived_checks: dict[str, list[str]] = field(default_factory=dict)
 
     def add(self, problems: Iterable[Problem], waived: Collection[Check]) -> None:
-        """The problems of checks that it has none of yet."""
+        """Record `problems` as blockers, or as waived. Each check's problems must all be added in one call."""
         judgement = judge(problems, waived)
         self.blockers += judgement.blockers
         self.failed_checks |= judgement.failed
@@ -82,7 +82,7 @@ class Status:
 
 
 def status_of(tree: Tree, surveyed: Surveyed | None, is_configured: bool, waived: Collection[Check]) -> Status:
-    """`surveyed` is None if the cluster was not migrating."""
+    """Build the migration's status from the members' reports. `surveyed` is None if the cluster was not migrating."""
     migration = tree.migration
     status = Status(
         "none" if migration is None else migration.phase.name.lower(), tree.zxid, sessions=len(tree.sessions)
@@ -128,7 +128,7 @@ def status_of(tree: Tree, surveyed: Surveyed | None, is_configured: bool, waived
 
 
 def problems_of(tree: Tree, surveyed: Surveyed) -> Iterator[Problem]:
-    """What a survey shows to be wrong, for any step."""
+    """Yield all problems that the migration's state and the members' reports show, whichever step they block."""
     migration, reports = tree.migration, surveyed.reports
     if migration is None:
         return
@@ -156,7 +156,7 @@ def problems_of(tree: Tree, surveyed: Surveyed) -> Iterator[Problem]:
 
 
 def _open_ports(reports: Mapping[int, Report]) -> dict[str, str]:
-    """A member that made a connection knows more than one that could not."""
+    """Merge the members' port probes into address -> description. A successful connection overrides a failed one."""
     views = [(number, report.open_ports) for number, report in sorted(reports.items())]
     views += [(number, accepting(ports)) for number, ports in views]
     return {address: f"{text}, seen from member {number}" for number, ports in views for address, text in ports.items()}
@@ -179,7 +179,10 @@ def _port_problems(surveyed: Surveyed, has_cut_over: bool) -> Iterator[Problem]:
 
 
 def _retreat_problems(surveyed: Surveyed) -> Iterator[Problem]:
-    """Curator keeps the addresses that it is sent to, so they have to outlast the failure of a server."""
+    """Yield problems unless a majority of ZooKeeper's voters serves clients, so that clients can be sent back.
+
+    Curator keeps the addresses that it is given, so they must survive the failure of a server.
+    """
     candidates = [server for server in surveyed.servers if server.clients]
     wanted = [server for server in candidates if not server.is_observer] or candidates
     targets = {server.number for server in retreat_targets(candidates, surveyed.serving, surveyed.listed)}
@@ -210,16 +213,15 @@ def _listed(numbers: list[int]) -> str:
 # ---- hidden paths
 
 HIDDEN = "<hidden path>"
-#: A path is in double quotes only if it has a single one.
+#: Matches a path from `quote_path`. `repr` uses double quotes only if the path contains a single quote.
 _SHOWN_PATH = re.compile(r"""'/(?:[^'\\]|\\.)*'?|"/[^"']*'[^"]*"?""")
 
 
 def without_hidden_paths(answer: Any, tree: Tree, viewer: Viewer | None) -> Any:
-    """A status or a verdict, as for JSON, without the paths that `viewer` may not find.
+    """Return JSON-like data in which each znode path that `viewer` could not find by listing is masked.
 
-    `viewer` is None for a caller whom the client ports would not serve. One verification serves all its callers, and
-    some texts come from other members or from the log. So paths are found in the finished texts, by the quoting that
-    `errors.shown` gives them.
+    `viewer` is None for a caller without client access. Callers share one verification, and some messages come from
+    other members or the log. So paths are matched in the finished messages, by the quotes that `quote_path` adds.
     """
     if viewer and SUPER in viewer.identities:
         return answer
@@ -233,8 +235,8 @@ def without_hidden_paths(answer: Any, tree: Tree, viewer: Viewer | None) -> Any:
 
 
 def _may_find(quoted: str, tree: Tree, viewer: Viewer | None) -> bool:
-    """Without its parent, nothing tells who could list a znode."""
-    with suppress(SyntaxError, ValueError):  # the text was cut short
+    """Return whether `viewer` could find the quoted path by listing. False if its parent, with the ACL, is gone."""
+    with suppress(SyntaxError, ValueError):  # the message was truncated
         path = ast.literal_eval(quoted).encode()
         return viewer is not None and parent_of(path) in tree.nodes and viewer.may_find(tree, path)
     return False

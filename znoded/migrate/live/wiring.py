@@ -1,4 +1,4 @@
-"""Puts a member's part in a live migration together, on real sockets and threads."""
+"""Assembles a member's live migration components, with real sockets and threads."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from znoded.zab_raft.replica.replica import Replica
 def make_control(
     state: ServerState, availability: Availability, replica: Replica, listener: MigrationListener, reactor: Reactor
 ) -> Control:
-    """Raises EnsembleError."""
+    """Build the member's migration `Control`, with a `Follower` if `[migrate]` is set. Raises EnsembleError."""
     follower = None
     if state.config.migrate is not None:
         ensemble = read_ensemble(state.config.migrate.zoo_cfg)
@@ -59,7 +59,7 @@ def make_control(
 
 
 def resolve(host: str) -> Deferred[list[str]]:
-    """A `probe.Resolve`."""
+    """Resolve a host name to its IP addresses, in a thread. Implements `probe.Resolve`."""
 
     def look_up() -> list[str]:
         ips = (str(each[4][0]) for each in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))
@@ -69,7 +69,7 @@ def resolve(host: str) -> Deferred[list[str]]:
 
 
 class _GivenProtocol(Factory):
-    """Leaves the protocol's `factory` alone: a TLS protocol needs its own."""
+    """A factory that returns an existing protocol without setting its `factory`: a TLS protocol needs its own."""
 
     noisy = False
 
@@ -81,7 +81,7 @@ class _GivenProtocol(Factory):
 
 
 def connect(reactor: Reactor, tls: QuorumContexts | None, address: str, protocol: Protocol) -> Deferred[Any]:
-    """With its first two arguments, a `follower.Connect`."""
+    """Connect `protocol` to HOST:PORT, with TLS if given. Bind the first two arguments to get a `follower.Connect`."""
 
     def begin() -> Deferred[Any]:
         host, port = Address.parse(address)
