@@ -1,7 +1,8 @@
-"""Checks the client addresses in /zookeeper/config, for `status` and before a change of members.
+"""Checks the client addresses published in /zookeeper/config, for `status` and before a membership change.
 
-If any server line has one, Curator replaces its hosts by them, with those of observers. For a wildcard it takes the
-peer's host. It keeps its own choice of TLS, and keeps its last hosts when no line has an address.
+If any server line has a client address, Curator replaces its host list with the published addresses, including the
+observers'. For a wildcard it uses the host of the peer address. It never switches between plain and TLS, and it keeps
+its last host list when no line has an address.
 """
 
 from __future__ import annotations
@@ -28,7 +29,11 @@ PROBE_TIMEOUT_S = 1.0
 
 
 class Published(NamedTuple):
-    """By number: the members, and for those that serve, the kinds of client that each of their listeners accepts."""
+    """The members' published client addresses and their actual listeners, by member number.
+
+    `listeners` maps each listener address of a serving member to the client kinds (PLAIN, TLS) that it accepts.
+    `closed` holds the members whose published address failed a probe.
+    """
 
     members: dict[int, Member]
     listeners: dict[int, dict[str, set[str]]]
@@ -36,7 +41,7 @@ class Published(NamedTuple):
 
     @classmethod
     def from_report(cls, report: Mapping[str, Any]) -> Published:
-        """Read an answer of `GET /cluster`. A member of 0.6.0 without a TLS port may take TLS at its plain one."""
+        """Parse a `GET /cluster` response. Assume that a 0.6.0 member with no TLS port takes TLS on its plain port."""
         rows = {row["number"]: row for row in report.get("members", ()) if row["phase"] != "leaving"}
         members = {n: Member(n, row["peer"], row["client"], Role[row["role"].upper()]) for n, row in rows.items()}
         with suppress(BadServers):
@@ -52,7 +57,7 @@ class Published(NamedTuple):
         return found
 
     def add_listeners(self, number: int, plain: list[str], secure: list[str], is_unified: bool) -> None:
-        """Note a member's listeners, except those that only its own machine reaches."""
+        """Record a member's client listeners. Loopback listeners count only if its peer address is loopback too."""
         peer = self.members[number].peer
         kinds = {each: {PLAIN, TLS} if is_unified else {PLAIN} for each in plain} | {each: {TLS} for each in secure}
         shared = [each for each in kinds if is_loopback(host_of(peer)) or not is_loopback(host_of(each))]
@@ -60,17 +65,20 @@ class Published(NamedTuple):
 
     @property
     def addresses(self) -> dict[int, str]:
-        """The hosts that Curator takes."""
+        """The addresses that Curator would connect to, by member number."""
         return {number: dialled(each.client, each.peer) for number, each in self.members.items() if each.client}
 
     def _kinds_in_use(self) -> set[str]:
-        """The kinds of client that have a listener of their own somewhere, or that all members accept."""
+        """Return the client kinds (PLAIN, TLS) that have a dedicated listener somewhere, or that all members accept."""
         offers = [list(each.values()) for each in self.listeners.values() if each]
         everywhere = {PLAIN, TLS}.intersection(*(set().union(*each) for each in offers))
         return everywhere | {kind for kind in (PLAIN, TLS) if any({kind} in each for each in offers)}
 
     def faults(self, clients: set[str] | None = None) -> Iterator[tuple[int, str]]:
-        """Each member whose address is wrong, and why. A learner, or a member without a client port, needs none."""
+        """Yield (member number, message) for each published address that is missing, closed or of the wrong kind.
+
+        `clients` has the client kinds to check for. Learners and members without a client port need no address.
+        """
         for number, member in self.members.items() if self.addresses else ():
             address, own = self.addresses.get(number), self.listeners.get(number, {})
             if not address:
@@ -83,7 +91,10 @@ class Published(NamedTuple):
                     yield number, f"{address} of member {number} takes no {kind} clients"
 
     def address_for(self, member: Member) -> str:
-        """A member's address that suits all clients, or empty. One that does not serve is taken to be like the rest."""
+        """Return an address of `member` that accepts every client kind in use, or "" if there is none.
+
+        A member that is not serving is assumed to use the same port as the other members.
+        """
         if (own := self.listeners.get(member.number)) is not None:
             return next((at for at, kinds in own.items() if kinds >= self._kinds_in_use()), "")
         others = {self.members[number].peer: self.address_for(self.members[number]) for number in self.listeners}
@@ -94,7 +105,7 @@ class Published(NamedTuple):
         return alike.pop() if len(alike) == 1 else ""
 
     def warnings(self) -> list[HealthWarning]:
-        """One warning with all faults and the command that mends them, or none."""
+        """Return one warning that lists all address faults and the command to fix them, or [] if there is no fault."""
         if not (faults := dict(self.faults())):
             return []
         mended = [replace(self.members[n], client=self.address_for(self.members[n])) for n in faults]
@@ -108,13 +119,13 @@ class Published(NamedTuple):
 
 
 def _listener_at(own: dict[str, set[str]], address: str) -> set[str]:
-    """The kinds of client that a member takes at the port of an address; both if it is none of its ports."""
+    """Return the client kinds that a member's listener on the port of `address` accepts; both for an unknown port."""
     by_port = {with_port(address, Address.parse(at).port): kinds for at, kinds in own.items()} | own
     return by_port.get(address, {PLAIN, TLS})
 
 
 def _takes_tls(address: str) -> bool:
-    """Whether a handshake gets as far as the server's certificate."""
+    """Return whether a TLS handshake with `address` gets as far as the server's certificate."""
     try:
         ask_word(Address.parse(address), b"", PROBE_TIMEOUT_S, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     except OSError as error:
@@ -123,7 +134,7 @@ def _takes_tls(address: str) -> bool:
 
 
 def published_at_hosts(connection: Connection) -> Published:
-    """What a member's client port tells, if no admin listener is in reach."""
+    """Read the published addresses from a member's client port, for use when no admin listener is reachable."""
     for address, server in connection.cluster.servers.items():
         if server.member is not None and server.has_leader and not server.is_migrating:
             with suppress(OSError, BadServers):
@@ -139,23 +150,29 @@ def published_at_hosts(connection: Connection) -> Published:
 
 
 def probed(published: Published) -> Published:
-    """Find the closed addresses of serving members. One at which a member does not listen itself may be forwarded."""
+    """Probe the published addresses of serving members, and return `published` with `closed` filled in.
+
+    An address on which the member does not listen may still be forwarded to it, so only a probe can tell.
+    """
     closed = []
     for number, address in published.addresses.items():
         own = published.listeners.get(number)
         if own and {TLS} in own.values() and (plain := _listener_at(own, address)) == {PLAIN}:
-            plain |= {TLS} if _takes_tls(address) else set()  # not every source tells of port unification
+            plain |= {TLS} if _takes_tls(address) else set()  # port unification is not always reported
         if own is not None and address not in own:
             try:
                 ask_word(Address.parse(address), b"", PROBE_TIMEOUT_S)
-            except OSError as error:  # clients may reach another host that this machine does not
+            except OSError as error:  # a host that is unreachable from here may be reachable for clients
                 if isinstance(error, ConnectionRefusedError) or host_of(address) in map(host_of, own):
                     closed.append(number)
     return published._replace(closed=closed)
 
 
 def fitted_lines(before: Published, lines: Sequence[str], leaving: Collection[int]) -> list[str]:
-    """Adjust server lines so that all voters publish an address, or none. Raises BadServers and ClickException."""
+    """Return the server lines of a membership change, adjusted so that all voters or none publish a client address.
+
+    Raises BadServers for an invalid line, and ClickException if the first published addresses suit no client.
+    """
     given = list(map(parse_operator_line, lines))
     members = {number: each for number, each in before.members.items() if number not in leaving}
     members |= {each.number: each for each in given}
@@ -163,17 +180,18 @@ def fitted_lines(before: Published, lines: Sequence[str], leaving: Collection[in
     unmoved = {n for n, old in before.members.items() if n in members and host_of(old.peer) == host_of(members[n].peer)}
     after = Published(members, {n: own for n, own in before.listeners.items() if n in unmoved})
     clients = {}
-    if others & before.addresses.keys():  # the lines follow the members that publish
+    if others & before.addresses.keys():  # other members publish addresses, so the given lines must too
         clients = {n: after.address_for(members[n]) for n, _ in after.faults() if n not in {*others, *after.addresses}}
         clients |= {n: before.members[n].client for n in unmoved & before.addresses.keys() - after.addresses.keys()}
-    elif after.addresses.keys() & after.listeners.keys():  # a running member begins to publish, and so do the rest
+    elif after.addresses.keys() & after.listeners.keys():  # a running member starts to publish, so all must
         clients = {n: after.address_for(members[n]) for n, _ in after.faults() if n not in after.addresses}
     elif others and not before.addresses:  # Curator would know only the new members
         clients = dict.fromkeys(after.addresses, "")
     fitted = {n: replace(members[n], client=client) for n, client in clients.items() if client != members[n].client}
     after = probed(after._replace(members=members | fitted))
     faults, suits_nobody = dict(after.faults()), all(any(after.faults({kind})) for kind in (PLAIN, TLS))
-    if faults and suits_nobody and not before.addresses:  # a later change may come just before a restart
+    # Only the first list is refused: a later one may publish a new port just before the member restarts.
+    if faults and suits_nobody and not before.addresses:
         way_out = "give all members a right client address or none, in one command; --force takes the lines as written"
         raise click.ClickException(f"Curator could not reconnect, since {', '.join(faults.values())}: {way_out}")
     for each in fitted.values():

@@ -1,4 +1,4 @@
-"""`znoded alarms`: lists and clears the alarms about diverged states, and compares such a state with a backup."""
+"""`znoded alarms`: lists and clears divergence alarms, and compares a diverged state with a backup."""
 
 from __future__ import annotations
 
@@ -86,10 +86,13 @@ def compare(first: str, second: str, as_json: bool, identity: str | None, s3_end
 
 
 def _read(source: BackupSource) -> tuple[State, bytes]:
-    """Read a state and its cluster's secret, which unlike the id is in the backups of every version."""
-    from znoded.cli.backup.restore import read_backup, reading_errors  # these load the storage, which Windows cannot
+    """Read a backup or data directory, and return its state and the cluster's secret.
+
+    The secret serves to identify the cluster, because backups of older versions lack the cluster id.
+    """
+    from znoded.cli.backup.restore import read_backup, reading_errors  # the storage cannot be imported on Windows
     from znoded.member.offline_tree import read_stopped
 
     with reading_errors(source.place, "read"):
         tree = read_stopped(source.place) if is_data_directory(source.place) else read_backup(source, "read").tree
-    return State(tree.zxid, cast(Any, take_everything(tree))), tree.cell_secret  # the tables hold no deletion
+    return State(tree.zxid, cast(Any, take_everything(tree))), tree.cell_secret  # the tables hold no deletions

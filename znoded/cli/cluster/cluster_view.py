@@ -1,4 +1,4 @@
-"""The state of a whole cluster, from one admin listener. ZooKeeper and 0.5 are asked by `mntr` and `srvr`."""
+"""Fetches a whole cluster's state from one admin listener, or with `mntr` and `srvr` from ZooKeeper and znoded 0.5."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from znoded.cli.output import printable, warn
 from znoded.common.addresses import Address, dialled, host_of
 from znoded.status.health_warnings import ServerMetrics
 
-#: Line of `srvr` -> key of `mntr`, which ZooKeeper does not allow by default.
+#: Maps `srvr` labels to `mntr` keys. `srvr` is needed because ZooKeeper disables `mntr` by default.
 _SRVR_KEYS = {
     "Mode": "server_state",
     "Zxid": "zxid",
@@ -31,13 +31,13 @@ _SRVR_KEYS = {
     "Node count": "znode_count",
     "Zookeeper version": "version",
 }
-#: For releases up to 0.6.0, which give no reason.
+#: The default reason why a member is missing from the member list. Releases up to 0.6.0 report no reason.
 _UNLISTED = "it waits to join its cluster or for a snapshot, or was removed; its log and /readyz say more"
 
 
 @dataclass(slots=True)
 class MemberView:
-    """`problem` says why it is unhealthy; `note` why its figures are missing although it is healthy."""
+    """One server's state. `problem` says why it is unhealthy; `note` says why a healthy server has no metrics."""
 
     number: int | None
     address: tuple[str, int] | None
@@ -46,39 +46,39 @@ class MemberView:
     lag_entries: int | None = None
     problem: str = ""
     note: str = ""
-    #: Of znoded, from `envi`. The version among the figures is that of the ZooKeeper whose protocol it speaks.
+    #: The znoded release, from `envi`. The `version` metric names the compatible ZooKeeper version instead.
     release: str | None = None
     figures: dict[str, str] = field(default_factory=dict)
-    #: The server that was asked is a proxy, and so no member.
+    #: Whether this server is a proxy instead of a member.
     is_proxy: bool = False
-    #: What would leave that proxy without an upstream.
+    #: For a proxy, a warning that it risks being left without an upstream.
     warning: str = ""
-    #: Where it says that it listens, if that is no `address` to connect to from here, as one on its loopback is not.
+    #: The client listener that the server reports. Shown if there is no usable `address`, as for a loopback listener.
     listens_at: str = ""
-    #: Whether `/cluster` has all that can be known of it, so that its client port need not be asked.
+    #: Whether `/cluster` has fully reported on this server, so that its client port need not be queried.
     is_surveyed: bool = False
     peer_host: str = ""
     zone: str = ""
     priority: int | None = None
-    #: Why it is unfit. Unlike a member with a `problem`, it still counts towards the quorum.
+    #: Why the member is unfit (too slow, or a bad disk). Unlike a `problem`, this leaves it counted in the quorum.
     unfit: str = ""
-    #: Its own reason for not serving, which `problem` has too.
+    #: The server's own reason for not serving. `problem` includes this text.
     not_serving: str = ""
-    #: This command got no answer from its client port, which says nothing of its state.
+    #: Whether this command got no response from the client port. The server may still be healthy.
     is_unasked: bool = False
 
     @property
     def name(self) -> str:
-        """How a message names it."""
+        """The server's name in messages: "member N", or its address if the number is unknown."""
         return str(Address(*self.address)) if self.number is None and self.address else f"member {self.number}"
 
     @property
     def client(self) -> str | None:
-        """Its client address, for display."""
+        """The server's client address, for display."""
         return str(Address(*self.address)) if self.address else self.listens_at or None
 
     def count(self, key: str) -> int | None:
-        """A whole number among its figures."""
+        """Return the metric `key` as an integer, or None if it is missing or not an integer."""
         with suppress(KeyError, ValueError):
             return int(self.figures[key], 0)
         return None
@@ -86,7 +86,7 @@ class MemberView:
 
 @dataclass(frozen=True, slots=True)
 class ProxyView:
-    """A proxy as the server above it reports it. `upstream` names the member or proxy that it follows."""
+    """A proxy's state, as reported by its `upstream`, the member or proxy that it follows."""
 
     name: str
     address: str
@@ -99,7 +99,7 @@ class ProxyView:
 
 @dataclass(frozen=True, slots=True)
 class CellView:
-    """One of a proxy's several cells. `problem` says why it is not served."""
+    """The state of one cell (cluster) behind a proxy. `problem` says why the proxy does not serve the cell."""
 
     name: str
     upstream: str | None
@@ -111,16 +111,19 @@ class CellView:
 
 @dataclass(slots=True)
 class ClusterView:
-    """At least one server. `term` is None unless a member has listed them; then `members` may be incomplete."""
+    """A cluster's state, with at least one server in `members`.
+
+    If no member has supplied the member list, `term` is None and `members` may be incomplete.
+    """
 
     members: list[MemberView]
     term: int | None = None
     is_changing: bool = False
-    #: The number of the member whose admin listener was asked.
+    #: The number of the member whose admin listener was queried.
     asked: int | None = None
     #: The metrics of all members and proxies.
     servers: list[ServerMetrics] = field(default_factory=list)
-    #: A host of the profile is no member and does not answer: a stale line, or a proxy that is down.
+    #: Whether a host in the profile is not a member and does not respond: a stale entry, or a proxy that is down.
     has_silent_outsider: bool = False
     published: Published | None = None
 
@@ -131,12 +134,12 @@ class ClusterView:
 
     @property
     def own(self) -> MemberView | None:
-        """The member whose admin listener was asked."""
+        """The member whose admin listener was queried."""
         return next((each for each in self.members if each.number is not None and each.number == self.asked), None)
 
     @property
     def has_only_proxies(self) -> bool:
-        """Whether no member was asked, so that nothing is known of the leader."""
+        """Whether all queried servers are proxies, in which case the leader is unknown."""
         return all(each.is_proxy for each in self.members)
 
     @property
@@ -147,7 +150,7 @@ class ClusterView:
 
     @property
     def failures_tolerated(self) -> int | None:
-        """As `spare_voters`, but not below 0. With `--hosts` alone it is what the leader reports, if it does."""
+        """How many more voters may fail, at least 0; None if neither a member list nor the leader's metrics show it."""
         leader = self.leader
         if self.term is not None:
             return max(self.spare_voters, 0) if leader else 0
@@ -156,7 +159,7 @@ class ClusterView:
 
 
 def figures_of(connection: Connection, address: tuple[str, int]) -> dict[str, str]:
-    """What a server says by `srvr` and `mntr`, with the keys of `mntr`. Raises OSError."""
+    """Fetch a server's metrics with `srvr` and `mntr`, keyed as in `mntr`. Raises OSError."""
     lines = dict(re.findall(r"^([\w /]+): (.*)$", connection.word(address, b"srvr"), re.MULTILINE))
     figures = {key: lines[line] for line, key in _SRVR_KEYS.items() if line in lines}
     figures |= zip(
@@ -168,7 +171,7 @@ def figures_of(connection: Connection, address: tuple[str, int]) -> dict[str, st
 
 
 def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
-    """Without `admin`, the members are those of `--hosts`, which may be ZooKeeper. Raises ClickException."""
+    """Fetch the cluster's state from `admin`, or else from `--hosts`, which may be ZooKeeper. Raises ClickException."""
     if admin is None:
         view = ClusterView([MemberView(None, address) for address in connection.addresses])
     else:
@@ -187,7 +190,7 @@ def look(connection: Connection, admin: AdminClient | None) -> ClusterView:
 
 
 def unreachable(connection: Connection, addresses: list[Address]) -> Iterator[MemberView]:
-    """Those of the hosts that do not serve, such as a dead proxy, which the cluster no longer lists."""
+    """Query `addresses` and yield the servers that are down or unhealthy, such as a dead proxy that no member lists."""
     for address in addresses:
         _ask(connection, host := MemberView(None, address))
         if host.problem:
@@ -195,7 +198,7 @@ def unreachable(connection: Connection, addresses: list[Address]) -> Iterator[Me
 
 
 def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
-    """The cluster as `/cluster` reports it, or only its membership if the server is of 0.5."""
+    """Build the cluster view from `GET /cluster`. A 0.5 server lacks that route, and supplies only the membership."""
     report = admin.json_if_found("GET", "/cluster")
     if report is None:
         return membership_of(admin)
@@ -205,7 +208,7 @@ def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
             if (server := servers.get(member.name)) and server["state"] != "older":
                 _take_report(member, server)
                 _take_address(member, listed, uses_tls)
-        if view.own is None:  # it was removed
+        if view.own is None:  # the queried member was removed
             view.members.append(_outsider(report, uses_tls))
     elif "members" in report or is_starting(report):
         view = ClusterView([member := _outsider(report, uses_tls)], asked=member.number)
@@ -219,23 +222,23 @@ def _surveyed(admin: AdminClient, uses_tls: bool) -> ClusterView:
 
 
 def is_starting(report: dict[str, Any]) -> bool:
-    """Whether an answer of `/cluster` is from a member that still loads its data or waits to join."""
+    """Return whether a `/cluster` response comes from a member that is still loading its data or waiting to join."""
     return own_row(report).get("metrics") == {} and all(each["member"] is not None for each in report["servers"])
 
 
 def own_row(report: dict[str, Any]) -> Any:
-    """The row of the member that gave an answer of `/cluster`. One that lists no members has asked no others."""
+    """Return the responding server's own row of a `/cluster` response. Without a member list, that is the first row."""
     servers = report["servers"]
     return next((each for each in servers if each["name"] == f"member {report.get('member')}"), servers[0])
 
 
 def own_reason(report: dict[str, Any]) -> str:
-    """Why the member that gave this answer of `/cluster` is not among its `members`."""
+    """Return why the member that sent this `/cluster` response is missing from the member list."""
     return printable(own_row(report).get("not_serving") or _UNLISTED)
 
 
 def _outsider(report: dict[str, Any], uses_tls: bool) -> MemberView:
-    """The member that was asked, where it is in no list: it waits to join or for a snapshot, or was removed."""
+    """Build the view of a responding member that is not in the member list: joining, awaiting a snapshot or removed."""
     own = own_row(report)
     member = MemberView(own["member"], None, is_voter=False)
     _take_report(member, own | {"not_serving": own_reason(report), "metrics": {}})  # its tree is not the cluster's
@@ -250,7 +253,7 @@ def _take_reason(member: MemberView, reason: str) -> None:
 
 
 def add_hosts_reasons(view: ClusterView, hosts: Mapping[Address, Server]) -> None:
-    """Add what members without a link to the one that was asked have told this command themselves."""
+    """Add the not-serving reasons that `hosts` reported directly, for members that the queried member cannot reach."""
     reasons = {each.member: each.not_serving for each in hosts.values() if not each.is_proxy}
     for member in view.members:
         if member.problem and not member.not_serving:
@@ -258,7 +261,7 @@ def add_hosts_reasons(view: ClusterView, hosts: Mapping[Address, Server]) -> Non
 
 
 def warn_of_outsiders(hosts: Mapping[Address, Server], shown: Container[int | None]) -> None:
-    """Warn of each member at `--hosts` that does not serve, unless its number is among those `shown` with a reason."""
+    """Warn about each member in `hosts` that is not serving. Skip the numbers in `shown`, whose reason is displayed."""
     for address, each in hosts.items():
         if each.not_serving and not each.is_proxy and each.member not in shown:
             warn(f"member {each.member} at {address} is not serving: {each.not_serving}")
@@ -289,7 +292,7 @@ def _estimate_lags(view: ClusterView) -> None:
 
 
 def _find_older(members: list[MemberView], connection: Connection, admin: AdminClient) -> None:
-    """Look among `--hosts` and at the admin listener for members of 0.5 whose client port gave no metrics."""
+    """Fill in the missing metrics of 0.5 members, by trying the `--hosts` addresses and then the admin listener."""
     missing = {each.number: each for each in members}
     for address in connection.addresses if missing and connection.hosts else ():
         with suppress(OSError):
@@ -301,7 +304,7 @@ def _find_older(members: list[MemberView], connection: Connection, admin: AdminC
         return
     with suppress(click.ClickException, KeyError, TypeError, AttributeError):
         asked, found = _number_of(admin), _single(admin)
-        if (member := missing.get(asked)) and asked == _number_of(admin):  # the client may have failed over
+        if (member := missing.get(asked)) and asked == _number_of(admin):  # `admin` may have failed over
             member.figures, member.release, member.note = found.figures, found.release, ""
             member.address = member.address or found.address
             member.problem = member.problem or found.problem
@@ -312,8 +315,8 @@ def _number_of(admin: AdminClient) -> int:
 
 
 def proxies_of(admin: AdminClient) -> list[ProxyView]:
-    """Those of the whole cluster; at a proxy, those below it. Raises ClickException."""
-    response = admin.json_if_found("GET", "/proxies")  # an older release has none
+    """Fetch all proxies of the cluster, or the downstream proxies if `admin` is a proxy. Raises ClickException."""
+    response = admin.json_if_found("GET", "/proxies")  # older releases lack this route
     return [
         ProxyView(
             each["name"],
@@ -329,7 +332,7 @@ def proxies_of(admin: AdminClient) -> list[ProxyView]:
 
 
 def cells_of(admin: AdminClient) -> list[CellView]:
-    """Those of a proxy that has several, unless the URL is that of one cell. Raises ClickException."""
+    """Fetch the cells (clusters) of a multi-cell proxy; [] for other servers or a cell's URL. Raises ClickException."""
     response = admin.json_if_found("GET", "/cells")
     return [
         CellView(
@@ -405,7 +408,10 @@ def _single(admin: AdminClient) -> MemberView:
 
 
 def _ask(connection: Connection, member: MemberView) -> None:
-    """The client port of a member that the cluster hears may be out of reach from here, or need TLS."""
+    """Query a server's client port, and store the metrics or the failure in `member`.
+
+    For a listed member, a failure is only a `note`: its client port may be unreachable from here, or need TLS.
+    """
     if member.address is None:
         member.note = "no client address in its server line"
         return
@@ -431,7 +437,7 @@ def _ask(connection: Connection, member: MemberView) -> None:
 
 
 def _is_proxy(connection: Connection, address: tuple[str, int], figures: dict[str, str]) -> bool:
-    """`mntr` tells while the proxy serves, `conf` also while it is cut off. Raises OSError."""
+    """Return whether the server is a proxy. `conf` shows that even while the proxy is cut off. Raises OSError."""
     if "proxy_name" in figures or figures.get("server_state") in ("leader", "follower", "standalone"):
         return "proxy_name" in figures
     return "proxy=true" in connection.word(address, b"conf").splitlines()

@@ -39,7 +39,7 @@ WRITE_PAUSE_S = 0.01
 
 
 def longest_gap_s(times_s: Iterable[float], start_s: float, end_s: float) -> float:
-    """The longest time without an acknowledged write that overlaps the period from `start_s` to `end_s`."""
+    """Return the longest gap between the write times `times_s` that overlaps the period from `start_s` to `end_s`."""
     times_s = sorted(times_s)
     last_before_s = max((each for each in times_s if each <= start_s), default=start_s)
     marks_s = [last_before_s, *(each for each in times_s if start_s < each < end_s), end_s]
@@ -47,7 +47,7 @@ def longest_gap_s(times_s: Iterable[float], start_s: float, end_s: float) -> flo
 
 
 class DrillClient:
-    """One session. Its znodes lie below `path`."""
+    """A session that holds a lock and writes continuously during the drill. Its znodes are below `path`."""
 
     def __init__(self, connection: Connection, client: KazooLike, path: str, first_host: str) -> None:
         self._connection = connection
@@ -71,7 +71,7 @@ class DrillClient:
         client.add_listener(self._state_changed)
 
     def start(self, rival: DrillClient) -> None:
-        """Take the lock, queue `rival` behind it, and begin to write."""
+        """Take the lock, queue `rival` as its next waiter, and start writing."""
         result = self._connection.result
         result(self._client.create_async(f"{self._path}/counter", makepath=True))
         self._lock.acquire(timeout=self._connection.timeout_s)
@@ -106,7 +106,7 @@ class DrillClient:
         self._stopping.set()
 
     def check_lock(self) -> str:
-        """Release the lock. Returns what went wrong with it; empty if it was held throughout and then passed on."""
+        """Release the lock, and check that it was held throughout and passes to the waiter. Return the fault, or ""."""
         node = f"{self._lock.path}/{self._lock.node}"
         try:
             stat = self._connection.result(self._client.exists_async(node))
@@ -124,7 +124,7 @@ class DrillClient:
 
 
 WARM_UP_S = 0.5
-#: Watched beyond one session timeout: a new leader gives each session a full one, and expires at the next tick.
+#: Observation time beyond one session timeout. A new leader resets all timeouts, and expires sessions only on a tick.
 EXPIRY_MARGIN_S = 3.0
 FAILOVER_TIMEOUT_S = 60.0
 POLL_S = 0.1
@@ -201,7 +201,7 @@ def drill(
 
 
 def _refuse_unused(probe: bool) -> None:
-    """Above all, a probe's options without `--probe` must not start a failover."""
+    """Reject options of the other mode (drill or probe), so that a forgotten `--probe` cannot start a failover."""
     context = click.get_current_context()
     unused = ("command", "observe_s", "max_gap_s") if probe else ("listen", "interval_s", "count")
     for option in context.command.params:
@@ -210,7 +210,7 @@ def _refuse_unused(probe: bool) -> None:
 
 
 def _require_redundancy(view: ClusterView) -> MemberView:
-    """The leader, if the cluster would keep its quorum without it."""
+    """Return the leader. Raise ClickException unless the cluster would keep its quorum without the leader."""
     voters = [member for member in view.members if member.is_voter]
     if view.has_only_proxies:
         raise click.ClickException("refusing the drill: --admin names a proxy; give the admin listener of a member")
@@ -227,7 +227,7 @@ def _require_redundancy(view: ClusterView) -> MemberView:
 
 @contextmanager
 def _clients(connection: Connection, root: str) -> Iterator[list[DrillClient]]:
-    """A running client at each host. Their sessions and znodes are removed afterwards, whatever happens."""
+    """Yield one running drill client per host. Their sessions and znodes are removed on exit, even after an error."""
     hosts = connection.probed_addresses()
     with connection.open(hosts, writes=True) as client, about(root):
         connection.require_same_cluster(client)
@@ -257,6 +257,7 @@ def _remove(connection: Connection, client: KazooLike, root: str) -> None:
 
 
 def _transfer(admin: AdminClient) -> int | None:
+    """Transfer leadership, and return the new leader's number, or None on a timeout."""
     try:
         number: int = admin.json("POST", "/leader/transfer", timeout_s=TRANSFER_TIMEOUT_S)["leader"]
     except AdminError as error:
@@ -267,7 +268,10 @@ def _transfer(admin: AdminClient) -> int | None:
 
 
 def _run(command: str, connection: Connection, admin: AdminClient, view: ClusterView, leader: MemberView) -> int | None:
-    """Run the operator's command and wait for another leader. The admin listener may be that of the one it stops."""
+    """Run the `--run` shell command, and return the new leader's number, or None on a timeout.
+
+    Client ports are polled too, because the command may stop the member that serves `admin`.
+    """
     named = {"ZNODED_LEADER": str(leader.number), "ZNODED_LEADER_HOST": leader.address[0] if leader.address else ""}
     done = subprocess.run(command, shell=True, env=os.environ | named, stdout=sys.stderr, check=False)
     if done.returncode:
@@ -291,7 +295,7 @@ def _run(command: str, connection: Connection, admin: AdminClient, view: Cluster
 
 
 def _expired_since(connection: Connection, before: ClusterView) -> int | None:
-    """How many sessions the members have expired meanwhile, the applications' included; None if none says."""
+    """Return how many sessions of any client have expired since `before`, or None if no member reports that."""
     counts = []
     for member in before.members:
         earlier = member.count(EXPIRED_KEY)

@@ -20,7 +20,7 @@ from znoded.common.addresses import Address
 from znoded.zab_raft.membership.server_lines import BadServers
 
 TIMEOUT_S = 5.0
-#: Longer than a member waits for its leader.
+#: The timeout of a membership change. It is longer than a member's own wait for the leader.
 CHANGE_TIMEOUT_S = 20.0
 NO_PAGE = "this is a standalone server, or not an admin listener"
 HEADINGS = ("number", "role", "phase", "connected", "lag", "peer", "client")
@@ -52,7 +52,7 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
     answer = client.json_if_found("GET", "/cluster")
     if isinstance(answer, dict) and answer.get("servers"):
         _explain_absences(answer, connection.cluster.servers)
-    if not isinstance(answer, dict) or "members" not in answer:  # 0.5, or no member, and then `/members` says why
+    if not isinstance(answer, dict) or "members" not in answer:  # 0.5, or not a member; `/members` says why
         answer = _ask(client, "GET", None, TIMEOUT_S)
     text = "\n".join(_lines(answer))
     if as_json:
@@ -68,7 +68,10 @@ def members(context: click.Context, incarnations: bool, strict: bool, as_json: b
 
 
 def _explain_absences(report: dict[str, Any], hosts: Mapping[Address, Server]) -> None:
-    """Say why members do not serve that were asked and that the list cannot speak for. Raises if there is no list."""
+    """Warn about queried members that are not serving, if the member list does not show the reason.
+
+    Raises ClickException if the responding member is still starting, and so has no list.
+    """
     number, listed = own_row(report)["member"], report.get("members", ())
     warn_of_outsiders(hosts, {number, *(each["number"] for each in listed if each.get("not_serving"))})
     reason = f"member {number} is not serving: {own_reason(report)}"
@@ -113,9 +116,9 @@ def replace(admin: AdminClient, number: int, line: str | None, force: bool, as_j
 def _change(admin: AdminClient, change: dict[str, Any], next_step: str, as_json: bool, force: bool = False) -> None:
     if change.get("add") and not force and (report := admin.json_if_found("GET", "/cluster")) and report.get("members"):
         published = Published.from_report(report)
-        for number in change.get("replace", []):  # the line is fitted alike if the leader has replaced it already
+        for number in change.get("replace", []):  # get the same line if the leader has already replaced the member
             published.listeners.pop(number, None)
-        with suppress(BadServers):  # the server says what is wrong with a line
+        with suppress(BadServers):  # leave it to the server to report a bad line
             change["add"] = fitted_lines(published, change["add"], change.get("remove", []))
     answer = _ask(admin, "POST", change, CHANGE_TIMEOUT_S)
     try:
@@ -135,12 +138,12 @@ def _ask(admin: AdminClient, method: str, body: object, timeout_s: float) -> Any
 
 
 def _has_leader(answer: Mapping[str, Any]) -> bool:
-    """`leader` is 0 for none, and for member 0."""
+    """Return whether a member list names a leader. Its `leader` field is 0 both for no leader and for member 0."""
     return bool(answer["leader"]) or any(member["leads"] for member in answer["members"])
 
 
 def _lines(answer: Mapping[str, Any]) -> Iterable[str]:
-    """The text for an answer. Raises ClickException if it is from something else."""
+    """Yield the lines that `znoded members` prints. Raises ClickException if the response is not from a member."""
     try:
         leads = f"member {answer['leader']} leads" if _has_leader(answer) else "no leader is known"
         rows = _table(answer["members"])
@@ -155,7 +158,7 @@ def _lines(answer: Mapping[str, Any]) -> Iterable[str]:
 
 
 def _table(listed: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
-    """The headings, and a row for each member. 0.5 reports no `zone`, `priority` or `unfit`."""
+    """Return the headings and one row per member. Release 0.5 reports no `zone`, `priority` or `unfit`."""
     rows = list(map(_row, listed))
     more = placement_columns([each.get("zone", "") for each in listed], [each.get("priority") for each in listed])
     more["blocks"] = list(map(_blocks, listed))
@@ -169,7 +172,7 @@ def _blocks(member: Mapping[str, Any]) -> str:
 
 
 def _row(member: Mapping[str, Any]) -> Sequence[str]:
-    """The leader has a star; its own connection is no question."""
+    """Return a member's table row. A star marks the leader."""
     lag = member["lag_entries"]
     return (
         f"{member['number']} *" if member["leads"] else str(member["number"]),

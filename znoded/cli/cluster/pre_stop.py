@@ -1,7 +1,7 @@
-"""`znoded pre-stop`: the preStop hook of a StatefulSet's members.
+"""`znoded pre-stop`: a Kubernetes preStop hook that delays a member's stop while the quorum needs the member.
 
-The controller deletes pods whatever the state of the others, and asks no disruption budget. A pod runs on until its
-hook returns. Each resize replaces or deletes a pod, so here the membership also follows the number of replicas.
+The StatefulSet controller deletes a pod regardless of the other pods and of disruption budgets, but the pod runs until
+its hook returns. Every resize replaces or deletes a pod, so the hook also adjusts the membership to the replica count.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ TIMEOUT_S = 3.0
 
 
 def replicas_of(stateful_set: str, account: Path) -> int | None:
-    """0 if it is gone, None if the API server does not say. `account` has the files token, ca.crt and namespace."""
+    """Fetch the StatefulSet's replica count from Kubernetes: 0 if it is deleted, None if the request fails.
+
+    `account` is the service account's directory, with the files token, ca.crt and namespace.
+    """
     try:
         namespace = (account / "namespace").read_text().strip()
         # A namespace that is being deleted gets no new pods, and keeps its other objects until the pods are gone.
@@ -42,7 +45,7 @@ def replicas_of(stateful_set: str, account: Path) -> int | None:
 
 
 def _get(path: str, account: Path) -> dict[str, Any]:
-    """The object, or a Status with the `code` of the refusal."""
+    """GET an object from the Kubernetes API. A refused request returns a Status object with the HTTP `code`."""
     host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
     context = ssl.create_default_context(cafile=account / "ca.crt")
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the CAs of older clusters lack key identifiers
@@ -52,29 +55,29 @@ def _get(path: str, account: Path) -> dict[str, Any]:
 
 
 POLL_S = 0.5
-#: After so long without a leader there is no quorum to keep.
+#: After this time without a leader the pod may stop, because there is no quorum to protect.
 NO_LEADER_S = 5.0
 
-#: The answer of `GET /members`.
+#: A `GET /members` response.
 View = Mapping[str, Any]
-#: The state of the member at a peer address.
+#: A function that returns the readiness of the member at a peer address.
 StateAt = Callable[[str], State]
 
 
 class Step(NamedTuple):
-    """Why the pod has to wait, and the body of a `POST /members` to send meanwhile."""
+    """A reason why the pod cannot stop yet, with an optional membership change to send to `POST /members`."""
 
     why: str
     change: Mapping[str, object] | None = None
 
 
 def next_step(view: View, stateful_set: str, replicas: int | None, state_at: StateAt) -> Step | None:
-    """None if the pod may stop. Pod N is member N + 1; members elsewhere are left as they are."""
+    """Return why this pod must wait before it stops, or None if it may stop now."""
     members = {each["number"]: each for each in view["members"]}
     own = members.pop(view["member"], None)
     if own is None:
         return None
-    # An uninstall deletes the Role, and the Service with the others' names. A pod's own name stays in its /etc/hosts.
+    # An uninstall deletes the Role and the Service that resolves the other pods. A pod's own name stays in /etc/hosts.
     if replicas is None and all(state_at(each["peer"]) is State.DOWN for each in members.values()):
         return None
     if own["phase"] == "leaving":
@@ -90,13 +93,14 @@ def next_step(view: View, stateful_set: str, replicas: int | None, state_at: Sta
         if each["phase"] != "voter" or each["blocks"] or state_at(each["peer"]) in (State.DOWN, State.NOT_READY)
     ]
     quorum = (1 + sum(each["phase"] == "voter" for each in voters)) // 2 + 1
-    # One or two voters have none to spare, so they wait only until all are ready.
+    # A cluster of one or two voters can never spare a voter, so there the pod waits only until all are ready.
     if not unfit or len(voters) - len(unfit) >= quorum:
         return None
     return Step(f"the quorum needs this member until these are ready: {', '.join(map(str, unfit))}")
 
 
 def _resize(own: View, others: Mapping[int, View], stateful_set: str, replicas: int, state_at: StateAt) -> Step | None:
+    """Return the membership change that `replicas` needs, if any. Pod N is member N + 1; outside members are kept."""
     own_pod = re.compile(rf"^{re.escape(stateful_set)}-{own['number'] - 1}(?=\.)")
     if not own_pod.match(own["peer"]):
         return None
@@ -115,14 +119,14 @@ def _resize(own: View, others: Mapping[int, View], stateful_set: str, replicas: 
 
 
 class LocalMember:
-    """The admin listener in this pod."""
+    """A client for the admin listener of this pod's member."""
 
     def __init__(self, port: int, is_tls: bool, data_dir: str) -> None:
         self._connect = partial(connection_to, "localhost", port, is_tls, CHANGE_TIMEOUT_S)
         self._headers = {"Authorization": f"Bearer {operator_token(data_dir)}", "Content-Type": "application/json"}
 
     def members(self, change: Mapping[str, object] | None = None) -> View:
-        """Show or change them. The answer has an `error` if that fails."""
+        """Fetch the member list, or POST `change` to it. On failure, the result has an `error` key."""
         try:
             with closing(self._connect()) as connection:
                 method, body = ("POST", json.dumps(change)) if change else ("GET", None)
@@ -135,7 +139,7 @@ class LocalMember:
 def wait_until_spare(
     member: LocalMember, stateful_set: str, replicas: Callable[[], int | None], state_at: StateAt, timeout_s: float
 ) -> None:
-    """Raises ClickException after the timeout, or if the member does not answer."""
+    """Block until this pod's member can stop safely. Raises ClickException on a timeout or if it does not respond."""
     began_s = led_s = time.monotonic()
     said = ""
     while (wanted := replicas()) != 0 and "members" in (view := member.members()):

@@ -22,15 +22,15 @@ from znoded.common.addresses import Address
 
 LOCK_NAME = "znoded-probe"
 BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
-#: Another probe may remove the empty lock just before this one queues.
+#: Attempts to join the lock queue. Another probe may delete the empty lock znode just before an attempt.
 QUEUE_TRIES = 5
 
 
 def take_lock(connection: Connection, lock: str) -> float:
-    """Open a session, take the lock and release it. Returns the seconds that taking took. Raises ClickException.
+    """Open a session, acquire the lock and release it. Return the seconds spent acquiring. Raises ClickException.
 
-    It is a read lock with Kazoo's names, so probes never wait for each other. Kazoo's own recipe has no deadline
-    while it is disconnected.
+    This is a read lock with Kazoo's znode names, so probes never wait for each other. Kazoo's own recipe is not used
+    because it has no deadline while disconnected.
     """
     result, hosts = connection.result, connection.probed_addresses()
     with connection.open(random.sample(hosts, len(hosts)), writes=True, waits=True) as client, about(lock):
@@ -59,7 +59,7 @@ def take_lock(connection: Connection, lock: str) -> float:
 def run_probe(
     connection: Connection, path: str, listen: str, interval_s: float, count: int | None, as_json: bool
 ) -> int:
-    """Probe `count` times, or until interrupted. Returns 1 if a probe failed."""
+    """Take the probe lock `count` times, or until interrupted, and export metrics. Return 1 if any attempt failed."""
     connection.check()
     registry = CollectorRegistry()
     up = Gauge("znoded_probe_up", "1 if the last probe succeeded", registry=registry)

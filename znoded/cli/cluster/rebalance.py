@@ -1,4 +1,4 @@
-"""`znoded rebalance` spreads the client connections over the members. It drives each step, so nothing outlives it."""
+"""`znoded rebalance`: spreads client connections over the members. Rebalancing stops when the command exits."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ from znoded.common.units import counted
 from znoded.common.word_client import ask_word
 
 RATE_MOST = 500
-#: Longer than a member waits for a read, for the other members and for the clients to come back.
+#: The timeout of one request. It exceeds a member's waits for a read, for the other members and for reconnects.
 STEP_TIMEOUT_S = 40.0
 PROBE_TIMEOUT_S = 1.0
 SESSIONS_NAMED = 3
 
-#: A member's row of `POST /rebalance/count`, by its number.
+#: The rows of a `POST /rebalance/count` response, by member number.
 Members = dict[int, Any]
 
 
 class _Stopped(Exception):
-    """The run ends before the connections are even. The message says why."""
+    """Raised when the run stops before the connections are balanced. The message gives the reason."""
 
 
 @click.command()
@@ -56,7 +56,7 @@ class _Stopped(Exception):
 @click.option(
     "--min-timeout",
     type=Seconds(0, 86_400),
-    default="4s",  # a Java client may have a third of it behind it, and pauses for up to 2 s
+    default="4s",  # a Java client may have used up a third of its timeout, and pauses for up to 2 s
     show_default=True,
     help="Move no session with a shorter timeout.",
 )
@@ -101,7 +101,7 @@ def rebalance(
 
 
 class _Run:
-    """`members` is the latest count."""
+    """One run of `znoded rebalance`, which executes a `Plan`. `members` holds the latest connection counts."""
 
     def __init__(
         self, admin: AdminClient, only: Collection[int], plan: Plan, time_limit_s: float, min_timeout_s: float
@@ -129,7 +129,7 @@ class _Run:
         return excess(counts, self._plan.tolerance)
 
     def spread(self, shows_steps: bool) -> None:
-        """Raises _Stopped or AdminError."""
+        """Close connections step by step until the members are balanced. Raises _Stopped or AdminError."""
         taking_part = [number for number, row in self.members.items() if not row["problem"]]
         if len(taking_part) < min(2, len(self.members)):
             raise _Stopped("fewer than two members can take part")
@@ -152,7 +152,10 @@ class _Run:
             raise _Stopped(self._why_uneven())
 
     def _refuse_silent_members(self) -> None:
-        """Kazoo waits for a silent address for its whole session timeout. One that refuses or closes costs nothing."""
+        """Raise _Stopped if the client port of a member with a problem hangs or is unknown.
+
+        Kazoo would wait there for its whole session timeout. A port that refuses or closes connections is harmless.
+        """
         if left_out := {number for number, row in self.members.items() if row["problem"]}:
             for member in membership_of(self._admin).members:
                 if member.number in left_out and (member.address is None or _is_silent(member.address)):
@@ -162,7 +165,7 @@ class _Run:
                     )
 
     def _shed_api(self, taking_part: list[int]) -> None:
-        """Once, since nothing tells where such a connection went, or whether it was replaced at all."""
+        """Close excess HTTP API connections, in one pass only: it is unknown where or whether they reconnect."""
         left = Counter(self._excess({each: self.members[each] for each in taking_part}, "api_connections"))
         while step := shares(left, self._rate):
             left -= Counter(step)
@@ -179,7 +182,7 @@ class _Run:
         return answer
 
     def _count_again(self, taking_part: list[int]) -> None:
-        """When a member fails, its clients move anyway, and the cluster has enough to do."""
+        """Refresh the counts. Raise _Stopped if a member failed: its clients move anyway, and the cluster is busy."""
         self.members = self._count()
         for number in taking_part:
             if problem := self.members.get(number, {"problem": f"member {number} was removed"})["problem"]:

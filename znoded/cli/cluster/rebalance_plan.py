@@ -1,7 +1,7 @@
-"""Which connections `znoded rebalance` closes next, and when it gives up. No I/O.
+"""Decides which connections `znoded rebalance` closes next, and when it gives up. No I/O.
 
-A server cannot tell a client where to go: the client takes the next address of its own list. So each step closes a few
-connections at the members that have too many, and the next step starts from where they went.
+A server cannot redirect a client: the client picks the next address in its own list. So each step closes a few
+connections at the overloaded members, and the next step is planned from where those clients reconnected.
 """
 
 from __future__ import annotations
@@ -11,27 +11,27 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-#: What a session may hold, in the order in which sessions are moved.
+#: Session categories, by what the session holds. Sessions of an earlier category are moved first.
 HOLDS = ("nothing", "ephemerals", "locks")
-#: A session is left alone at this score. A close counts one, and a return to the same member one more.
+#: A session with this score is no longer moved. Each close adds 1, and a reconnect to the same member adds 1 more.
 SCORE_MOST = 3
 FIRST_STEP = 2
-#: The spread has stopped shrinking after so many closes for each other member, in at least so many steps.
+#: A run is stuck after this many closes per other member without progress, spread over at least STUCK_STEPS steps.
 VAIN_CLOSES = 10
 VAIN_STEPS = 3
 
 
 class Load(NamedTuple):
-    """One member. `movable` has what some of its sessions hold, in random order."""
+    """One member's load. `movable` maps some of its sessions, in random order, to their category in `HOLDS`."""
 
     connections: int
     movable: Mapping[str, str]
 
 
 def excess(counts: Mapping[int, int], tolerance: float) -> dict[int, int]:
-    """How many connections should leave each member that has too many; empty if the counts are even.
+    """Return how many connections should leave each overloaded member; empty if the counts are balanced.
 
-    They are if they differ by at most one, or by the part `tolerance` of their mean.
+    Counts are balanced if they differ by at most 1, or by at most `tolerance` times their mean.
     """
     if not counts:
         return {}
@@ -40,13 +40,13 @@ def excess(counts: Mapping[int, int], tolerance: float) -> dict[int, int]:
         return {}
     level = min(math.ceil(mean), fullest - 1)
     over = {number: count - level for number, count in counts.items() if count > level}
-    # If the fullest have the mean, rounded up, no more need to leave than the emptiest lack.
+    # If no member is above the rounded-up mean, move only as many connections as the emptiest members lack.
     lacking = sum(max(0, math.floor(mean) - count) for count in counts.values())
     return over if fullest > math.ceil(mean) else shares(over, lacking)
 
 
 def shares(wanted: Mapping[int, int], most: int) -> dict[int, int]:
-    """At most `most` of what is wanted for each member, always from the one for which most is left."""
+    """Cut the per-member counts in `wanted` to a total of `limit`. Each unit goes to the largest remaining count."""
     left, taken = Counter(wanted), Counter[int]()
     for _ in range(min(most, left.total())):
         ((number, _count),) = left.most_common(1)
@@ -56,10 +56,10 @@ def shares(wanted: Mapping[int, int], most: int) -> dict[int, int]:
 
 
 class Plan:
-    """One run, for the connections of ZooKeeper clients. Call `next_step`, and `moved` after each step."""
+    """Chooses the ZooKeeper connections that one rebalance run closes. Call `next_step` and `record_step` in turn."""
 
     def __init__(self, tolerance: float, step_most: int, spares_ephemerals: bool) -> None:
-        #: The members to which no client came although they have too few. The others are balanced without them.
+        #: Underloaded members to which no client has reconnected. Further balancing ignores these members.
         self.unreached: set[int] = set()
         self.closed_count = self.bounced_count = 0
         self.tolerance = tolerance
@@ -73,7 +73,7 @@ class Plan:
         self._vain_closes = self._vain_steps = 0
 
     def next_step(self, loads: Mapping[int, Load]) -> dict[str, int]:
-        """The sessions to close, each with its member; empty if nothing more can be done."""
+        """Return the sessions to disconnect next, each with its member's number; empty if nothing more can be done."""
         counts = {number: load.connections for number, load in loads.items() if number not in self.unreached}
         if not (over := excess(counts, self.tolerance)):
             return {}
@@ -92,12 +92,16 @@ class Plan:
         return self.next_step(loads)
 
     def moved(self, step: Mapping[str, int], back: Mapping[str, int | None]) -> None:
-        """`back` has the member to which each session came, or None for a proxy. The others had left by themselves."""
+        """Record the result of a step. `back` maps each reconnected session to its new member, or None for a proxy.
+
+        Sessions of `step` that are not in `back` had already disconnected.
+        """
         self._vain_steps += 1
         self.closed_count += len(back)
         for session, source in step.items():
             self._scores[session] += 1
-            self._vain_closes += session not in self._bounced  # a few such clients must not hide all the others
+            # Clients that keep returning to the same member must not make the whole run look stuck.
+            self._vain_closes += session not in self._bounced
             if session in back and back[session] == source:
                 self._scores[session] += 1
                 self._bounced.add(session)
@@ -106,7 +110,7 @@ class Plan:
                 self._reached.add(back[session])
 
     def _note_progress(self, counts: Mapping[int, int], mean: float) -> None:
-        """Steps grow only while they help."""
+        """If the imbalance has reached a new low, double the step size and reset the no-progress counters."""
         spread, members = sum((count - mean) ** 2 for count in counts.values()), frozenset(counts)
         if spread < self._best.get(members, math.inf):
             if members in self._best:

@@ -17,7 +17,7 @@ from znoded.cli.connection.zk_client import Connection
 from znoded.cli.output import json_option, print_json, print_line, print_table, warn
 from znoded.common.units import counted
 
-#: Longer than a member waits for a read and then for the commit.
+#: The timeout of an expire request. It is longer than a member's own wait for a read and then for the commit.
 EXPIRE_TIMEOUT_S = 20.0
 PATHS_SHOWN = 3
 _CONS_LINE = re.compile(r"^ /(\S+)\[\d+\]\(.*\bsid=(0x[0-9a-f]+)", re.MULTILINE)
@@ -58,7 +58,7 @@ def _pages(admin: AdminClient, session: str | None) -> Iterator[Any]:
 
 
 def _ask_older_members(connection: Connection, admin: AdminClient, found: list[Any]) -> None:
-    """Add the addresses of clients at members of 0.5, which tell them only by `cons`."""
+    """Fill in the client addresses of sessions at 0.5 members, which report addresses only through `cons`."""
     unknown = {each["id"]: each for each in found if each["address"] is None}
     numbers = {each["member"] for each in unknown.values()}
     for member in look(connection, admin).members if unknown else ():

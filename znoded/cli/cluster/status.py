@@ -1,4 +1,4 @@
-"""`znoded status`: the cluster and its upgrade on one screen."""
+"""`znoded status`: shows the cluster's health and upgrade state on one screen."""
 
 from __future__ import annotations
 
@@ -42,7 +42,10 @@ from znoded.zab_raft.causes import HANDSHAKE_FAILS
 
 
 class UpgradeState(NamedTuple):
-    """`phase` is None if no member reports what it supports. `warning` is empty if there is nothing to do."""
+    """The cluster's feature level and the phase of its upgrade.
+
+    `phase` is None if no member reports its supported level. `warning` is empty if no action is needed.
+    """
 
     level: int | None
     phase: str | None
@@ -50,7 +53,7 @@ class UpgradeState(NamedTuple):
 
 
 def upgrade_state(view: ClusterView) -> UpgradeState:
-    """A member that lags still reports the earlier level, so the highest one counts."""
+    """Derive the upgrade state from the members' metrics. The highest feature level counts, since a member may lag."""
     level = max(member.count("feature_level") or 0 for member in view.members)
     supported = max(member.count("feature_level_supported") or 0 for member in view.members)
     if not level or not supported:
@@ -159,7 +162,8 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
     if upgrade.warning:
         print_wrapped(f"upgrade: {upgrade.warning}", "yellow")
     for kind, message in warnings:
-        show = print if kind == "addresses" else lambda text: print_wrapped(text, "yellow")  # a command must stay whole
+        # never wrap a shell command
+        show = print if kind == "addresses" else lambda text: print_wrapped(text, "yellow")
         show(f"{kind}: {message}")
     if alarms:
         print_wrapped(f"{counted(alarms, 'alarm')}: a state has diverged; znoded alarms list says whose", "red")
@@ -167,7 +171,10 @@ def status(connection: Connection, strict: bool, as_json: bool) -> int:
 
 
 def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
-    """The whole cluster and the listener that showed it; or else, or if they are proxies, the servers at the hosts."""
+    """Return the cluster view and the admin client that supplied it.
+
+    If `--hosts` has only proxies or leads to no usable admin listener, return a view of those hosts and None.
+    """
     named_by, cluster, admin = connection.named_by, connection.cluster, connection.admin
     try:
         is_given = named_by is not NamedBy.HOSTS or admin.find(WORD_TIMEOUT_S).is_given
@@ -188,7 +195,7 @@ def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
     has_hosts = not is_given or (named_by is NamedBy.BOTH and not cluster.servers)
     former = _former_members(connection, view) if "hosts" in connection.from_profile else []
     view.has_silent_outsider = any(each not in cluster.servers for each in former)
-    if connection.profile and "hosts" not in connection.from_profile:  # the question is about these very servers
+    if connection.profile and "hosts" not in connection.from_profile:  # the user asks about these exact hosts
         members = [each for each in members if cluster.servers[each].has_leader]
     if has_hosts and not any(each.problem for each in view.members):
         view.members += unreachable(connection, [each for each in connection.addresses if each not in members + former])
@@ -198,7 +205,10 @@ def _look(connection: Connection) -> tuple[ClusterView, AdminClient | None]:
 
 
 def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
-    """Warn of the profile's hosts that have left the cluster. A silent one may be a proxy, unless `init` listed it."""
+    """Warn about the profile's hosts that have left the cluster, and return their addresses.
+
+    An unresponsive host counts only if `znoded init` wrote the profile. In other profiles it may be a proxy.
+    """
     path, servers = profile_path(connection.profile or ""), connection.cluster.servers
     former = [address for address, each in servers.items() if "was removed from the cluster" in each.not_serving]
     is_of_init = path.is_file() and "--profile THIS_FILE" in read_text(str(path))
@@ -214,7 +224,7 @@ def _former_members(connection: Connection, view: ClusterView) -> list[Address]:
 
 
 def _hosts_beside(waiting: MemberView, connection: Connection) -> ClusterView:
-    """The servers at the hosts, if the best admin listener is that of a member that knows no others."""
+    """Build a view of `--hosts` alone, for when the admin listener's member, `waiting`, has no member list."""
     view = look(connection, None)
     addresses = [address for address, each in connection.cluster.servers.items() if each.member == waiting.number]
     for host in view.members:
@@ -224,7 +234,10 @@ def _hosts_beside(waiting: MemberView, connection: Connection) -> ClusterView:
 
 
 def _are_unlisted(failed: list[MemberView], connection: Connection, admin: AdminClient | None) -> bool:
-    """Whether the user asked only about hosts that serve, as a script does while another member is in maintenance."""
+    """Return whether the failed members are all outside `--hosts`, and every server in `--hosts` is serving.
+
+    A script may leave a member out of `--hosts` while that member is in maintenance.
+    """
     if admin is None or connection.named_by is not NamedBy.HOSTS or connection.profile or admin.find().is_given:
         return False
     serving = {address: each.member for address, each in connection.cluster.servers.items() if each.has_leader}
@@ -265,7 +278,7 @@ def _fault(member: MemberView) -> str:
 
 
 def _health(problem: str | None, note: str = "") -> Coloured:
-    """A terminal has no room for the reason, which `_print_reasons` puts below the table."""
+    """Return the text of the HEALTH column. In a terminal, `_print_reasons` prints the reason below the table."""
     if problem:
         return Coloured("unhealthy" if is_terminal() else problem, "red")
     return Coloured(f"ok; {note}" if note and not is_terminal() else "ok", "yellow" if note else "green")
@@ -327,7 +340,10 @@ def _headline(view: ClusterView, is_healthy: bool) -> str:
 
 
 def why_unavailable(view: ClusterView) -> str:
-    """Why no leader is in view. "No quorum" sends people to `znoded recover`, so it needs a server's own evidence."""
+    """Return a message that explains why the cluster is unavailable.
+
+    It says "no quorum" only on a member's own evidence, because that phrase leads operators to `znoded recover`.
+    """
     if (own := view.own) is None:
         return _why_no_host_leads(view.members)
     voters = [member for member in view.members if member.is_voter]
@@ -340,7 +356,7 @@ def why_unavailable(view: ClusterView) -> str:
 
 
 def _can_vote(member: MemberView) -> bool:
-    """Whether it is in order, or only turns its clients away, as it does without a leader or in a migration."""
+    """Return whether a member is healthy or only refuses clients, as it does without a leader or in a migration."""
     is_sound = not member.count("stalled") and member.count("writes_accepted") != 0
     return not member.problem or (is_sound and member.problem == f"not serving: {member.not_serving}")
 
@@ -359,7 +375,7 @@ def _why_no_host_leads(hosts: list[MemberView]) -> str:
 
 
 def _reaches_quorum(view: ClusterView) -> bool:
-    """A follower may lack links that its leader has, so only the leader's own view counts against it."""
+    """Return whether the leader reaches a quorum. Assume so in a follower's view, which may lack the leader's links."""
     voters = [member for member in view.members if member.is_voter]
     is_own_view = view.leader is not None and view.leader.number == view.asked
     return not is_own_view or sum(bool(member.mode) for member in voters) > len(voters) // 2
@@ -383,7 +399,7 @@ def _row(member: MemberView) -> tuple[object, ...]:
 
 
 def _latency(figures: dict[str, str]) -> str | None:
-    """Servers report the maximum in whole milliseconds, and older ones round it down."""
+    """Format the latency as "average/maximum" in ms. Older servers may round the maximum down below the average."""
     try:
         average, maximum = float(figures["avg_latency"]), float(figures["max_latency"])
         return f"{average:.1f}/{math.ceil(max(average, maximum))}"

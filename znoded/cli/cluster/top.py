@@ -35,13 +35,13 @@ ROWS = 20
 HIDDEN = "(hidden: needs an operator's credentials)"
 NO_OPERATOR = "logins, and the clients of a PATH, are only shown to operators: give --data-dir or --auth"
 PATH_HIDDEN = "not counted: this path does not exist or you may not read it; an operator sees its load"
-#: In a narrow terminal a login is cut to this, so that the columns behind it stay in view.
+#: In a terminal below NARROW_COLUMNS, logins are cut to NARROW_CELL characters so that later columns stay visible.
 NARROW_COLUMNS, NARROW_CELL = 120, 16
 
 
 @dataclass
 class _Source:
-    """Asks for reports. In a live view, `keep_asking` runs in a thread, so that keys and a resize need not wait."""
+    """Fetches load reports. A live view runs `poll_forever` in a thread, so that key presses and resizes never wait."""
 
     connection: Connection
     query: dict[str, Any]
@@ -115,7 +115,7 @@ def top(
 
 
 def _print(report: Any) -> None:
-    """In a pipe, each line begins with its kind."""
+    """Print one load report. In a pipe, each line starts with its kind: total, path or client."""
     paths, clients = _tables(report)
     if is_terminal():
         print_line(_summary(report))
@@ -132,7 +132,7 @@ def _print(report: Any) -> None:
 
 
 def _tables(report: Any) -> tuple[list[list[Any]], list[list[Any]]]:
-    """Those of the paths and of the clients. The first row is the headings."""
+    """Return the report's table of paths and its table of clients. Each starts with a row of headings."""
 
     def table(rows: Sequence[Any], fields: Sequence[str]) -> list[list[Any]]:
         columns = (*MEASURES, *fields)
@@ -153,7 +153,7 @@ def _missing(report: Any) -> list[str]:
 
 
 def _show_live(source: _Source, absent: str) -> None:
-    """Show the reports until the user quits. `absent` stands above them until the path has any load."""
+    """Show live reports until the user quits. `absent` is a "no such znode" warning, shown until the path has load."""
     threading.Thread(target=source.keep_asking, daemon=True).start()
     sorts = {each[0]: each for each in SORTS}
     with suppress(KeyboardInterrupt), interrupted_by_sigterm(), full_screen() as screen:
@@ -168,7 +168,7 @@ def _show_live(source: _Source, absent: str) -> None:
 
 
 def _lines(report: Any, error: str, columns: int, height: int) -> list[Line]:
-    """Each table gets half of the room, and what the other does not need."""
+    """Lay out a report for the screen. Each of the two tables gets half the rows, plus any that the other leaves."""
     notes = [f"out of date, retrying: {error}"] if error else []
     if missing := _missing(report):
         notes.append("; ".join(missing))
@@ -187,7 +187,7 @@ def _lines(report: Any, error: str, columns: int, height: int) -> list[Line]:
 
 
 def _aligned(table: list[list[Any]]) -> list[str]:
-    """Numbers to the right, and text to the left."""
+    """Format a table as lines, with numbers aligned right and text aligned left."""
     cells = [[f"{each:,}" if isinstance(each, int) else printable(each or "-") for each in row] for row in table]
     widths = [max(map(cell_len, column)) for column in zip(*cells, strict=True)]
     return [
@@ -199,28 +199,28 @@ def _aligned(table: list[list[Any]]) -> list[str]:
     ]
 
 
-# ---- the full-screen view, which leaves the terminal as it was found
+# ---- the full-screen view, which restores the terminal on exit
 
 #: A line, and whether it is a heading.
 Line = tuple[str, bool]
 
 
 class Screen:
-    """Shows lines as text, cut to the terminal's size."""
+    """A full-screen display of text lines, cropped to the terminal's size."""
 
     def __init__(self, live: Live, next_key: Callable[[float], str]) -> None:
         self._live = live
-        #: Waits at most so many seconds for a key. Empty if none came.
+        #: Waits up to the given seconds for a key press, and returns the key, or "" on a timeout.
         self.next_key = next_key
         self._shown: object = None
 
     @property
     def size(self) -> tuple[int, int]:
-        """Columns and lines."""
+        """The terminal's size, as (columns, lines)."""
         return self._live.console.size
 
     def show(self, lines: Sequence[Line]) -> None:
-        """It draws only if the lines or the size have changed."""
+        """Draw `lines`, unless they and the terminal's size are unchanged."""
         if self._shown != (lines, self.size):
             self._shown = lines, self.size
             text = Text(no_wrap=True, overflow="crop")
@@ -231,7 +231,7 @@ class Screen:
 
 @contextmanager
 def full_screen() -> Iterator[Screen]:
-    """The terminal's alternate screen."""
+    """Switch the terminal to its alternate screen, and yield a `Screen` that draws there."""
     with _keys() as next_key, Live(console=Console(), screen=True, auto_refresh=False) as live:
         yield Screen(live, next_key)
 
@@ -243,7 +243,7 @@ def _no_key(timeout_s: float) -> str:
 
 @contextmanager
 def _keys() -> Iterator[Callable[[float], str]]:
-    """Keys come one by one, without echo. Ctrl-Z is off: it would leave the shell on this screen."""
+    """Yield a function that reads one key without echo. Ctrl-Z is disabled: it would leave the shell on this screen."""
     if sys.platform == "win32" or sys.stdin is None or not sys.stdin.isatty():
         yield _no_key
         return
@@ -256,7 +256,7 @@ def _keys() -> Iterator[Callable[[float], str]]:
         if not select.select([terminal], [], [], timeout_s)[0]:
             return ""
         if not (key := os.read(terminal, 1)):
-            raise KeyboardInterrupt  # the terminal has gone
+            raise KeyboardInterrupt  # the terminal was closed
         return key.decode(errors="ignore")
 
     before = termios.tcgetattr(terminal)

@@ -8,7 +8,7 @@ from znoded.cli.connection.admin_client import AdminClient
 from znoded.cli.connection.options import admin_options
 from znoded.cli.output import json_option, print_json, print_line
 
-#: Longer than a member waits for a read and then for the new leader.
+#: The timeout of a transfer request. It is longer than a member's own wait for a read and then for the new leader.
 TRANSFER_TIMEOUT_S = 20.0
 
 

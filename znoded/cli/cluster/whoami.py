@@ -1,4 +1,4 @@
-"""`znoded whoami`: the cluster that the options lead to, and who the user is there."""
+"""`znoded whoami`: shows which cluster the connection options select, and the user's identities and roles there."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def whoami(connection: Connection, as_json: bool) -> None:
 
 
 def _roles(connection: Connection, client: KazooLike) -> list[dict[str, str]]:
-    """The roles in tenants. ZooKeeper and znoded 0.5 answer with the identities instead, and so show none."""
+    """Fetch the user's tenant roles. The result is empty for ZooKeeper and znoded 0.5, which reply with identities."""
     roles: list[dict[str, str]] = []
     start: bytes | None = b"0"
     while start is not None:

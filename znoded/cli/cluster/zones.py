@@ -1,4 +1,4 @@
-"""Zones and priorities as the commands show them, and whether a cluster survives the loss of each zone."""
+"""Formats the members' zones and priorities, and computes whether a cluster survives the loss of each zone."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Voter(NamedTuple):
-    """A voter with its zone, which is empty if it has none."""
+    """A voter and its availability zone. `zone` is empty if no zone is set."""
 
     name: str
     zone: str
@@ -15,7 +15,7 @@ class Voter(NamedTuple):
 
 
 def survives_zone_loss(voters: Sequence[Voter]) -> dict[str, bool | None]:
-    """For each zone, whether a quorum is up outside it; None if that depends on where the voters without a zone are."""
+    """Return, for each zone, whether a quorum is up outside it; None if that depends on voters that have no zone."""
     quorum = len(voters) // 2 + 1
     verdicts: dict[str, bool | None] = {}
     for zone in sorted({each.zone for each in voters if each.zone}):
@@ -28,7 +28,7 @@ def survives_zone_loss(voters: Sequence[Voter]) -> dict[str, bool | None]:
 
 
 def zone_summary(voters: Sequence[Voter]) -> str:
-    """The verdicts of `survives_zone_loss` on one line, the worst first; empty if no voter has a zone."""
+    """Describe in one line which zone losses the cluster survives, worst first; empty if no voter has a zone."""
     verdicts = survives_zone_loss(voters)
     parts = []
     for verdict, words in ((False, "does NOT survive"), (None, "may not survive"), (True, "survives")):
@@ -40,7 +40,7 @@ def zone_summary(voters: Sequence[Voter]) -> str:
 
 
 def placement_columns(zones: Sequence[str], priorities: Sequence[int | None]) -> dict[str, list[str]]:
-    """More columns for a table of members, by heading: the zones if there is one, and the priorities if they differ."""
+    """Return extra columns for a member table, by heading: zones if any is set, and priorities if they differ."""
     columns = {}
     if any(zones):
         columns["zone"] = [zone or "-" for zone in zones]

@@ -1,1 +1,6 @@
-"""The subcommands that configure and run a server."""
+"""The subcommands that configure and run a server: `serve.py`, `check_config.py`, `certs.py` and `init.py`.
+
+`znoded init` keeps a cluster directory with one *bundle* per machine: a folder with its configuration, keys and
+installer. Start at `plan_update` in `cluster_directory.py`: `cluster_file.py` parses cluster.toml, `bundles.py` renders
+the files, `pki.py` issues the certificates, and `generated_files.py` writes the files without losing hand edits.
+"""

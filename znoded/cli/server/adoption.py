@@ -1,4 +1,4 @@
-"""Derives `cluster.toml` from bundles that have none, as those of release 0.6, with their hand edits."""
+"""Reconstructs a missing `cluster.toml` from the servers' bundles, such as those of 0.6, keeping hand edits."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from znoded.common.input_files import read_tables
 
 
 def read_configs(folders: list[Path]) -> dict[str, Table]:
-    """The configurations in these bundles, in the order of their numbers."""
+    """Read the znoded.toml of each bundle folder. Return the configurations by bundle name, in numeric order."""
     configs = {}
     for folder in sorted(folders, key=lambda each: (len(each.name), each.name)):
         try:
@@ -41,7 +41,10 @@ def read_configs(folders: list[Path]) -> dict[str, Table]:
 
 
 def listed_servers(pki: Pki, configs: Mapping[str, Table]) -> list[Server]:
-    """The servers that the bundles list. A member knows its own line best, and has left if a list skips it."""
+    """Return the members and proxies that the bundles' configurations describe.
+
+    If bundles disagree about a member, its own bundle wins. A member whose number any list skips has left the cluster.
+    """
     lines: dict[int, Table] = {}
     servers, left = [], set[int]()
     for name, config in configs.items():
@@ -65,7 +68,7 @@ def listed_servers(pki: Pki, configs: Mapping[str, Table]) -> list[Server]:
 
 
 def adopted(pki: Pki) -> str:
-    """The text of a `cluster.toml` that generates the settings that the bundles have."""
+    """Return the text of a `cluster.toml` that reproduces the settings of the existing bundles."""
     configs = read_configs(pki.bundles)
     servers = listed_servers(pki, configs)
     present = [each for each in servers if each.bundle in configs]
@@ -103,7 +106,7 @@ def _peers(lines: Mapping[Any, Table]) -> str:
 
 
 def _edits(cluster: Cluster, server: Server, config: Table, peers: list[Any]) -> Keys:
-    """How a configuration differs from the generated one. Lists of members and operators follow `cluster.toml`."""
+    """Return the keys in which `config` differs from the generated one, except the lists of members and operators."""
     ours, theirs = bundles.keys_of(cluster, server), flat(config)
     edits = {path: value for path, value in theirs.items() if ours.get(path) != value and path[1:2] != ("members",)}
     if all(each in peers for each in edits.get(("proxy", "upstream"), [None])):

@@ -1,4 +1,4 @@
-"""The text of the files that `znoded init` generates. It reads only files of the package."""
+"""Renders the files of `znoded init`, mainly each machine's folder (its bundle). Reads only the package's own files."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ METRICS_TRUST_FILE = "metrics-clients.crt"
 
 #: The table `cluster.members`, by number.
 Members = Mapping[int, Mapping[str, object]]
-#: The values of nested tables, by their paths.
+#: Flattened TOML tables, which map each key path to its value.
 Keys = dict[tuple[str, ...], Any]
 
 
 def packaged(name: str) -> str:
-    """A file of `conf/`, from a checkout or from where the package has installed it."""
+    """Return the text of the file `conf/NAME`, from the checkout or the installed package."""
     path = Path(__file__).parents[3] / "conf" / name
     if not path.exists():
         installed = [each for each in metadata.files("znoded") or () if each.parts[-2:] == ("conf", name)]
@@ -47,9 +47,10 @@ def packaged(name: str) -> str:
 def generate(
     cluster: Cluster, removed: Mapping[str, str], cas: Mapping[str, str], template: Callable[[str], str]
 ) -> dict[str, str]:
-    """All generated files by their paths. `removed` has the hosts of deleted servers, `template` the files of `conf/`.
+    """Return the text of every generated file, by path.
 
-    The profiles are last: a directory without one is unfinished.
+    `removed` maps the bundle names of deleted servers to their hosts, and `template` reads a file of `conf/`.
+    The operators' profiles come last, because a directory without a profile counts as unfinished.
     """
     files = {}
     unit = template("znoded.service").partition("\n\n")[2]
@@ -69,14 +70,14 @@ def generate(
 
 
 def configuration(cluster: Cluster, server: Server) -> str:
-    """A server's znoded.toml."""
+    """Return the text of a server's znoded.toml."""
     document = tomlkit.parse(_default_text(cluster, server))
     _make_equal(document, nested(keys_of(cluster, server)))
     return tomlkit.dumps(document)
 
 
 def keys_of(cluster: Cluster, server: Server) -> Keys:
-    """A server's keys, with the settings for all, for its kind and for itself. Raises ValueError."""
+    """Return a server's flattened configuration: defaults, then global, group and own settings. Raises ValueError."""
     keys = flat(tomllib.loads(_default_text(cluster, server)))
     for scope in "", GROUPS[server.kind], server.bundle:
         settings = flat(cluster.settings.get(scope, {}))
@@ -96,7 +97,7 @@ def keys_of(cluster: Cluster, server: Server) -> Keys:
 
 
 def _make_equal(document: Any, table: Table) -> None:
-    """Change only the lines that differ."""
+    """Edit a TOML document in place to match `table`, changing only the lines that differ."""
     for name in document.keys() - table.keys():
         del document[name]
     for name, value in table.items():
@@ -107,7 +108,7 @@ def _make_equal(document: Any, table: Table) -> None:
 
 
 def flat(table: Table, at: tuple[str, ...] = ()) -> Keys:
-    """The values of nested tables by their paths."""
+    """Flatten nested tables into a mapping from key path to value."""
     keys: Keys = {}
     for name, value in table.items():
         keys |= flat(value, (*at, name)) if isinstance(value, dict) else {(*at, name): value}
@@ -115,7 +116,7 @@ def flat(table: Table, at: tuple[str, ...] = ()) -> Keys:
 
 
 def nested(keys: Keys) -> Table:
-    """The reverse of `flat`. Of a value and a table at one path, the later one stays."""
+    """Build nested tables from flattened keys. If a value and a table share a path, the later entry wins."""
     root: Table = {}
     for path, value in keys.items():
         table = root
@@ -162,13 +163,13 @@ listen = "{_listener(host, Address.parse(server.entry["peer"]).port)}"
 
 
 def member_line(number: int, members: Members) -> str:
-    """A member's line in `[cluster.members]`."""
+    """Format a member's line for `[cluster.members]`."""
     keys = ", ".join(f"{key} = {json.dumps(value, default=str)}" for key, value in members[number].items())
     return f"{number} = {{ {keys} }}"
 
 
 def _proxy_text(cluster: Cluster, server: Server) -> str:
-    """It inherits `[auth]` from the members."""
+    """Return the proxy-specific part of znoded.toml. It has no `[auth]`, which a proxy inherits from the members."""
     number, host, zone, members = server.number, server.names[0], server.keys.get("zone", ""), cluster.entries
     return f"""\
 # Proxy {number}, for {host}. To install it there: sudo sh install.sh
@@ -239,7 +240,10 @@ def _installer_modules() -> str:
 
 
 def _listener(host: str, port: int) -> str:
-    """Every interface, since the address of a host may be behind NAT. Servers of a trial share one machine."""
+    """Return the listen address for a host: every interface, since the host may be behind NAT.
+
+    A loopback host binds only its own address, because the servers of a trial share one machine.
+    """
     return str(Address(host if is_loopback(host) else "", port))
 
 
@@ -288,7 +292,7 @@ scrape_configs:
 
 
 def _addresses(cluster: Cluster, kind: str, *table: str) -> dict[str, str]:
-    """Where the servers of a kind have the first listener of this table, by bundle."""
+    """Return the address of the first listener in the config table `table` for each server of `kind`, by bundle."""
     addresses = {}
     for server in sorted(getattr(cluster, GROUPS[kind]).values()):
         if places := places_of(keys_of(cluster, server).get((*table, "listen"), [])):

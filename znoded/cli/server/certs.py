@@ -17,7 +17,7 @@ from znoded.net.tls.revocation import LIST_FILE
 
 DEFAULT_CLIENTS = ["client", "admin"]
 
-#: Those that `znoded init` has too.
+#: The options that `znoded certs` and `znoded init` share.
 certificate_options = stacked(
     click.argument("directory", type=click.Path(file_okay=False, path_type=Path)),
     click.option(
@@ -136,7 +136,7 @@ def _replace_ca(pki: Pki, step: str, days: int) -> None:
 
 
 def _revoke(directory: Path, named: list[str]) -> None:
-    """A server may be named by a host that no other has."""
+    """Revoke the named keys and print the next steps. A name may also be a host that belongs to only one server."""
     pki = Pki(directory)
     names: list[str] = []
     if not all(named):
@@ -169,7 +169,7 @@ def _as_revoked(directory: Path, name: str) -> str:
 
 
 def _existing(pki: Pki, named: list[str]) -> dict[str, list[str]]:
-    """The hosts of the certificates that have one of these names or hosts; without any, of all."""
+    """Return {name: hosts} for the certificates that match a name or host in `named`, or for all if it is empty."""
     everyone = {name: pki.hosts_of(name) for name in pki.holders()}
     if unknown := set(named).difference(everyone, *everyone.values()):
         raise click.ClickException(f"there is no certificate for {min(unknown)}; there are {', '.join(everyone)}")
@@ -177,13 +177,13 @@ def _existing(pki: Pki, named: list[str]) -> dict[str, list[str]]:
 
 
 def _to_add(pki: Pki, hosts: list[list[str]], proxies: list[list[str]], clients: list[str]) -> dict[str, list[str]]:
-    """The hosts of each certificate that the options ask for."""
+    """Validate the certificates that the options request, and return them as {name: hosts}."""
     wanted = {f"member-{number}": names for number, names in enumerate(hosts, 1)}
     wanted |= {f"proxy-{number}": [*names, ANY_PROXY] for number, names in enumerate(proxies, 1)}
     if pki.has_bundles and not all(pki.has(name) and pki.hosts_of(name) == wanted[name] for name in wanted):
         raise click.UsageError("this directory has bundles: add members and proxies with `znoded init`")
     wanted |= {name: [] for name in clients if name not in wanted}
     pki.check(wanted)
-    if pki.has_bundles or not hosts:  # otherwise as in 0.5, which made such a certificate for a proxy
+    if pki.has_bundles or not hosts:  # otherwise allow a client named like a host, as 0.5 did for proxies
         pki.check_client_names(wanted)
     return wanted

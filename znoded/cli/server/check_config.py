@@ -86,7 +86,7 @@ def check_config(
 
 
 def _load_toml(file: str, overrides: dict[str, object]) -> tuple[Config, list[str]]:
-    """A member's configuration, or a proxy's, which has other defaults; and the notes on it."""
+    """Load a member's or proxy's TOML file, each with its own defaults. Return the configuration and notes to print."""
     table = read_toml(file)
     config = parse(table, overrides, source=file)
     if not config.is_proxy:
@@ -96,7 +96,7 @@ def _load_toml(file: str, overrides: dict[str, object]) -> tuple[Config, list[st
 
 
 def _printable(text: str) -> str:
-    """A Java escape or a file name can give half a surrogate pair, which no terminal takes."""
+    """Escape lone surrogates, which a terminal cannot print. They come from Java escapes and file names."""
     return text.encode(errors="backslashreplace").decode()
 
 
@@ -122,7 +122,7 @@ def _proxy_summary(config: Config) -> Iterator[str]:
 
 
 def _upstream(config: Config) -> str:
-    """The addresses that a proxy follows, and what protects its connection to them."""
+    """Describe a proxy's upstream addresses and the security of its connection to them."""
     has_secret = config.proxy.secret_file or config.cell.secret_file or config.cell.secret
     protection = f"{'TLS' if config.cell.tls else 'unencrypted'}, {'shared secret' if has_secret else 'no secret'}"
     return f"{', '.join(config.proxy.upstream)}; {protection}"
@@ -186,7 +186,7 @@ def _where(endpoint: str) -> str:
 
 
 def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
-    """Whom the listener of a key serves, and what protects it."""
+    """Return a listener's label, such as "clients" or "peers", and a summary of its encryption and authentication."""
     if key.startswith("proxy.cells."):
         config = cell_config(config, key.split(".")[2])
     name, is_tls_port = key.partition(".")[0], key.startswith("client.tls")
@@ -219,7 +219,7 @@ def _protection(key: str, endpoint: str, config: Config) -> tuple[str, str]:
 
 
 def _protection_of_znodes(config: Config) -> str:
-    """What the admin routes take over from the client ports."""
+    """Describe the credentials needed to read znodes at the admin listener, which follows the client ports' rules."""
     needs = ["a client certificate"] if viewer.needs_certificate(config.client, None) else []
     needs += ["a login"] if config.auth.require and set(config.auth.require) <= VERIFIED.keys() else []
     return f"; znodes only with {' and '.join(needs)}" if needs else ""

@@ -1,4 +1,4 @@
-"""Brings the directory of `znoded init` in line with its description: keys, bundles and the program's source."""
+"""Updates the keys, bundles and program archive in a `znoded init` directory to match its `cluster.toml`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _HISTORY_LINE = re.compile(r"[0-9]+ [0-9a-f]{16} .+")
 
 
 class Update(NamedTuple):
-    """What `--update` is to write. `wanted` has the hosts of every listed certificate, and `new` of those to make."""
+    """The changes that `--update` plans. `wanted` maps each listed certificate to its hosts; `new` those to issue."""
 
     cluster: Cluster
     files: GeneratedFiles
@@ -43,7 +43,7 @@ class Update(NamedTuple):
 
 
 def read_cluster(directory: Path, text: str = "") -> Cluster:
-    """Read `cluster.toml`, or `text` in its place. Files that its settings name may exist only on the servers."""
+    """Parse and validate `cluster.toml`, or `text` if given. Files named in its settings need not exist locally."""
     path = directory / CLUSTER_FILE
     try:
         cluster = parse_cluster(tomllib.loads(text) if text else read_tables(str(path)))
@@ -62,7 +62,7 @@ def read_cluster(directory: Path, text: str = "") -> Cluster:
 
 
 def _has_second_admin_table(text: str) -> bool:
-    """Whether a table header that clashes with keys such as `admin.edit` is all that keeps a text from being TOML."""
+    """Return whether `text` is invalid TOML only because an admin table header clashes with a key like `admin.edit`."""
     return not _is_toml(text) and _is_toml(text.replace(".admin]", ".renamed]"))
 
 
@@ -75,7 +75,7 @@ def _is_toml(text: str) -> bool:
 
 
 def check_is_not_a_clone(directory: Path) -> None:
-    """Refuse to go on without a CA in a directory that has a cluster's description or bundles."""
+    """Raise ClickException if the directory has a cluster's files but no CA key, as a fresh git clone does."""
     is_described = re.search(r"^\s*operators\s*=", GeneratedFiles(directory).text(CLUSTER_FILE), re.MULTILINE)
     if (is_described or any(directory.glob(f"member-*/{INSTALLER}"))) and not Pki(directory).path(CA, "key").exists():
         raise click.ClickException(
@@ -85,7 +85,7 @@ def check_is_not_a_clone(directory: Path) -> None:
 
 
 def plan_update(directory: Path) -> Update:
-    """Compare the directory with its `cluster.toml`, and write nothing."""
+    """Return the changes that would make the directory match its `cluster.toml`. Nothing is written."""
     pki, files = Pki(directory), GeneratedFiles(directory)
     if not (pki.has_bundles and pki.has(CA)):
         check_is_not_a_clone(directory)
@@ -98,7 +98,7 @@ def plan_update(directory: Path) -> Update:
     cluster = read_cluster(directory, files.changes.get(CLUSTER_FILE, ""))
     wanted = wanted_certificates(pki, cluster.servers.values(), [*cluster.operators, *cluster.clients])
     holders = pki.holders()
-    own = [name for name in wanted if name in holders or not pki.has(name)]  # the others are of the operator's own CA
+    own = [name for name in wanted if name in holders or not pki.has(name)]  # skip those from an external CA
     new = {name: wanted[name] for name in own if pki.needs_key(name) or wanted[name] != pki.hosts_of(name)}
     hosts = [*wanted.values(), *map(pki.hosts_of, holders)]
     for name, text in generate(directory, cluster).items():
@@ -111,14 +111,14 @@ def plan_update(directory: Path) -> Update:
 
 
 def _restore_history(directory: Path, name: str, files: GeneratedFiles) -> None:
-    """Put back the lines that `git revert` took from a history. Without them, the installer takes a bundle for old."""
+    """Restore the lines that `git revert` removed from a bundle's history, or the installer would consider it stale."""
     lines = files.text(name).splitlines()
     if lost := [each for each in committed_lines(directory, name) if _HISTORY_LINE.match(each) and each not in lines]:
         files.changes[name] = "".join(f"{each}\n" for each in lines + lost)
 
 
 def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) -> None:
-    """Generate all files from `cluster.toml`, and say what changes."""
+    """Regenerate all files from `cluster.toml`, and print the changes. A dry run only prints."""
     pki, planned = Pki(directory), plan_update(directory)
     cluster, files, _, new = planned
     report = [f"{pki.path(name).name}: a new certificate" for name in new]
@@ -138,7 +138,7 @@ def update(directory: Path, days: int, program: bytes | None, is_dry_run: bool) 
 
 
 def warn_of_keys(directory: Path, planned: Update) -> None:
-    """Name the keys that are in git, missing, expired, or valid but not listed."""
+    """Warn about keys that are in git, missing, expired, or still valid but not listed in `cluster.toml`."""
     pki, wanted = Pki(directory), planned.wanted
     warn_of_exposed_secrets(directory)
     if missing := [name for name in pki.holders() if name in planned.cluster.servers and not pki.has_key(name)]:
@@ -151,12 +151,12 @@ def warn_of_keys(directory: Path, planned: Update) -> None:
 
 
 def generate(directory: Path, cluster: Cluster) -> dict[str, str]:
-    """Return the generated files by their paths."""
+    """Render all generated files of the cluster directory, and return their text by path. Nothing is written."""
     silent = [n for n, each in cluster.entries.items() if not each.get("client") and each.get("role") != "learner"]
     if silent and any(each.get("client") for each in cluster.entries.values()):
         warn(f"warning: Curator would not use member {silent[0]}: give every member a `client` address, or none")
     pki = Pki(directory)
-    # The playbook of 0.7 uninstalls all that the inventory calls removed, also if a copy now describes another cluster.
+    # The 0.7 playbook uninstalls every `removed` host, even if this directory is a copy that describes another cluster.
     peers = {each["peer"] for each in cluster.entries.values()}
     removed = {
         name: host
@@ -168,14 +168,14 @@ def generate(directory: Path, cluster: Cluster) -> dict[str, str]:
 
 
 def deleted_servers(directory: Path, cluster: Cluster) -> dict[str, str]:
-    """Return the host of each server whose line was deleted, until a roll-out has taken its installer away."""
+    """Return {bundle: host} for servers deleted from `cluster.toml` whose installer no roll-out has removed yet."""
     pki = Pki(directory)
     installable = [each.name for each in pki.bundles if (each / HISTORY).exists() and (each / INSTALLER).exists()]
     return {name: pki.hosts_of(name)[0] for name in installable if name not in cluster.servers and pki.has(name)}
 
 
 def wanted_certificates(pki: Pki, servers: Iterable[Server], clients: Collection[str]) -> dict[str, list[str]]:
-    """The hosts of each certificate that is needed. The further names of an old server need not be given again."""
+    """Return {name: hosts} for each required certificate. An existing server keeps its additional host names."""
     wanted = {each.bundle: each.names + [ANY_PROXY] * (each.kind == "proxy") for each in servers} | {PROMETHEUS: []}
     for name in filter(pki.has, wanted):
         if set(wanted[name]) <= {ANY_PROXY, *pki.hosts_of(name)}:
@@ -188,7 +188,7 @@ def wanted_certificates(pki: Pki, servers: Iterable[Server], clients: Collection
 
 
 def make_keys(directory: Path, wanted: Mapping[str, list[str]], days: int) -> None:
-    """Make the keys and certificates that are missing, revoked, or for other hosts."""
+    """Issue each wanted certificate that is missing, revoked, or for other hosts, with a new key where needed."""
     pki = Pki(directory)
     for name, hosts in wanted.items():
         if is_bundle := bool(hosts) or name == PROMETHEUS:
@@ -205,9 +205,10 @@ def make_keys(directory: Path, wanted: Mapping[str, list[str]], days: int) -> No
 def write(
     directory: Path, cluster: Cluster, names: Iterable[str], files: GeneratedFiles, program: bytes | None
 ) -> list[str]:
-    """Write the program and the files, and add a line to the history of each of these bundles that has changed.
+    """Write the program archive and the pending files, and return the names of the files that changed.
 
-    install.sh reads those lines: a number, a checksum, and the members as NUMBER=PEER/ROLE/CLIENT.
+    Each changed bundle in `names` gets a new line in its history file, which install.sh reads: a sequence number, a
+    checksum, and the members as NUMBER=PEER/ROLE/CLIENT.
     """
     if program:
         write_file(directory / PROGRAM, program)

@@ -1,4 +1,4 @@
-"""`cluster.toml`, which describes a cluster of `znoded init`: its model, and its text. Pure."""
+"""Parses, validates and edits `cluster.toml`, the cluster description that `znoded init` works from. No I/O."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from znoded.config.values import Problem
 CLUSTER_FILE = "cluster.toml"
 PEER_PORT = 2888
 MAX_NUMBER = 254
-#: The table of each kind of server.
+#: The name of the table that lists each kind of server.
 GROUPS = {"member": "members", "proxy": "proxies"}
 TEMPLATE = """\
 # Describes the cluster. After an edit, roll it out: ansible-playbook deploy.yml
@@ -37,14 +37,14 @@ clients = []
 [settings]
 # Keys of znoded.toml for all servers. For some, add [settings.members], [settings.proxies] or [settings.member-2].
 """
-#: Follows the template for a new cluster. The key is dotted: a header would take in the lines that are added below it.
+#: Appended to TEMPLATE for a new cluster. The key is dotted because a table header would capture lines added below it.
 NEW_SETTINGS = "admin.edit = true  # the web page may change znodes. Write other admin keys like this too\n"
 
 Table = dict[str, Any]
 
 
 class Server(NamedTuple):
-    """A member or proxy. The first of its `names` is its host, and `keys` is the rest of its line."""
+    """A member or proxy in `cluster.toml`. `names[0]` is its host, and `keys` holds the other keys of its entry."""
 
     kind: str
     number: int
@@ -57,7 +57,7 @@ class Server(NamedTuple):
 
     @property
     def entry(self) -> Table:
-        """A member's line in `[cluster.members]`."""
+        """This member's entry in the `[cluster.members]` table of znoded.toml."""
         return {"peer": str(Address(self.names[0], PEER_PORT)), **self.keys}
 
 
@@ -100,7 +100,7 @@ def _settings(value: object, at: str, problems: list[Problem]) -> dict[str, Tabl
 
 @dataclass(frozen=True)
 class Cluster:
-    """`settings` are by the bundle or group that they are for, and under "" for all."""
+    """A parsed `cluster.toml`. `settings` is keyed by scope: a bundle name, a group name, or "" for all servers."""
 
     members: Mapping[str, Server] = key(_servers("member"))
     operators: list[str] = key(_names)
@@ -110,17 +110,17 @@ class Cluster:
 
     @property
     def servers(self) -> dict[str, Server]:
-        """By bundle, with the members first."""
+        """All members and then all proxies, by bundle name such as "member-1"."""
         return {each.bundle: each for each in sorted([*self.members.values(), *self.proxies.values()])}
 
     @property
     def entries(self) -> dict[int, Table]:
-        """The table `[cluster.members]`."""
+        """The `[cluster.members]` table of znoded.toml, by member number."""
         return {each.number: each.entry for each in sorted(self.members.values())}
 
 
 def parse_cluster(tables: Table) -> Cluster:
-    """Check the tables of the file, except the keys of its settings. Raises UsageError."""
+    """Validate `cluster.toml`, except the keys in `[settings]`, and return it as a `Cluster`. Raises UsageError."""
     problems: list[Problem] = []
     if (cluster := read_section(Cluster, tables, "", problems)) is None:
         raise click.UsageError("; ".join(map(str, problems)).replace("[] needs", "the file needs"))
@@ -135,7 +135,7 @@ def parse_cluster(tables: Table) -> Cluster:
 
 
 def check_hosts(hosts: list[str]) -> None:
-    """Refuse hosts at which the servers could not reach each other."""
+    """Raise UsageError if servers on these hosts could not reach each other."""
     machines = ["127.0.0.1" if host == "localhost" else host for host in hosts]
     for host in machines:
         address = str(Address(host, PEER_PORT))
@@ -149,7 +149,7 @@ def check_hosts(hosts: list[str]) -> None:
 
 
 def with_added(text: str, servers: Iterable[Server] = (), **names: Iterable[str]) -> str:
-    """The file with the lines of these servers, and with further `operators` or `clients`. Comments stay."""
+    """Return the `cluster.toml` text with these servers, `operators` and `clients` added. Comments are preserved."""
     document: Any = tomlkit.parse(text if text.endswith("\n") else f"{text}\n")
     for server in servers:
         line = tomlkit.inline_table()

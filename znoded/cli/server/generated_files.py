@@ -1,4 +1,4 @@
-"""Writes the generated files of `znoded init`, and tells them from those that were edited by hand."""
+"""Writes the generated files of `znoded init`, and detects hand edits by the checksums in generated.json."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from znoded.common.addresses import host_of
 from znoded.common.input_files import read_text
 
 RECORD = "generated.json"
-#: The SHA-256 of the installer, the alert rules and the dashboard of 0.6.0, which kept no record.
+#: The SHA-256 checksums of the installer, alert rules and dashboard of 0.6.0, which wrote no generated.json.
 _OF_0_6 = (
     "165c7aef5a2101a3dcfe4d1f9b8b7abe997716a9b6b81f31828844f58088099d",
     "bbe4240e55feb25ab2e7122f6915fe387a8a731c9084c5f7bd9d055fbbbb1314",
@@ -43,13 +43,13 @@ def _is_of_0_6(path: Path) -> bool:
 
 
 def update_installer(bundle: Path) -> None:
-    """Replace the unedited installer of 0.6.0, which would put an older revocation list over a newer one."""
+    """Replace an unedited 0.6.0 installer, which would overwrite a newer revocation list with an older one."""
     if _is_of_0_6(bundle / INSTALLER):
         write_file(bundle / INSTALLER, installer(bundle.name, packaged).encode(), 0o755)
 
 
 class GeneratedFiles:
-    """Collects `changes` by their paths in the directory, until `write` stores them."""
+    """Buffers changes to a directory's generated files until `write`. `changes` maps relative paths to new text."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -60,7 +60,7 @@ class GeneratedFiles:
 
     @property
     def names(self) -> set[str]:
-        """The paths of all files that are generated or to be written."""
+        """The paths of all files that were generated earlier or have a pending change."""
         return {*self._record, *self.changes}
 
     def for_copy(self, directory: Path) -> GeneratedFiles:
@@ -70,17 +70,20 @@ class GeneratedFiles:
         return files
 
     def text(self, name: str) -> str:
-        """What a file will have; empty if there is none."""
+        """Return a file's pending text, or else its text on disk, or "" if the file does not exist."""
         return self.changes.get(name) or _text(self._directory / name)
 
     def is_edited(self, name: str) -> bool:
-        """Whether a file has text that is neither generated nor adopted."""
+        """Return whether a file was edited by hand since it was generated or adopted into `cluster.toml`."""
         text = self.text(name)
         is_ours = checksum(text) == self._record.get(name) or _is_of_0_6(self._directory / name)
         return not is_ours and text not in ("", self.text(f"{name}.adopted"))
 
     def update(self, name: str, new: str, hosts: Collection[str] = ()) -> None:
-        """Bring a file up to date. `hosts` are those of all servers so far. Raises for an edit that cannot stay."""
+        """Stage a file's newly generated text. Raises ClickException if a hand edit conflicts with that text.
+
+        `hosts` holds the hosts of all past and present servers, to recognize generated server lists in an edited file.
+        """
         old, path = self.text(name), self._directory / name
         has_changed = self._record.get(name) != checksum(new)
         if old == new or not self.is_edited(name):
@@ -109,19 +112,19 @@ class GeneratedFiles:
         return click.ClickException(f"{self._directory / name} was edited by hand. {advice}")
 
     def difference(self, name: str, new: str) -> str:
-        """A unified diff from the stored file."""
+        """Return a unified diff from the file on disk to `new`."""
         old = _text(self._directory / name)
         lines = difflib.unified_diff(old.splitlines(), new.splitlines(), name, f"{name} (generated)", lineterm="")
         return "".join(f"{line}\n" for line in lines)
 
     def write(self) -> list[str]:
-        """Write the files that differ, and return their names."""
+        """Write the pending files that differ from those on disk, and return their names."""
         changes = self.changes | {RECORD: json.dumps(self._record, indent=2, sort_keys=True) + "\n"}
         names = [name for name, text in changes.items() if self.write_now(name, text)]
         return [name for name in names if name != RECORD]
 
     def write_now(self, name: str, text: str) -> bool:
-        """Write one file if it differs, and return whether it did."""
+        """Write one file unless it already has this text. Return whether it was written."""
         if text == _text(self._directory / name):
             return False
         path = (self._directory / name).resolve()
@@ -137,7 +140,7 @@ def _is_same_toml(old: str, new: str) -> bool:
 
 
 def _with_servers(old: str, new: str, hosts: Collection[str]) -> str:
-    """An edited profile or Prometheus job with the new lists of servers; empty if its lists are not ours."""
+    """Copy the server lists of `new` into `old`, an edited profile or Prometheus job; "" if its lists are custom."""
     old_lists, new_lists = _SERVER_LIST.findall(old), _SERVER_LIST.findall(new)
     addresses, new_addresses = (
         re.findall(r"[^\"', ]{2,}", " ".join(each[1:-1] for each in lists)) for lists in (old_lists, new_lists)

@@ -30,7 +30,7 @@ def with_ignore_rules(text: str) -> str:
 
 
 def warn_of_exposed_secrets(directory: Path) -> None:
-    """Name the secrets that git tracks, and the keys with unusual names that `git add` would take."""
+    """Warn about secrets that git tracks, and about private keys with unusual names that `git add` would pick up."""
     patterns = [f"--exclude={each}" for each in (*_SECRETS, "!ca.p12")]
     found = _git(directory, "ls-files", "-z", "--cached", "--ignored", *patterns)
     for scope in "--cached", "--untracked":

@@ -1,4 +1,4 @@
-"""`znoded init`: writes the files of a secured cluster, with one bundle for each machine."""
+"""`znoded init`: writes the files of a secured cluster, with one folder (a bundle) for each machine."""
 
 from __future__ import annotations
 
@@ -80,7 +80,10 @@ def _add(
     days: int,
     source: bytes | None,
 ) -> None:
-    """Write what these servers and clients lack. Hand edits of the bundles' members count, and no bundle changes."""
+    """Create the missing bundles and certificates for these servers and clients.
+
+    Existing bundles are not changed, but hand edits of their member lists are taken into account.
+    """
     pki, files = Pki(directory), GeneratedFiles(directory)
     if pki.has("member-1") and not pki.has_bundles:
         raise click.ClickException(
@@ -107,7 +110,7 @@ def _add(
     pki.check(certificates)
     pki.check_can_sign(filter(pki.needs_key, certificates))
     new = [name for name in certificates if is_first_run or pki.needs_key(name)]
-    if text or not old:  # only --update adopts a directory
+    if text or not old:  # only --update adds a cluster.toml to existing bundles
         files.changes[CLUSTER_FILE] = described
 
     directory.mkdir(0o700, parents=True, exist_ok=True)
@@ -137,7 +140,7 @@ def _hosts_in(members: Members) -> dict[int, str]:
 
 
 def _zones(text: str | None, hosts: int, proxies: int) -> list[str]:
-    """One for each host and proxy; empty for none."""
+    """Parse `--zones` into one zone per member and then per proxy, with "" where no zone is given."""
     problems: list[values.Problem] = []
     zones = [values.zone(zone.strip(), "", problems) for zone in text.split(",")] if text else [""] * hosts
     if problems:
@@ -149,7 +152,7 @@ def _zones(text: str | None, hosts: int, proxies: int) -> list[str]:
 
 
 def _numbered(pki: Pki, kind: str, given: list[list[str]], zones: list[str], old: Collection[Server]) -> list[Server]:
-    """A host keeps the number of an earlier run, and a new one takes the next that no server has had."""
+    """Return a numbered `Server` per host. A known host keeps its number; a new host gets the next never-used one."""
     check_hosts([names[0] for names in given])
     known = {each.names[0]: each for each in old if each.kind == kind}
     number = max((each.number for each in known.values()), default=0)

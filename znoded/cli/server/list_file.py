@@ -1,4 +1,4 @@
-"""The content of ca.crl, as `znoded certs --revoke` writes it: one standard CRL for each CA."""
+"""Builds ca.crl for `znoded certs --revoke`. The file holds one standard certificate revocation list (CRL) per CA."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from znoded.net.tls.revocation import RevocationList, key_id
 def with_revoked(
     lists: Sequence[RevocationList], ca: Pair, revoked: Iterable[x509.Certificate]
 ) -> list[RevocationList]:
-    """Merge the lists of a CA into one that also revokes the keys of these certificates, and ends with the CA."""
+    """Return `lists` with this CA's CRLs merged into one that also revokes `revoked`, and expires with the CA."""
     now = datetime.now(UTC)
     own = [each for each in lists if each.is_of(ca.certificate)]
-    # Of two entries for one certificate, the one with a key stays.
+    # If a certificate has two entries, keep the entry that has a key id.
     old = sorted((entry for each in own for entry in each.parsed), key=_has_key)
     entries = {entry.serial_number: entry for entry in old}
     for certificate in revoked:
@@ -42,7 +42,7 @@ def _has_key(entry: x509.RevokedCertificate) -> bool:
 
 
 def lists_pem(lists: Iterable[RevocationList]) -> bytes:
-    """Write the lists, each below a line for each of its keys. By those lines, install.sh tells which is newer."""
+    """Encode CRLs as PEM, with a text line per revoked key. install.sh uses those lines to find the newer file."""
     content = b""
     for each in lists:
         content += "".join(f"Revoked key {key.hex()}\n" for key in sorted(each.keys)).encode()

@@ -1,4 +1,4 @@
-"""`znoded serve --members N`: a cluster of processes on loopback, which starts again on its data."""
+"""`znoded serve --members N`: runs a local cluster of processes on loopback, and keeps its data between runs."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ from znoded.testing.local_cluster import LocalCluster, Ports
 from znoded.testing.ports import HOST, free_port
 from znoded.testing.process import Process
 
-#: So many lines of its log are shown for a member that does not start.
+#: The number of log lines shown for a member that fails to start.
 LOG_LINES = 8
 
 
 def run_cluster(count: int, config: Config, directory: Path) -> None:
-    """Serve until SIGINT or SIGTERM. The listeners of `config` are member 1's. Raises ClickException."""
+    """Run `count` members until SIGINT or SIGTERM. `config` has the listeners of member 1. Raises ClickException."""
     _refuse_what_members_cannot_share(config)
     clients = _ports("--client", config.client.listen, count)
     admins = _ports("--admin", [config.admin.listen or ""], count)
@@ -59,7 +59,7 @@ def run_cluster(count: int, config: Config, directory: Path) -> None:
 
 
 def _common_settings(config: Config) -> dict[str, Any]:
-    """With absolute paths, since each member runs in its own directory."""
+    """Return the settings that all members share. Paths are absolute, since each member runs in its own directory."""
     settings = tomllib.loads(to_toml(config))
     del settings["data_dir"]
     for table in ("client", "admin", "api"):
@@ -87,7 +87,7 @@ def _refuse_what_members_cannot_share(config: Config) -> None:
 
 
 def _ports(option: str, endpoints: Sequence[str], count: int) -> list[int]:
-    """One for each member, counted up from that of the only endpoint."""
+    """Return one port per member, counting up from the port of the single endpoint. Port 0 picks free ports."""
     place = place_of(endpoints[0]) if len(endpoints) == 1 and endpoints[0].startswith("tcp:") else None
     if place is None or place.interface not in ("", HOST, "localhost") or place.port + count - 1 > PORT_MOST:
         raise click.ClickException(
@@ -116,7 +116,7 @@ def _unused_ports(count: int, taken: Sequence[int]) -> list[int]:
 
 @contextmanager
 def _locked(directory: Path) -> Iterator[None]:
-    """A second command would rewrite the files of the running members."""
+    """Create and lock the cluster's directory, so that a second command cannot rewrite the running members' files."""
     if is_znoded_directory(str(directory)):
         raise click.ClickException(f"{directory} holds the data of a single server: give --members another --data-dir")
     if directory.exists() and not directory.is_dir():
@@ -135,7 +135,7 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _stored_peer_ports(directory: Path, count: int) -> list[int]:
-    """Those of the last run, which the members' data names too. Empty if there was none."""
+    """Return the peer ports of the previous run, or [] on a first run. The members' data requires the same ports."""
     path = min(directory.glob(MEMBER_FILES), default=None)
     if path is None:
         return []
@@ -154,7 +154,7 @@ def _stored_peer_ports(directory: Path, count: int) -> list[int]:
 
 
 def _check_free(ports_by_option: dict[str, list[int]]) -> None:
-    """Otherwise another server's answer on one of them could pass for a member's."""
+    """Raise ClickException unless all ports are free. Another server on such a port could be mistaken for a member."""
     with ExitStack() as held:
         for option, ports in ports_by_option.items():
             for port in ports:
@@ -177,7 +177,7 @@ def _describe(cluster: LocalCluster[Process], apis: Sequence[int], directory: Pa
 
 
 def _watch(cluster: LocalCluster[Process]) -> None:
-    """A member that exits stays down, so that a failover and a lost quorum can be tried."""
+    """Report each member that exits until none is left. None is restarted, so users can try failover or quorum loss."""
     running = dict(enumerate(cluster, 1))
     while running:
         time.sleep(SIGNAL_CHECK_S)

@@ -1,6 +1,6 @@
-"""Checks a configuration against this machine and this user: the paths that a server writes, and its ports.
+"""Checks that this user on this machine can use a configuration's paths and ports.
 
-Only what would fail the start is an error, which `check-config --strict` refuses.
+A finding is an error only if the server would fail to start. `check-config --strict` fails on errors.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ from znoded.config.znoded_data import holds_its_log, is_znoded_directory
 from znoded.zab_raft.errors import DirectoryError
 from znoded.zab_raft.storage.directory import find_meta
 
-#: Backups often go to a network file system, and a member starts while that hangs.
+#: The timeout for checking the backup directory. A network file system may hang, which does not stop a member's start.
 BACKUP_TIMEOUT_S = 5.0
 _CHOWN = "give the directory and its files to the server's user, and run this check as that user"
 
 
 class Finding(NamedTuple):
-    """What is wrong with a key, and whether the start would fail."""
+    """A problem with a configuration key. `is_error` means that the server would fail to start."""
 
     key: str
     message: str
@@ -38,7 +38,7 @@ class Finding(NamedTuple):
 
 
 def machine_findings(config: Config) -> list[Finding]:
-    """Leaves no file behind, and accepts no connection."""
+    """Check the configured paths and ports, and return the problems. Leaves no files and accepts no connections."""
     found = [*(() if config.is_proxy else _storage(config)), *_audit(config), *_listeners(config)]
     if not config.is_proxy:
         found.append(Finding("cluster.listen", loopback_warning(config)))
@@ -64,7 +64,7 @@ def _storage(config: Config) -> Iterator[Finding]:
 
 
 def _locked_directory(key: str, path: str, *, is_needed: bool, is_new: bool) -> Finding:
-    """Check a directory that a start locks. After a restore as root, its files are often root's."""
+    """Check access to a data or log directory. After a restore run as root, root often owns its files."""
     if why := _why_not_directory(path):
         return Finding(key, why, is_needed and (is_new or not os.access(Path(path, "lock"), os.W_OK)))
     if os.path.exists(meta := Path(path, "meta")) and not os.access(meta, os.R_OK):
@@ -111,7 +111,10 @@ def _audit(config: Config) -> Iterator[Finding]:
 
 
 def _listeners(config: Config) -> Iterator[Finding]:
-    """A port or address that is not free is only a warning: its server may be running, or the network starting."""
+    """Check that each listener can be opened.
+
+    A busy port or a missing address is only a warning: the server may be running, or the network still starting.
+    """
     made = [] if config.is_proxy else [Path(each) for each in (config.data_dir, config.log.dir) if each]
     has_run = not config.is_proxy and (is_znoded_directory(config.data_dir) or config.migrate is not None)
     for key, endpoint in listeners(config):
@@ -131,7 +134,7 @@ def _listeners(config: Config) -> Iterator[Finding]:
 
 
 def _bind_error(place: Place) -> Exception | None:
-    """None if one of the addresses of the interface can be bound."""
+    """Try to bind a listener's port. Return the first error, or None if any address of its interface can be bound."""
     try:
         found = socket.getaddrinfo(place.interface or "0.0.0.0", place.port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
@@ -149,7 +152,7 @@ def _bind_error(place: Place) -> Exception | None:
 
 
 def _why_not_directory(path: str, *, is_made: bool = True) -> str:
-    """Why no file can be made in a directory; empty if one can. `is_made`: the server makes it if it is missing."""
+    """Return why no file can be created in a directory, or "". `is_made` means that the server creates it if needed."""
     nearest = next(each for each in (Path(path), *Path(path).parents) if not is_made or os.path.lexists(each))
     try:
         tempfile.TemporaryFile(dir=nearest).close()
@@ -162,6 +165,6 @@ def _why_not_directory(path: str, *, is_made: bool = True) -> str:
             errno.ENOTDIR: f"{nearest} must be a directory",
             errno.ELOOP: "correct the link",
         }
-        if error.errno in advice:  # a member starts on a full disk
+        if error.errno in advice:  # ignore other errors: a member starts even on a full disk
             return f"cannot write in {path}: {error.strerror}; {advice[error.errno]}"
     return ""

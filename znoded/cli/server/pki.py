@@ -1,4 +1,4 @@
-"""The certificates and keys in a directory of `znoded certs` or `znoded init`."""
+"""Issues, renews and revokes the certificates and keys in a `znoded certs` or `znoded init` directory."""
 
 from __future__ import annotations
 
@@ -40,17 +40,17 @@ HOW_TO_GET_KEYS = (
     "Git has no keys: copy them from a colleague's directory or from where you keep them, "
     'as "Work in a team" in docs/operate/changes.md shows'
 )
-#: In the certificate of every proxy. Members list it in `proxy.hosts`, and so take a new proxy without a restart.
+#: A host name in every proxy's certificate. Members list it in `proxy.hosts`, so a new proxy needs no member restart.
 ANY_PROXY = "proxy.znoded.invalid"
-#: Java's usual one: a trust store holds no secret.
+#: Java's default password, which is enough because a trust store holds no secret.
 TRUST_STORE_PASSWORD = b"changeit"
-#: While this file is in the directory, its stores are written with 3DES and SHA-1, which an old Java 8 needs.
+#: A marker file. While it exists, .p12 files are written with 3DES and SHA-1, which old Java 8 releases need.
 LEGACY_MARK = "pkcs12.legacy"
 PUBLIC, PRIVATE = 0o644, 0o600
 CLIENT_USES = (ExtendedKeyUsageOID.CLIENT_AUTH,)
-#: A server dials the members with the certificate that it listens with.
+#: A server uses the same certificate to accept connections and to connect to members.
 SERVER_USES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
-#: OpenSSL's strict mode, the default of Python 3.13, wants the key usage stated.
+#: OpenSSL's strict mode, the default in Python 3.13, requires an explicit key usage.
 CA_USAGE = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
 END_USAGE = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
 
@@ -61,24 +61,24 @@ _CLIENT_NAME = re.compile(rf"(?!{CA}$|{METRICS_CA}$|member-[0-9]+$)\w[\w.-]{{0,6
 
 
 def server_names(_context: object, _option: object, text: str | None) -> list[list[str]]:
-    """Read an option HOST+HOST,HOST,... into the names of each server."""
+    """Parse a HOST+HOST,HOST,... option into a list of host names for each server."""
     return [] if text is None else [names_of_server(server) for server in text.split(",")]
 
 
 def names_of_server(server: str) -> list[str]:
-    """Read HOST+HOST into names."""
+    """Parse HOST+HOST into one server's normalized host names."""
     hosts = []
     for host in (each.strip().strip("[]").rstrip(".").lower() for each in server.split("+")):
         if not is_ip_address(host) and not _HOST_NAME.fullmatch(host):
             raise click.BadParameter(f"{host!r} is not a host name or IP address without a port")
         hosts.append(str(ipaddress.ip_address(host)) if is_ip_address(host) else host)
-    if any(host in _LOOPBACK for host in hosts):  # on one machine, both spellings are used
+    if any(host in _LOOPBACK for host in hosts):  # local clients use both localhost and 127.0.0.1
         hosts.extend(_LOOPBACK)
     return list(dict.fromkeys(hosts))
 
 
 def client_names(_context: object, _option: object, text: str | None) -> list[str] | None:
-    """Read an option NAME,NAME,...; None if it is not given."""
+    """Parse a NAME,NAME,... option into client names. Return None if the option is absent."""
     names = [name.strip() for name in (text or "").split(",") if name.strip()]
     for name in names:
         if not _CLIENT_NAME.fullmatch(name):
@@ -88,34 +88,37 @@ def client_names(_context: object, _option: object, text: str | None) -> list[st
 
 
 def write_file(path: Path, content: bytes, mode: int = PUBLIC) -> None:
-    """Write a file whole or not at all, and make its directory."""
+    """Write a file atomically, creating its directory if needed."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with atomic_file(path, mode) as file:
         file.write(content)
 
 
 class Pki:
-    """Each holder has NAME.crt and NAME.key. Methods raise ClickException or OSError."""
+    """The CAs, certificates and keys in one directory.
+
+    A *holder* is a server or client with the files NAME.crt and NAME.key. Methods raise ClickException or OSError.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
     def path(self, name: str, suffix: str = "crt") -> Path:
-        """A file of a holder. It is in the holder's bundle, if there is one."""
+        """Return the path of NAME.SUFFIX: in the bundle folder of that name if there is one, or else at the top."""
         has_bundle = self.has_bundles and (self._directory / name).is_dir()
         return self._directory / (name if has_bundle else "") / f"{name}.{suffix}"
 
     @property
     def has_bundles(self) -> bool:
-        """Whether `znoded init` has made the directory."""
+        """Whether `znoded init` created the directory, so that it has a folder (a bundle) for each machine."""
         return (self._directory / f"{METRICS_CA}.crt").exists()
 
     def has(self, name: str) -> bool:
-        """Whether there is a certificate of this name."""
+        """Return whether a certificate with this name exists."""
         return self.path(name).exists()
 
     def has_key(self, name: str) -> bool:
-        """Whether the key that fits a certificate is here."""
+        """Return whether the directory has the private key that matches the named certificate."""
         try:
             self._pair(name)
         except (click.ClickException, OSError):
@@ -123,7 +126,7 @@ class Pki:
         return True
 
     def check_can_sign(self, names: Iterable[str]) -> None:
-        """Refuse, before anything is written, if a CA that is to sign one of these certificates lacks its key."""
+        """Raise ClickException if a CA that must sign one of these certificates lacks its key. Call before writing."""
         for name in names:
             is_for_metrics = name == "prometheus" and self.has_bundles
             ca = self._issuer_of(name) if self.has(name) else METRICS_CA if is_for_metrics else CA
@@ -137,14 +140,14 @@ class Pki:
         return [each for each in folders if _BUNDLE.fullmatch(each.name) and each.is_dir()]
 
     def needs_key(self, name: str) -> bool:
-        """Whether a name has no certificate, or one that `revoke` or the CA's own list has revoked."""
+        """Return whether `name` has no certificate, or a certificate that any CRL of its CA revokes."""
         if not self.has(name):
             return True
         cas, own = self._issuers(self._issuer_of(name)), self._certificate(name)
         return any(each.revokes(own) and any(map(each.is_of, cas)) for each in _lists_in(self._list_files))
 
     def revoke(self, names: Sequence[str]) -> None:
-        """Add the keys of these holders to the list. Their files stay until they get new ones."""
+        """Add the named keys to every copy of the revocation list. Their files remain until new keys replace them."""
         with self._locked():
             lists = _lists_in(self._list_files)
             for ca in CA, METRICS_CA:
@@ -156,7 +159,7 @@ class Pki:
                 write_file(path, lists_pem(lists))
 
     def copy_list(self) -> None:
-        """Write the list wherever a revoked key is missing: in a new bundle, or after an interrupted `revoke`."""
+        """Rewrite each ca.crl that lacks a revoked key, as in a new bundle or after an interrupted `revoke`."""
         keys = _keys_in(self._list_files)
         for path in self._list_files:
             if _keys_in([path]) != keys:
@@ -165,12 +168,12 @@ class Pki:
 
     @property
     def _list_files(self) -> list[Path]:
-        """All copies of the list. Each counts, since one may have been lost, or be the operator's own."""
+        """The paths of all copies of ca.crl. All are read, since a copy may be lost or hold the operator's own CRL."""
         return [folder / LIST_FILE for folder in (self._directory, *self.bundles)]
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        """Keep two commands from overwriting each other's revocations, on systems that have file locks."""
+        """Hold a file lock, where supported, so that two commands cannot overwrite each other's revocations."""
         with self.path(CA).open() as file:
             with suppress(OSError):
                 try:
@@ -181,7 +184,7 @@ class Pki:
             yield
 
     def holders(self) -> list[str]:
-        """The names of all certificates that the CAs have signed."""
+        """Return the names of all certificates that this directory's CAs have signed."""
         names = {each.name.removesuffix(".crt") for each in self._directory.glob("*")}
         found = []
         for name in sorted(filter(self.has, names - {CA, METRICS_CA})):
@@ -191,16 +194,16 @@ class Pki:
         return found
 
     def hosts_of(self, name: str) -> list[str]:
-        """The hosts that a certificate is for. A client's has none."""
+        """Return the hosts (subject alternative names) of a certificate. A client certificate has none."""
         values = (extension.value for extension in self._certificate(name).extensions)
         return [str(host.value) for each in values if isinstance(each, x509.SubjectAlternativeName) for host in each]
 
     def expiry(self, name: str) -> datetime:
-        """When a certificate ends."""
+        """Return when the named certificate expires."""
         return self._certificate(name).not_valid_after_utc
 
     def check(self, wanted: Mapping[str, Sequence[str]]) -> None:
-        """Refuse a certificate that is there and cannot be kept. `wanted` has the hosts of each name."""
+        """Raise ClickException if an existing certificate is from another CA, expired, or not for `wanted[name]`."""
         for name in filter(self.has, wanted):
             path = self.path(name)
             self._issuer_of(name)
@@ -210,7 +213,7 @@ class Pki:
                 raise click.ClickException(f"{path} has expired; renew it with `znoded certs --renew`")
 
     def check_client_names(self, wanted: Mapping[str, Sequence[str]]) -> None:
-        """Refuse to add a certificate if a client would then have a server's host as its name, and pass for it."""
+        """Raise ClickException if `wanted` would let a client impersonate a server, by having its host as a name."""
         everyone = {**{name: self.hosts_of(name) for name in self.holders()}, **wanted}
         servers = {host: name for name, hosts in everyone.items() for host in hosts} | {ANY_PROXY: "a proxy"}
         for name, hosts in everyone.items():
@@ -219,11 +222,11 @@ class Pki:
                 raise click.ClickException(f"a client with the name {name} could pass for {server}; use another name")
 
     def add_ca(self, name: str) -> None:
-        """Make a CA."""
+        """Create a CA's key and self-signed certificate."""
         self._write(name, _new_ca(name))
 
     def trust_new_ca(self) -> None:
-        """Make the next CAs, and trust them too. As with the next two steps, a second call completes the first."""
+        """Create new CAs and trust them beside the old (CA rotation, step 1). Any interrupted step can be rerun."""
         if self.path(CA, "previous").exists():
             raise click.ClickException("the last change of the CA is not complete; roll out, then use --new-ca finish")
         keys = [self.path(name, "key") for name in (CA, *(each.name for each in self.bundles))]
@@ -237,7 +240,10 @@ class Pki:
             self._trust(ca, [*self._trusted(ca), self._certificate(ca, "next")])
 
     def sign_with_new_ca(self, days: int) -> None:
-        """Give each holder a new key from the next CAs, since the old ones may have leaked. Revoked holders go."""
+        """Reissue all certificates from the new CAs (CA rotation, step 2), and delete the revoked ones.
+
+        Every certificate also gets a new key, since the old keys may have leaked.
+        """
         if not (self._has_next(CA) or self.path(CA, "previous").exists()):
             raise click.ClickException("there is no new CA; begin with --new-ca trust, and roll that out")
         if self.has_bundles and not set(self._trusted(CA)) <= set(self._trusted(f"prometheus/{CA}")):
@@ -254,13 +260,13 @@ class Pki:
                     self.path(name, suffix).unlink(missing_ok=True)
             else:
                 self.add(name, self.hosts_of(name), days)
-        for name in self.holders():  # an interrupted run may have stopped between a certificate and its store
+        for name in self.holders():  # an interrupted run may have written a certificate but not its .p12
             self._update_pkcs12(name)
         if (lists := _lists_in(self._list_files)) and not any(each.is_of(self._certificate(CA)) for each in lists):
-            self.revoke([])  # an empty list: a port whose `crl` has none of a trusted CA refuses everybody
+            self.revoke([])  # add an empty CRL: a port whose `crl` has no list from a trusted CA rejects everyone
 
     def drop_previous_ca(self) -> None:
-        """Stop trusting the CAs that were replaced."""
+        """Stop trusting the replaced CAs (CA rotation, step 3)."""
         if self.path(CA, "next").exists() or self._holders_of_previous_ca():
             raise click.ClickException("the old CA is still in use; use --new-ca sign first, and roll that out")
         for ca in METRICS_CA, CA:
@@ -269,7 +275,10 @@ class Pki:
                 self.path(ca, "previous").unlink()
 
     def _has_next(self, ca: str) -> bool:
-        """Whether a next CA is trusted and does not sign yet. A clone keeps that file when a colleague goes on."""
+        """Return whether a new CA is trusted but not yet signing.
+
+        The .next file alone does not prove that: it remains in a git clone after a colleague continues the rotation.
+        """
         return self.path(ca, "next").exists() and self._certificate(ca, "next") in self._trusted(ca)[1:]
 
     def _holders_of_previous_ca(self) -> list[str]:
@@ -282,7 +291,10 @@ class Pki:
             self._write_trust_store()
 
     def change_hosts(self, name: str, hosts: Sequence[str], days: int) -> None:
-        """Another machine gets another key. The old certificate then stays as NAME-HOST, so that it can be revoked."""
+        """Reissue a server's certificate for new hosts.
+
+        A server that moves to another machine gets a new key. Its old certificate is kept as NAME-HOST, for revocation.
+        """
         old_host = self.hosts_of(name)[0]
         if old_host not in hosts:
             click.echo(f"warning: if {old_host} still runs, run there: systemctl disable --now znoded", err=True)
@@ -292,7 +304,7 @@ class Pki:
     def add(
         self, name: str, hosts: Sequence[str], days: int, ca: str = CA, key: ec.EllipticCurvePrivateKey | None = None
     ) -> None:
-        """Make a server's key and certificate, or without `hosts` a client's. They replace revoked ones."""
+        """Create or replace a key and certificate: a server's, or a client's if `hosts` is empty."""
         ca = self._issuer_of(name) if self.has(name) else ca
         uses = x509.ExtendedKeyUsage(SERVER_USES if hosts else CLIENT_USES)
         extensions: list[x509.ExtensionType] = [END_CONSTRAINTS, END_USAGE, uses]
@@ -303,7 +315,7 @@ class Pki:
         self._update_pkcs12(name)
 
     def renew(self, name: str, days: int) -> None:
-        """Replace a certificate. Its key stays and need not be here, and a server never reloads half of a pair."""
+        """Renew a certificate. Its key is unchanged and not needed, so a server never reloads a mismatched pair."""
         ca = self._issuer_of(name)
         certificate = renewed(self._certificate(name), self._pair(ca), self._until(ca, days))
         write_file(self.path(name), certificate_pem(certificate))
@@ -317,7 +329,7 @@ class Pki:
             self._write_trust_store()
 
     def set_pkcs12_encoding(self, is_legacy: bool) -> None:
-        """Rewrite all stores, and remember the encoding for later ones. Keys and passwords stay."""
+        """Rewrite all .p12 files in the legacy or modern encoding, and remember the choice. Keys and passwords stay."""
         if is_legacy:
             write_file(self._directory / LEGACY_MARK, b"To undo this: znoded certs . --no-legacy-pkcs12\n")
         else:
@@ -350,7 +362,7 @@ class Pki:
             click.echo(f"warning: {self.path(name, 'p12')} keeps the old {changed}: {why}", err=True)
 
     def _write_pkcs12(self, name: str) -> None:
-        """Its password is in NAME.password, which is made if it is missing."""
+        """Write NAME.p12, encrypted with the password in NAME.password. That file is created if it is missing."""
         password_file, (certificate, key) = self.path(name, "password"), self._pair(name)
         if not password_file.exists():
             write_file(password_file, secrets.token_hex(16).encode(), PRIVATE)
@@ -393,7 +405,7 @@ class Pki:
         return self._trusted(name, suffix)[0]
 
     def _trusted(self, name: str, suffix: str = "crt") -> list[x509.Certificate]:
-        """All certificates of a file. In that of a CA, the one that signs is first."""
+        """Return all certificates in the file NAME.SUFFIX. In a CA's file, the signing certificate comes first."""
         with suppress(ValueError):
             return x509.load_pem_x509_certificates(read_pem_or_der(str(self.path(name, suffix))))
         raise _foreign(self.path(name, suffix))
@@ -409,7 +421,7 @@ class Pki:
 
 
 def _new_ca(name: str) -> Pair:
-    """Its subject is unique, so that a browser can tell the certificates of two clusters apart."""
+    """Create a CA's key and certificate. The subject is unique, so that a browser can tell two clusters apart."""
     subject, until = f"znoded {name} {secrets.token_hex(4)}", datetime.now(UTC) + timedelta(days=CA_DAYS)
     return issue(subject, None, CA_CONSTRAINTS, CA_USAGE, until=until, with_key_ids=True)
 

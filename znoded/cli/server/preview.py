@@ -25,7 +25,7 @@ _SUFFIXES = (".crt", ".crl", ".previous", ".toml")
 def preview(directory: Path) -> Iterator[Path | None]:
     """Yield a private, updated copy of the directory, or None if `--update` would write nothing.
 
-    The real update makes other new keys than the copy has, so never install the copy. Reports go to standard error.
+    Never install the copy: the real update generates different keys. Reports go to standard error.
     """
     planned = cluster_directory.plan_update(directory)
     Pki(directory).check_can_sign(planned.new)

@@ -12,14 +12,14 @@ import click
 
 from znoded.cli.output import warn
 
-#: What pip needs of a checkout, which may also hold data and keys.
+#: The files of a checkout that pip needs. Only these are packed, since a checkout may also hold data and keys.
 _SOURCES = ("LICENSE", "README.md", "constraints.txt", "pyproject.toml", "setup.cfg", "conf/*.*", "conf/cell/*.toml")
 _PACKAGES = ("twisted/plugins/*.py", "znoded/**/*.py", "znoded/py.typed", "znoded/api/*.json", "znoded/**/files/*")
 _WHEEL_NAME = re.compile(r"\w[\w.]*(-[\w.+!]+){4,5}\.whl", re.ASCII)
 
 
 def packed_program(program: Path) -> bytes:
-    """Pack a checkout, a wheel or a folder of wheels. The same files give the same bytes, and so no restart."""
+    """Pack a checkout, wheel or folder of wheels as a reproducible tar, so that unchanged files cause no restart."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, path in _files_of(program).items():

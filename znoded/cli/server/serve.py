@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 #: Where clients connect if there is no configuration. The twistd plugins listen on every interface instead.
 LOOPBACK_CLIENT = "127.0.0.1:2181"
-#: Not that of a single server, so that both can be tried in one folder.
+#: The default data directory with `--members`. It differs from a single server's, so both can be tried in one folder.
 CLUSTER_DIRECTORY = "znoded-cluster"
 MEMBERS_MOST = 9
 
@@ -33,7 +33,7 @@ def _flag(option: ServerOption) -> Callable[[Any], Any]:
 
 
 def _arguments(given: Mapping[str, Any]) -> list[str]:
-    """The options as the twistd plugins take them."""
+    """Convert click's option values into command-line arguments for the twistd plugins."""
     if not (given["config"] or given.get("zoo_cfg") or given["client"]):
         given = {**given, "client": LOOPBACK_CLIENT}
     return [
@@ -45,7 +45,10 @@ def _arguments(given: Mapping[str, Any]) -> list[str]:
 
 
 def _single_server(options: Options) -> MultiService:
-    """In the directory of a local cluster it would serve an empty tree, and the cluster would not start there again."""
+    """Create the service for a single server, refusing the data directory of a local cluster.
+
+    There the server would serve an empty tree, and the cluster could not start again.
+    """
     from znoded import service
 
     directory = options.config.data_dir
