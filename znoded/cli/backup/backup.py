@@ -1,4 +1,4 @@
-"""`znoded backup`: downloads an archive from a running member, and checks it on the way."""
+"""`znoded backup`: downloads an archive from a running member, and verifies it during the download."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from znoded.common.atomic_file import atomic_file
 from znoded.common.platforms import require_posix
 from znoded.zab_raft.replica.checkpoints.archive import ArchiveDamaged, ArchiveReader, Header
 
-#: The member stores and verifies its whole checkpoint before the first byte.
+#: The read timeout is long because the member stores and verifies its whole checkpoint before it sends the first byte.
 SILENCE_S = 600.0
 
 
@@ -90,13 +90,13 @@ def _download(admin: AdminClient, output: BinaryIO) -> tuple[Header, int]:
 
 
 def _is_plain_file(path: str) -> bool:
-    """Whether it is, or will be, a regular file that can be replaced: no pipe or device, and not standard output."""
+    """Return whether `path` is, or will be, a regular file, rather than a pipe, a device or standard output."""
     return path not in ("-", "/dev/stdout") and (os.path.isfile(path) or not os.path.exists(path))
 
 
 @contextmanager
 def _output(path: str) -> Iterator[BinaryIO]:
-    """A file that takes the place of `path`, durably, if the block succeeds. Only its owner can read it."""
+    """Open the backup's destination. A regular file is replaced durably, only on success, with owner-only access."""
     if path in ("-", "/dev/stdout"):
         if sys.stdout.isatty():
             raise click.ClickException("standard output is a terminal; redirect it or name a file")

@@ -1,4 +1,4 @@
-"""Finds the sets of checkpoint and log in a data directory: its own, and those that were set aside. Only reads."""
+"""Finds the checkpoint-and-log sets in a data directory: the current set, and older sets moved aside. Read-only."""
 
 from __future__ import annotations
 
@@ -21,23 +21,26 @@ from znoded.zab_raft.storage.sync_note import NOTE_FILE
 class FileSet(NamedTuple):
     """A checkpoint and the log that belongs to it."""
 
-    #: What the operator calls it.
+    #: The path that identifies this set to the operator.
     place: str
-    #: The directory with its `meta` and the other small files.
+    #: The directory with the set's `meta` and other small files.
     home: str
     #: The path of each file, by its name in a data directory.
     files: dict[str, str]
-    #: Why it may lack writes even if all of it can be read.
+    #: Why the set may lack writes even if it is fully readable; empty if there is no such reason.
     doubt: str = ""
-    #: Where its log is known to have ended.
+    #: The index that the log is known to have reached; 0 if unknown.
     last_index: int = 0
     is_set_aside: bool = False
-    #: The directory has had other data since.
+    #: Whether the data directory has held other data since this set was moved aside.
     is_outdated: bool = False
 
 
 def file_sets(path: str, log_dir: str | None = None) -> list[FileSet]:
-    """Newest first; only that one if `path` is the place of a set that was set aside. Raises StorageError, OSError."""
+    """Return the checkpoint-and-log sets in a data directory, newest first. Raises StorageError or OSError.
+
+    If `path` points at files that were set aside, return only their sets.
+    """
     path = outer = os.path.abspath(path)
     location = os.path.join(path, LOCATION_FILE)
     if not log_dir and os.path.exists(location) and not read_link(location) and not paths_in(path, ["log"]):
@@ -54,7 +57,7 @@ def file_sets(path: str, log_dir: str | None = None) -> list[FileSet]:
 
 
 def is_server_directory(path: str) -> bool:
-    """Whether a server has left files there, even if `meta` is lost. An interrupted restore's do not count."""
+    """Return whether `path` has a server's files, even if `meta` is lost. An interrupted restore does not count."""
     if os.path.exists(os.path.join(path, "meta")):
         return True
     if not os.path.isdir(path) or os.path.exists(os.path.join(path, UNFINISHED_SEED)):
@@ -63,7 +66,7 @@ def is_server_directory(path: str) -> bool:
 
 
 def original_of(path: str, log_dir: str) -> str | None:
-    """The other data directory that this log still belongs to, if `path` is a copy of that."""
+    """Return the data directory that still owns `log_dir` if `path` is only a copy of that directory, else None."""
     owner = read_link(os.path.join(log_dir, "znoded", "owner"))
     if owner is None or owner.path == os.path.realpath(path):
         return None
@@ -71,7 +74,7 @@ def original_of(path: str, log_dir: str) -> str | None:
 
 
 def meta_if_whole(path: str) -> Meta | None:
-    """Raises DirectoryError for that of a later version, and OSError."""
+    """Read a directory's `meta`; None if missing or damaged. Raises DirectoryError for a newer format, or OSError."""
     with suppress(FileDamaged):
         return find_meta(path)
     return None
@@ -100,7 +103,7 @@ def _numbered(folder: str, prefix: str) -> list[str]:
 
 
 def _sets_of(home: str, roots: list[str]) -> Iterator[FileSet]:
-    """The files that belong to one `meta`, and those that its repairs have set aside."""
+    """Yield the file set of the directory `home`, then the sets that its repairs have moved aside."""
     meta, due = meta_if_whole(home), None
     with suppress(FileDamaged):
         due = repair.read_repair(home, meta.cell) if meta else None
@@ -116,13 +119,16 @@ def _sets_of(home: str, roots: list[str]) -> Iterator[FileSet]:
             files = own | files
         why = f"a repair has set the files aside{f', since {due.reason}' if due else ''}"
         if f"log/{NOTE_FILE}" not in own | files:
-            why = ""  # deleting the note is how the loss was accepted up to version 0.6
+            why = ""  # up to version 0.6, operators accepted the loss by deleting this file
         place = os.path.join(home, "state", folder)
         yield FileSet(place, home, files, doubt or why, due.promises.floor.index if due else 0, is_set_aside=True)
 
 
 def _log_root(home: str, meta: Meta | None, roots: list[str]) -> tuple[str, str]:
-    """The directory that has the `log` of `home`; otherwise `home`, and why the log was not found."""
+    """Find the directory that contains the `log` folder for `home`, falling back to `home` itself.
+
+    Also return a warning, normally empty, if the log was not found or may be the wrong one.
+    """
     if paths_in(home, ["log"]):
         return home, ""
     location = read_link(os.path.join(home, LOCATION_FILE))
@@ -143,7 +149,7 @@ def _log_root(home: str, meta: Meta | None, roots: list[str]) -> tuple[str, str]
 
 
 def _part(home: str, part: str) -> str:
-    """The folder `state` or `log`. One that is a volume keeps what was set aside on that volume."""
+    """Return the path of `home`'s `state` or `log` folder. On a separate volume, old sets are in a hidden folder."""
     folder, name = os.path.split(home)
     hidden = os.path.join(os.path.dirname(folder), part, f".{os.path.basename(folder)}", name)
     return hidden if os.path.isdir(hidden) and not paths_in(home, [part]) else os.path.join(home, part)

@@ -1,4 +1,4 @@
-"""Looks for the members that a recovery would give up, at their peer and client addresses."""
+"""Probes the members that a recovery would drop, at their peer and client addresses, to see if they still run."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from znoded.common.addresses import Address
 from znoded.common.word_client import ask_word, mode_in
 from znoded.zab_raft.membership.server_lines import Member
 
-#: More than the second after which a lost packet of a connection is sent again.
+#: Longer than the one second after which TCP retransmits a lost SYN.
 TIMEOUT_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class Sign:
-    """What was found of a member: `peer_answers`, and how it calls itself to clients, empty if it does not say.
+    """The result of probing a member: whether its peer port is open, and its `srvr` mode (empty if unknown).
 
-    What listens at the clients' address and does not say what it is may be something else, such as a balancer.
+    An open client port that reports no mode does not count: it may be something else, such as a load balancer.
     """
 
     member: Member
@@ -27,7 +27,7 @@ class Sign:
 
     @property
     def text(self) -> str:
-        """A line for the operator."""
+        """The probe's result as a line for the operator."""
         signs = []
         if self.peer_answers:
             signs.append(f"something answers at {self.member.peer}")
@@ -37,7 +37,7 @@ class Sign:
 
 
 def look_for(member: Member) -> Sign | None:
-    """What is found of a member; None if it does not answer. It may be well, and the network be in the way."""
+    """Probe a member's peer and client ports. None means no response, which may only be a network partition."""
     sign = Sign(member, _listens(member.peer), _mode(member.client) if member.client else "")
     return sign if sign.peer_answers or sign.mode else None
 
@@ -51,7 +51,7 @@ def _listens(address: str) -> bool:
 
 
 def _mode(address: str) -> str:
-    """What the word `srvr` tells; empty if nobody knows it there."""
+    """Return the mode that `srvr` reports at `address`, such as "leader"; empty if there is no such response."""
     with suppress(OSError):
         return mode_in(ask_word(Address.parse(address), b"srvr", TIMEOUT_S))
     return ""
@@ -62,7 +62,7 @@ def signs_of(others: list[Member]) -> list[Sign]:
 
 
 def still_there(signs: list[Sign]) -> Iterator[str]:
-    """What was found of the others, and what that means."""
+    """Yield lines that list the members which are still running, and advise the operator what to do."""
     yield "Some other members are still running:"
     yield from (f"  {sign.text}" for sign in signs)
     leaders = [str(sign.member.number) for sign in signs if sign.mode == "leader"]

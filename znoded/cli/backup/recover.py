@@ -1,7 +1,7 @@
-"""`znoded recover`: shows what a stopped server has, and makes a new cluster of it if that is wanted.
+"""`znoded recover`: reports on a stopped server's data and, on request, makes a new cluster from it.
 
-A member's whole files are recovered in place, by `QuorumLossRecovery`. Of damaged files, or those that were set aside,
-what is usable is copied and recovered, and then replaces them. Data that is no cluster member's becomes a seed.
+`QuorumLossRecovery` recovers a member's intact files in place. If files are damaged or were set aside, their usable
+part is copied, recovered and swapped in. Data that belongs to no cluster member becomes the seed of a new cluster.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ from znoded.zab_raft.storage.options import StorageOptions
 
 
 class RecoveryRefused(Exception):
-    """Nothing was done; the message says why."""
+    """The recovery was refused, and nothing was changed. The message says why."""
 
 
 class Request(NamedTuple):
-    """The command's arguments."""
+    """The arguments of `znoded recover`."""
 
     path: str
     give_up: str | None
@@ -55,7 +55,7 @@ class Request(NamedTuple):
         return self.give_up is None and not self.accepts_loss
 
     def command(self, others: Iterable[Member] = (), accepts_loss: bool = True) -> str:
-        """The line that goes on."""
+        """Return the command line that the operator should run to perform the recovery and drop `others`."""
         shows, numbers = StorageOptions(self.path, log_dir=self.log_dir).recover_command, _numbers(others)
         return f"  {shows}{numbers and f' --give-up {numbers}'}{' --accept-loss' if accepts_loss else ''}"
 
@@ -91,7 +91,7 @@ def _recover(request: Request) -> None:
     try:
         survivor = when_unlocked(lambda: QuorumLossRecovery(path, tree, log_dir=request.log_dir))
     except (NoSurvivor, FileDamaged, LogDamaged, CheckpointDamaged) as error:
-        del tree  # it may be large
+        del tree  # free the memory of a large tree
         return _recover_copy(request, error.with_traceback(None))
     with closing(survivor):
         if request.only_shows:
@@ -101,7 +101,7 @@ def _recover(request: Request) -> None:
 
 
 def _recover_copy(request: Request, cause: StorageError) -> None:
-    """`cause` is why the directory cannot be recovered as it is."""
+    """Recover a copy of the usable data and swap it in, or only report. `cause` is why in-place recovery failed."""
     with closing(Replacement(request.path, request.log_dir)) as replacement:
         if not replacement.is_interrupted:
             replacement.begin()
@@ -116,7 +116,7 @@ def _recover_copy(request: Request, cause: StorageError) -> None:
 
 
 def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
-    """Show what is usable, and recover it in `draft` if that is wanted. Returns what to say at the end."""
+    """Copy the usable data to `draft`, report on it, and recover it there if requested. Return the closing message."""
     data = copy_usable(request.path, file_sets(request.path, request.log_dir), draft, "recover")
     if not data.faults and not isinstance(cause, NoSurvivor):
         data.faults.append(str(cause))
@@ -135,7 +135,7 @@ def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
         return _go_on_as_seed(request, draft, data, cause)
     _write_meta(draft, meta)
     with suppress(FileDamaged, FileNotFoundError):
-        records.Renewals(home)  # which verifies them
+        records.Renewals(home)  # loading verifies the file
         shutil.copy(os.path.join(home, records.FILE_NAME), draft)
     tree = OfflineTree()
     with closing(QuorumLossRecovery(draft, tree)) as survivor:
@@ -144,7 +144,7 @@ def _make_draft(request: Request, draft: str, cause: StorageError) -> list[str]:
 
 
 def _lost_meta(home: str, membership: Membership) -> Meta | None:
-    """The `meta` of the one voter that `standing` does not list."""
+    """Rebuild a lost `meta`: this member is the one voter that its `standing` file omits. None if that is ambiguous."""
     standing = read_standing(home, None)
     if not standing or not standing.cell or len(own := membership.voters - set(standing.other_voters)) != 1:
         return None
@@ -156,7 +156,7 @@ def _write_meta(path: str, meta: Meta) -> None:
     Files().replace(os.path.join(path, "meta"), meta.encode())
 
 
-# ---- going on; each returns what to say, or raises RecoveryRefused
+# ---- recovering; each function returns the lines to print, or raises RecoveryRefused
 
 
 def _go_on_as_seed(request: Request, draft: str, data: UsableData, cause: StorageError) -> list[str]:
@@ -193,7 +193,10 @@ def _advised(request: Request, advice: list[str]) -> list[str]:
 
 
 def _advice(request: Request, survivor: QuorumLossRecovery, has_loss: bool) -> list[str]:
-    """Empty if exactly all other members are given up, none of them answers, and any loss is accepted."""
+    """Return lines that explain why the recovery cannot proceed yet, and what to do.
+
+    The list is empty if --give-up names exactly the other members, none of them responds, and any loss is accepted.
+    """
     others = sorted(survivor.others.values(), key=lambda member: member.number)
     if not (survivor.needs_others or has_loss or request.accepts_loss):
         alone = f"member {survivor.meta.member} is the only voter and needs no recovery; start it. If it refuses:"
@@ -245,6 +248,6 @@ def _numbers(members: Iterable[Member]) -> str:
 
 
 def _user() -> str:
-    """Who runs this, and in whose place."""
+    """Return the current user's name and, under sudo, also the invoking user's."""
     real = os.environ.get("SUDO_USER")
     return user_name(os.geteuid()) + (f" (sudo by {real})" if real else "")

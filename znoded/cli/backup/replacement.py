@@ -1,7 +1,8 @@
-"""Gives a stopped server's data directory new content, and keeps its old files in `replaced/`.
+"""Replaces the content of a stopped server's data directory, and keeps the old files in `replaced/`.
 
-The content is built as a data directory of its own, on the checkpoint's volume. While the files are exchanged, `meta`
-is one that no version accepts. Without any, a server would begin an empty tree or import ZooKeeper's files again.
+The new content, the *draft*, is built as a data directory of its own, on the checkpoint's volume. During the swap,
+`meta` holds text that every version rejects. Without a `meta`, a server would start with an empty tree or import
+ZooKeeper's files again.
 """
 
 from __future__ import annotations
@@ -25,35 +26,35 @@ from znoded.zab_raft.storage.log_location import own_log_root
 
 T = TypeVar("T")
 
-#: A server that its supervisor restarts in a loop holds the lock for a moment each time.
+#: How long to wait for the directory's lock. A server in a restart loop holds it briefly at each start.
 LOCK_WAIT_S = 3.0
 _LOCK_POLL_S = 0.05
 _EXCHANGING = b"`znoded recover` or `znoded restore` was interrupted here; run it again\n"
 
 
 class Replacement:
-    """Holds the directory's lock until `close`. Build a data directory in `draft`, with all data in its checkpoint."""
+    """Swaps new content into a data directory. Build it in `draft`, with all data in the checkpoint, then `install`."""
 
     def __init__(self, path: str, log_dir: str | None, files: Files | None = None) -> None:
-        """Raises DirectoryError or OSError."""
+        """Lock the data directory until `close`. Raises DirectoryError or OSError."""
         self._directory = when_unlocked(lambda: DataDirectory(path, 0, files, log_dir=log_dir, lock_only=True))
         self.draft = os.path.join(self._directory.state_path, ".draft")
 
     @property
     def is_interrupted(self) -> bool:
-        """The draft is complete, and an earlier `install` has begun."""
+        """Whether an earlier `install` began and did not finish. Its draft is then complete."""
         with suppress(FileNotFoundError), open(self._directory.meta_path, "rb") as file:
             return file.read(len(_EXCHANGING)) == _EXCHANGING and os.path.exists(os.path.join(self.draft, "meta"))
         return False
 
     def begin(self) -> None:
-        """Make an empty draft."""
+        """Create an empty `draft` directory, deleting any earlier one."""
         shutil.rmtree(self.draft, ignore_errors=True)
         for part in ("state", "log"):
             self._directory.files.make_directory(os.path.join(self.draft, part))
 
     def install(self) -> list[str]:
-        """Exchange the files, or finish that. Returns where the old ones are. Raises DirectoryError or OSError."""
+        """Swap the draft in, or resume doing so. Return the old files' folders. Raises DirectoryError or OSError."""
         directory, files, places = self._directory, self._directory.files, []
         if not self.is_interrupted:
             files.sync_directory(directory.state_path)
@@ -64,7 +65,7 @@ class Replacement:
         checkpoint = os.path.join(self.draft, "state", DATA_FILE)
         if os.path.exists(checkpoint):
             log_root = own_log_root(directory.path, directory.log_dir)
-            places = rejoin.move_log(files, log_root, keeps_all=True)  # first, while its place is recorded
+            places = rejoin.move_log(files, log_root, keeps_all=True)  # first, while its location is recorded
             places = rejoin.move_data(directory, keeps_all=True) + places
             files.rename(checkpoint, os.path.join(directory.state_path, DATA_FILE))
         files.sync_directory(directory.state_path)
@@ -74,7 +75,7 @@ class Replacement:
         return places
 
     def close(self) -> None:
-        """Remove the draft unless it is still needed, and let a server start."""
+        """Unlock the data directory, and delete the draft unless an interrupted `install` still needs it."""
         try:
             if not self.is_interrupted:
                 shutil.rmtree(self.draft, ignore_errors=True)
@@ -87,7 +88,7 @@ class Replacement:
 
 
 def when_unlocked(attempt: Callable[[], T]) -> T:
-    """Repeat a call that raises DirectoryLocked, for a short time."""
+    """Call `attempt`, retrying for up to `LOCK_WAIT_S` while it raises DirectoryLocked."""
     deadline_s = time.monotonic() + LOCK_WAIT_S
     while time.monotonic() < deadline_s:
         with suppress(DirectoryLocked):
@@ -97,7 +98,7 @@ def when_unlocked(attempt: Callable[[], T]) -> T:
 
 
 def check_owner(path: str) -> None:
-    """Raise DirectoryError unless whoever runs the member can read what is written here."""
+    """Raise DirectoryError unless the current user owns `path`: the member must be able to read the new files."""
     owner = os.stat(path).st_uid if os.path.isdir(path) else os.geteuid()
     if owner != os.geteuid():
         raise DirectoryError(f"{path} belongs to user {user_name(owner)}: run this command as that user")

@@ -1,4 +1,4 @@
-"""`znoded restore`: makes a seed for a new cluster of any size out of a backup. `znoded backup --verify` tries that."""
+"""`znoded restore`, which turns a backup into a new cluster's data directory, and its trial run, `backup --verify`."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def restore(
 
 @contextmanager
 def _target(data_dir: str, member: int | None, replaces: bool) -> Iterator[str]:
-    """Where to make the seed. The old files are replaced only by a complete one."""
+    """Yield the directory to restore into. A server's existing files are replaced only if the block succeeds."""
     warn_of_neighbours(data_dir)
     erase_if_unused(data_dir, OfflineTree())
     if not is_server_directory(data_dir):
@@ -123,7 +123,7 @@ def _target(data_dir: str, member: int | None, replaces: bool) -> Iterator[str]:
 
 
 def warn_of_neighbours(data_dir: str) -> None:
-    """Name the data directories one level away, which the server's file may name instead of the new one."""
+    """Warn if the parent or a child of `data_dir` is a data directory, which the server may be configured to use."""
     for path in neighbours(data_dir):
         warn(f"warning: {path} is a data directory too; a server whose data_dir is that will not use {data_dir}")
 
@@ -137,7 +137,10 @@ def _from_archive(source: BackupSource, data_dir: str, member: int | None) -> st
 def seed_from_directory(
     path: str, data_dir: str, member: int | None, verb: str, log_dir: str | None = None, accepts_loss: bool = False
 ) -> list[str]:
-    """Returns a report of any loss. The source is only read: it may be a read-only snapshot of a file system."""
+    """Restore the data directory `path` into `data_dir`, and return lines that report any data loss.
+
+    The source is never written, so it may be a read-only file system snapshot.
+    """
     with ExitStack() as held:
         for folder in (path, *([os.path.join(log_dir, "znoded")] if log_dir else [])):
             when_unlocked(partial(_keep_members_out, folder, held))
@@ -150,7 +153,7 @@ def seed_from_directory(
 
 
 def _keep_members_out(path: str, held: ExitStack) -> None:
-    """The files of a running member are not of one moment."""
+    """Lock the directory against members until `held` closes: a copy of a running member's files is inconsistent."""
     try:
         lock = os.open(os.path.join(path, "lock"), os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -166,7 +169,7 @@ def _keep_members_out(path: str, held: ExitStack) -> None:
 
 
 class Unpacked(NamedTuple):
-    """Where a backup was found, its header, and its tree."""
+    """A backup loaded into memory: its location, its header and its tree."""
 
     place: str
     header: Header
@@ -175,7 +178,7 @@ class Unpacked(NamedTuple):
 
 @contextmanager
 def reading_errors(place: str, verb: str, ending: str = "") -> Iterator[None]:
-    """Turns the errors of reading a backup or a data directory into one line, a ClickException."""
+    """Convert errors from reading a backup or a data directory into a one-line ClickException."""
     try:
         yield
     except ArchiveDamaged as error:
@@ -185,7 +188,7 @@ def reading_errors(place: str, verb: str, ending: str = "") -> Iterator[None]:
 
 
 def read_backup(source: BackupSource, verb: str) -> Unpacked:
-    """Raises ArchiveDamaged, BackupError, StorageError, UpgradeNeeded or OSError."""
+    """Verify a backup and load its tree. Raises ArchiveDamaged, BackupError, StorageError, UpgradeNeeded or OSError."""
     with interrupted_by_sigterm(), tempfile.TemporaryDirectory(prefix="znoded-verify-") as scratch:
         with open_archive(source, verb) as (place, archive), new_seed(scratch, Origin.RESTORE) as seed:
             archive.unpack(os.path.join(seed, "state"))
@@ -193,7 +196,7 @@ def read_backup(source: BackupSource, verb: str) -> Unpacked:
 
 
 def verify_backup(source: BackupSource, as_json: bool) -> None:
-    """Print what is in the backup. Raises ClickException unless a member could start from it."""
+    """Test-restore a backup and print a summary. Raises ClickException unless a member could start from it."""
     with reading_errors(source.place, "verify"):
         if is_data_directory(source.place):
             raise BackupError("it is a directory without scheduled backups; try a data directory with `znoded restore`")

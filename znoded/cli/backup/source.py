@@ -24,14 +24,14 @@ _AGE_MAGIC = b"age-encryption.org/"
 
 
 class BackupSource(NamedTuple):
-    """What the operator named, the file of the age key, and the URL of an S3 server that is not Amazon's."""
+    """Where to read a backup: its path or URL, the age key file, and the URL of a non-Amazon S3 server."""
 
     place: str
     identity: str | None
     s3_endpoint: str | None
 
 
-#: The parameters `identity` and `s3_endpoint`.
+#: A decorator that adds the options --identity and --s3-endpoint.
 source_options = stacked(
     click.option("--identity", "-i", metavar="KEY_FILE", help="The age key of an encrypted backup."),
     click.option("--s3-endpoint", metavar="URL", help="The S3-compatible server. [default: Amazon's]"),
@@ -39,15 +39,15 @@ source_options = stacked(
 
 
 def is_data_directory(place: str) -> bool:
-    """Whether this is to be read as a member's directory, and not as a directory of scheduled backups."""
+    """Return whether the path should be read as a member's data directory: a directory without scheduled backups."""
     return os.path.isdir(place) and not backups_among(os.listdir(place))
 
 
 @contextmanager
 def open_archive(source: BackupSource, verb: str) -> Iterator[tuple[str, ArchiveReader]]:
-    """The archive and its place, with a progress bar. Raises BackupError, ArchiveDamaged or OSError.
+    """Open a backup with a progress bar, and yield (location, reader). Raises BackupError, ArchiveDamaged or OSError.
 
-    The error for a damaged scheduled backup names it, and the last good one beside it.
+    If a scheduled backup is damaged, the error names it and the last good backup in the same folder.
     """
     place, stream, size_bytes = _open(source)
     try:
@@ -62,7 +62,7 @@ def open_archive(source: BackupSource, verb: str) -> Iterator[tuple[str, Archive
 
 
 def _last_good(source: BackupSource, place: str) -> str:
-    """A clause that names the newest older backup of the same cluster whose checksum matches; else empty."""
+    """Return an error message suffix that names the same cluster's newest intact older backup; empty if none."""
     folder, name = os.path.split(place)
     for damaged in backups_among([name]):
         with suppress(BackupError, OSError):
@@ -120,6 +120,8 @@ def _newest(store: Store) -> str:
 
 
 class _Counted(io.RawIOBase):
+    """A raw stream that reports the size of each read to `advance`."""
+
     def __init__(self, stream: Source, advance: Callable[[int], None]) -> None:
         self._stream, self._advance = stream, advance
 

@@ -1,4 +1,4 @@
-"""Copies what can still be used of a data directory, and tells what that lacks. The source is only read."""
+"""Copies the usable part of a possibly damaged data directory, and reports what is lost. The source is only read."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ accept_loss_option = click.option(
 
 
 class UsableData(NamedTuple):
-    """What was copied. With `faults` it may lack writes: it ends at `last_index`, and once had `known_index`."""
+    """Describes the data that `copy_usable` salvaged.
+
+    If there are `faults`, writes may be missing: the copy ends at `last_index`, and the log once reached `known_index`.
+    """
 
     source: FileSet
     faults: list[str]
@@ -41,7 +44,7 @@ class UsableData(NamedTuple):
     known_index: int
 
     def report(self) -> Iterator[str]:
-        """Lines for the operator."""
+        """Yield lines that show the operator the data's source, its faults, and which writes are lost."""
         yield f"read from      {self.source.place}"
         yield from (f"fault          {fault}" for fault in self.faults)
         if self.source.is_outdated:
@@ -53,7 +56,7 @@ class UsableData(NamedTuple):
 
 
 def copy_usable(path: str, sets: list[FileSet], target: str, verb: str) -> UsableData:
-    """Fill `state` and `log` in `target` from the first set that has any data. Raises StorageError or OSError."""
+    """Copy the usable checkpoint and log of the first set with any data to `target`. Raises StorageError or OSError."""
     if not sets:
         read_meta(path)
     faults: list[str] = []
@@ -72,19 +75,19 @@ def copy_usable(path: str, sets: list[FileSet], target: str, verb: str) -> Usabl
 
 
 def tree_report(tree: Tree) -> Iterator[str]:
-    """Lines for the operator."""
+    """Yield lines that summarize a tree: the time of its last command, its size and its zxid."""
     yield f"last command   {age(tree.time_ms)}"
     yield f"resulting tree {len(tree.nodes)} znodes, {len(tree.sessions)} sessions, zxid {tree.zxid:#x}"
 
 
 def say(lines: Iterable[str]) -> None:
-    """Print lines that may quote damaged files."""
+    """Print lines, sanitizing unprintable characters, because the lines may quote damaged files."""
     for line in lines:
         click.echo(printable(line))
 
 
 def age(time_ms: int) -> str:
-    """A time, and how long ago that is."""
+    """Format a Unix time as a UTC timestamp followed by its age, or as "unknown" if it is 0."""
     if not time_ms:
         return "unknown"
     time_s = time_ms / MS_PER_S
@@ -121,7 +124,7 @@ def _copy(source: FileSet, target: str, verb: str) -> UsableData:
 
 
 def _usable_checkpoint(target: str) -> tuple[tuple[int, int], str]:
-    """The index and term of the copy, and what was wrong with it."""
+    """Verify the checkpoint in `target`, deleting what is damaged. Return its (index, term) and any error text."""
     state_path = os.path.join(target, "state")
     try:
         probe(state_path)
@@ -137,12 +140,12 @@ def _usable_checkpoint(target: str) -> tuple[tuple[int, int], str]:
 
 def _verified_position(state_path: str) -> tuple[int, int]:
     with closing(Checkpoint(state_path)) as store:
-        store.source().close()  # which verifies it
+        store.source().close()  # opening the source verifies the checkpoint
         return store.index, store.term
 
 
 def _about_source(text: str, source: FileSet, target: str) -> str:
-    """The message with the names of the original files."""
+    """Rewrite an error message about the copy in `target` so that it names the original files."""
     for part, folder in {os.path.dirname(name): os.path.dirname(path) for name, path in source.files.items()}.items():
         text = text.replace(os.path.join(target, part), folder)
     return text

@@ -1,4 +1,4 @@
-"""Reads the znodes of a backup. It needs the server's storage, which cannot be imported on Windows."""
+"""Reads the znodes of a backup. This module needs the server's storage code, which cannot be imported on Windows."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from znoded.zab_raft.storage.directory import read_meta
 
 
 class BackupTree:
-    """A `TreeReader` of anything that `znoded restore` takes. All of it is verified first. Raises ClickException.
+    """A `TreeReader` over a backup or data directory, which is fully verified on loading. Raises ClickException.
 
-    `cluster_id` is that of the cluster which was backed up, in hexadecimal; empty if the backup does not record it.
+    `cluster_id` is the id of the backed-up cluster, in hexadecimal; empty if the backup does not record it.
     """
 
     def __init__(self, connection: Connection, source: BackupSource) -> None:
@@ -57,7 +57,7 @@ class BackupTree:
 
 
 def _read_data_directory(path: str) -> Tree:
-    """From a copy: the directory itself is only read."""
+    """Load the tree of a data directory through a temporary copy, so that the directory is not modified."""
     with interrupted_by_sigterm(), tempfile.TemporaryDirectory(prefix="znoded-revert-") as scratch:
         seed_from_directory(path, scratch, None, "reading the backup")
         return read_copy(scratch).tree

@@ -1,4 +1,4 @@
-"""The client of a member's migration routes, and their responses as text."""
+"""A client for a member's /migration admin routes, and functions that format their responses."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from znoded.cli.output import failing_on, print_json
 from znoded.migrate.checks.named import CHECKS, lines_of
 from znoded.migrate.errors import RequestFailed
 
-#: A step may walk a large tree, or wait for a lock-delay.
+#: The timeout for a migration step, which may walk a large tree or wait for a lock-delay.
 STEP_TIMEOUT_S = 300.0
-#: A verification reads the whole tree from every old server.
+#: The timeout for a verification, which reads the whole tree from every ZooKeeper server.
 VERIFY_TIMEOUT_S = 3 * 3600.0
 CHUNK_BYTES = 1 << 20
 
@@ -34,7 +34,10 @@ waive_option = click.option(
 
 
 class MigrationClient:
-    """Requests that raise RequestFailed. `connect` is called for each, since a member's token may not exist yet."""
+    """A client for a member's /migration admin routes. Its methods raise RequestFailed.
+
+    `connect` is called for every request, because the member's operator token may not exist yet at construction.
+    """
 
     def __init__(self, connect: Callable[[], AdminClient]) -> None:
         self._connect = connect
@@ -56,7 +59,7 @@ class MigrationClient:
             return admin.json(method, path)
 
     def request(self, method: str, step: str = "", *, waive: Sequence[str] = (), **fields: object) -> Any:
-        """The response of /migration/STEP. `fields` are the body of a POST."""
+        """Send a request to /migration/STEP and return the JSON response. `fields` are the body of a POST."""
         path, body = f"/migration/{step}".rstrip("/"), None
         if method == "POST":
             body = fields | ({"waive": list(waive)} if waive else {})
@@ -66,7 +69,7 @@ class MigrationClient:
             return admin.json(method, path, body, VERIFY_TIMEOUT_S if step == "verify" else STEP_TIMEOUT_S)
 
     def take_step(self, step: str, waive: Sequence[str], as_json: bool = False, **fields: object) -> Any:
-        """The response of a step, after printing the problems that were waived: beside JSON, on standard error."""
+        """POST a migration step, print the waived problems (to stderr if `as_json`), and return the response."""
         response = self.request("POST", step, waive=waive, **fields)
         for line in waived_lines(response):
             click.echo(f"waived: {line}", err=as_json)
@@ -79,7 +82,7 @@ class MigrationClient:
 
 
 def migration_options(command: Callable[..., int | None]) -> Callable[..., int | None]:
-    """As `admin_options`, but the parameter `admin` is a `MigrationClient`."""
+    """Add the admin connection options to a click command, and pass it a `MigrationClient` as `admin`."""
 
     @admin_options
     @wraps(command)
@@ -91,7 +94,7 @@ def migration_options(command: Callable[..., int | None]) -> Callable[..., int |
 
 
 def report(response: dict[str, Any], as_json: bool, *lines: str) -> None:
-    """Print a response as JSON, or else the lines that describe it."""
+    """Print `response` as JSON if `as_json`, else print `lines`."""
     if as_json:
         print_json(response)
     else:
@@ -99,7 +102,7 @@ def report(response: dict[str, Any], as_json: bool, *lines: str) -> None:
 
 
 def failed_lines(response: dict[str, Any], plain: str) -> list[str]:
-    """The failed checks of a response. A member of version 0.3 has only the list `plain`."""
+    """Format a response's failed checks. Fall back to the list at `fallback_key`, which is all that 0.3 sends."""
     return lines_of(response.get("failed_checks", {})) or response[plain]
 
 
@@ -108,7 +111,7 @@ def waived_lines(response: dict[str, Any]) -> list[str]:
 
 
 def verdict_lines(response: dict[str, Any]) -> list[str]:
-    """The response to a verification, for the operator."""
+    """Format the response of /migration/verify as lines for the operator."""
     lines = [f"{response['znodes']} znodes at zxid {response['zxid']:#x}; digest: {response['digest']}"]
     lines += rehearsal_lines(response["rehearsal"]) if response.get("rehearsal") else []
     lines += [f"problem: {line}" for line in failed_lines(response, "problems")]
@@ -117,7 +120,7 @@ def verdict_lines(response: dict[str, Any]) -> list[str]:
 
 
 def rehearsal_lines(seen: dict[str, Any]) -> list[str]:
-    """The numbers in the `rehearsal` of a verification."""
+    """Format a verification's statistics on the ZooKeeper writes and clients that the cluster has observed."""
     rows = [("writes rehearsed", "none yet")]
     if seen["writes"]:
         since = datetime.fromtimestamp(seen["since_ms"] / 1000, UTC)

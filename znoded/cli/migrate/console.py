@@ -1,4 +1,4 @@
-"""What `znoded migrate run` prints and asks, on a terminal that may be closed before the command ends."""
+"""The output and prompts of `znoded migrate run`, whose terminal may be closed before the command ends."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def _connect(plan: Plan) -> MigrationClient:
 
 
 def _check_confirmation(plan: Plan, options: Options, work_dir: WorkDir) -> None:
-    """An undo asks now. A migration asks after the verification, and needs a terminal for that."""
+    """Require a terminal if confirmation is needed. Prompt now for an undo; a migration prompts after verifying."""
     if not start.needs_confirmation(options, work_dir):
         return
     if sys.stdin is None or not sys.stdin.isatty():
@@ -136,7 +136,7 @@ def _undo_lines(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
 
 
 def _difference(path: str, before: str, after: str) -> Iterator[str]:
-    """A diff without context lines, which may have passwords."""
+    """Yield a unified diff. Context lines are omitted, because they may contain passwords."""
     for line in difflib.unified_diff(before.splitlines(), after.splitlines(), path, path, n=0, lineterm=""):
         yield "".join(filter(str.isprintable, line))
 
@@ -145,7 +145,7 @@ def _difference(path: str, before: str, after: str) -> Iterator[str]:
 
 
 class Terminal:
-    """The `Console` of a run."""
+    """Implements the `Console` of `znoded migrate run` on the standard streams."""
 
     def __init__(self) -> None:
         self.has_terminal = self.is_lost = False
@@ -188,7 +188,7 @@ class Terminal:
             self.say(f"You can go back with --undo until you run: znoded migrate finish {plan.admin_options}")
 
     def show_undone(self, plan: Plan, work_dir: Path, renamed: Path) -> None:
-        """The log's directory has got the same suffix as the work directory."""
+        """Print the follow-up instructions after an undo. The log directory got the same suffix as `renamed`."""
         left = [str(renamed), *([] if Path(plan.data_dir).is_relative_to(work_dir) else [plan.data_dir])]
         left += [plan.log_dir + renamed.name.removeprefix(work_dir.name)] if plan.log_dir else []
         self.say("For a reboot, enable ZooKeeper's unit again (systemctl enable zookeeper).")
@@ -197,7 +197,7 @@ class Terminal:
 
 
 class _Output:
-    """A stream that discards its text from the first error on."""
+    """Wraps an output stream so that writes never fail: after the first error, output is discarded."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
@@ -217,7 +217,7 @@ class _Output:
 
 @contextmanager
 def _outliving_the_terminal(must_go_on: Callable[[], bool]) -> Iterator[Terminal]:
-    """Within the block output never fails, and SIGHUP raises KeyboardInterrupt unless `must_go_on`."""
+    """Yield a `Terminal` whose output never fails. SIGHUP raises KeyboardInterrupt unless `must_continue()`."""
     terminal = Terminal()
     with suppress(OSError), open(os.ctermid(), "rb"):
         terminal.has_terminal = True
@@ -228,7 +228,7 @@ def _outliving_the_terminal(must_go_on: Callable[[], bool]) -> Iterator[Terminal
             raise KeyboardInterrupt
 
     before = signal.getsignal(signal.SIGHUP)
-    if before != signal.SIG_IGN:  # as under nohup
+    if before != signal.SIG_IGN:  # leave SIGHUP ignored under nohup
         signal.signal(signal.SIGHUP, hang_up)
     try:
         with redirect_stdout(_guarded(sys.stdout)), redirect_stderr(_guarded(sys.stderr)):
@@ -238,5 +238,5 @@ def _outliving_the_terminal(must_go_on: Callable[[], bool]) -> Iterator[Terminal
 
 
 def _guarded(stream: TextIO | None) -> TextIO | None:
-    """A stream is None if the process began without it."""
+    """Wrap a standard stream to ignore write errors. Pass None through: the process started without that stream."""
     return stream and cast(TextIO, _Output(stream))

@@ -1,4 +1,4 @@
-"""`znoded export`: writes a data directory for ZooKeeper, from a stopped member's or from a running cluster."""
+"""`znoded export`: writes a ZooKeeper data directory from a stopped member's data or from a running cluster."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def _export_stopped(out_dir: str, data_dir: str, as_json: bool) -> None:
                 raise MigrationError("the member has not received a whole tree from ZooKeeper")
             if why := why_not_exportable(tree):
                 raise MigrationError(why)
-            # A new epoch: other members may have given out zxids that this one has not seen.
+            # Start a new epoch: other members may have issued zxids that this member has not seen.
             zxid = (tree.zxid >> EPOCH_SHIFT) + 1 << EPOCH_SHIFT
             path = write_export(out_dir, zxid, to_snapshot(tree, zxid))
     except (MigrationError, StorageError, OSError) as error:

@@ -1,4 +1,4 @@
-"""`znoded import`: makes a seed, from which a new cluster of any size starts, out of ZooKeeper's data directory."""
+"""`znoded import`: converts ZooKeeper's data into a seed: a data directory that bootstraps a cluster of any size."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def _report(imported: Import, settings: Config) -> None:
 
 
 class _FileBars:
-    """A progress bar for each file in turn."""
+    """Shows a progress bar for the file being read, and starts a new bar for each file."""
 
     def __init__(self, held: ExitStack) -> None:
         self._held = held

@@ -71,7 +71,7 @@ def _status_lines(response: dict[str, Any]) -> list[str]:
 
 
 def _straggler_text(straggler: dict[str, Any]) -> str:
-    """Clients choose the paths, so those are quoted."""
+    """Describe a session that blocks the cutover. Its ephemerals' paths are quoted, because clients choose them."""
     parts = [f"{straggler['session']} from {straggler['address'] or 'an unknown address'}"]
     if straggler["connected_at"]:
         parts.append(f"connected at {straggler['connected_at']}")

@@ -1,4 +1,4 @@
-"""`znoded migrate run`: its options. What it does is in `znoded.migrate.in_place`."""
+"""The command-line options of `znoded migrate run`. The implementation is in `znoded.migrate.in_place`."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def run(
     After a crash or an error, the same command goes on where it was.
     """
     require_linux("znoded migrate run")  # it finds processes in /proc
-    from znoded.cli.migrate.console import run_migration  # these load the server, which the other commands do not need
+    from znoded.cli.migrate.console import run_migration  # imported late, because these load the server's code
     from znoded.migrate.in_place.interface import Options
     from znoded.migrate.in_place.start import Choices
 

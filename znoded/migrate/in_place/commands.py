@@ -1,4 +1,4 @@
-"""The operator's --restart-command and --stop-command, each judged by what it does to ZooKeeper."""
+"""Runs the operator's --restart-command and --stop-command, and checks their effect on ZooKeeper."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from znoded.migrate.in_place.processes import Process
 from znoded.migrate.in_place.steps import Listens
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
-#: The pause before a trial, in which clients reconnect after the restart and ZooKeeper syncs its log.
+#: The pause before the commands are tested, so that clients reconnect after the restart and ZooKeeper syncs its log.
 RECONNECT_S = 2.0
-#: How long ZooKeeper has to stay down in a trial: with a voter to spare, and without, when clients wait meanwhile.
+#: How long ZooKeeper must stay down in that test. The short time is for fewer than three voters, where clients wait.
 DOWN_S, SHORT_DOWN_S = 6.0, 3.0
 
 
 class Commands:
-    """Runs one of ZooKeeper's commands at a time, also across runs. Its methods raise MigrationError or OSError."""
+    """Stops and restarts ZooKeeper, one command at a time even across runs. Methods raise MigrationError or OSError."""
 
     def __init__(
         self, plan: Plan, work_dir: WorkDir, options: Options, progress: Progress, listens: Callable[[], Listens]
@@ -34,15 +34,16 @@ class Commands:
         self._plan, self._work_dir, self._options, self._progress = plan, work_dir, options, progress
         self._files, self._listens = OldFiles(plan, work_dir), listens
         self._proof = os.fsencode(f"{options.stop_command}\0{options.restart_command}")
-        #: The options whose commands this run has not needed.
+        #: The options whose commands this run has not executed.
         self.unused = ["--restart-command", "--stop-command"]
 
     @property
     def is_proven(self) -> bool:
+        """Whether `prove` has succeeded with these same two commands, in any run."""
         return self._work_dir.note_of(Mark.AGREED) == self._proof
 
     def prove(self) -> None:
-        """Stop a ZooKeeper that has no clients, as after the cutover, and start it, as in an undo."""
+        """Test both commands on a ZooKeeper without clients: stop it as after the cutover, start it as in an undo."""
         time.sleep(RECONNECT_S)
         try:
             self._stop(may_fail=False)
@@ -59,6 +60,7 @@ class Commands:
         self._work_dir.record(Mark.AGREED, self._proof)
 
     def restart(self, is_edited: bool) -> None:
+        """Restart ZooKeeper and wait until it listens: on its private port if `is_edited`, else on its client port."""
         wanted = Listens.PRIVATE if is_edited else Listens.PUBLIC
         output = self._run("--restart-command", self._options.restart_command)
         if not self._options.until(lambda: self._listens() is wanted):
@@ -71,7 +73,10 @@ class Commands:
             )
 
     def retire(self) -> None:
-        """Fence ZooKeeper and stop it. If it does not listen, it may be starting: the command is run, and may fail."""
+        """Stop ZooKeeper and keep it from starting again.
+
+        A ZooKeeper that does not listen may be starting, so the stop command still runs, but is allowed to fail.
+        """
         self._files.fence()
         self._stop(may_fail=self._listens() is Listens.NOWHERE)
         self._files.disable()
@@ -82,11 +87,11 @@ class Commands:
             raise MigrationError(f"ZooKeeper still runs {self._options.after_timeout} of --stop-command{output}")
 
     def _is_running(self) -> bool:
-        """Whether there is a process, which shows long before its port, or a port, which shows from a container."""
+        """Return whether ZooKeeper has a process (seen long before its port) or a port (seen even from a container)."""
         return find_jvm(self._plan.zoo_cfg) is not NO_JVM or self._listens() is not Listens.NOWHERE
 
     def _run(self, option: str, command: str, may_fail: bool = False) -> str:
-        """Returns the end of its output."""
+        """Run a shell command to completion, and return the tail of its output."""
         self.unused = [each for each in self.unused if each != option]
         with self.lock() as lock:
             process = Process.of_command(command, self._work_dir.path / "commands.log", self._plan.config_path, lock)
@@ -101,6 +106,7 @@ class Commands:
         return process.output()
 
     def lock(self) -> BinaryIO:
+        """Acquire the command lock, waiting for any command that an earlier run started."""
         deadline_s = time.monotonic() + self._options.timeout_s
         while (lock := self._work_dir.lock("command")) is None:
             if time.monotonic() > deadline_s:

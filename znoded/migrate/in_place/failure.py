@@ -1,4 +1,4 @@
-"""What `znoded migrate run` says when it gives up: the causes, whether clients are served, and what to do."""
+"""The failure report of `znoded migrate run`: the causes, whether clients are served, and what to do next."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ FENCED_TEXT = "ZooKeeper is FENCED on this machine: after a crash or a reboot, o
 
 
 def failure_text(errors: Sequence[Exception]) -> str:
-    """The first error is the cause. The others came while service was being restored."""
+    """Join errors into one message. The first is the cause; the rest occurred while restoring service."""
     return "\nThen, while restoring service: ".join(dict.fromkeys(map(_text, errors)))
 
 
@@ -21,7 +21,7 @@ def _text(error: Exception) -> str:
 
 
 def state_lines(machine: Machine, cluster: Cluster | None, is_undo: bool, admin_options: str) -> Iterator[str]:
-    """The state of the service and the ways out, for a machine that has agreed to the migration."""
+    """Yield lines on the service's state and the operator's options, for a machine that has agreed to migrate."""
     if cluster is None or cluster.phase == "switching":
         yield f"The cluster's state is not known here; znoded migrate status {admin_options} shows it."
         if is_undo:

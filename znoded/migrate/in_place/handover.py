@@ -1,4 +1,4 @@
-"""A member's part in `znoded migrate run`: the replicated board, and the ports that it takes over from ZooKeeper."""
+"""The server side of `znoded migrate run`: access to its replicated progress, and the takeover of ZooKeeper's ports."""
 
 from __future__ import annotations
 
@@ -29,19 +29,19 @@ from znoded.zab_raft.storage.files import Files
 
 log = Logger()
 
-#: In the data directory, while the member has the ports.
+#: A marker file that exists in the data directory while the member owns the client ports.
 PORTS_TAKEN = "client-ports-taken"
 READ_TIMEOUT_S = 5.0
 
 
 class BoardAccess:
-    """Reads and replaces the board."""
+    """Reads and updates the board, the replicated record of every machine's progress in the migration."""
 
     def __init__(self, tree: Tree, availability: Availability, replica: Replica, reactor: Reactor) -> None:
         self._tree, self._availability, self._replica, self._reactor = tree, availability, replica, reactor
 
     async def look(self) -> Cluster | None:
-        """A linearizable read. None without a leader, or before the cluster has the feature level of the board."""
+        """Return the migration's state by a linearizable read. None without a leader or below `Level.SAFETY`."""
         if not self._availability.serving:
             return None
         if not self._replica.standalone:
@@ -61,7 +61,7 @@ class BoardAccess:
         return Cluster(phase, tree.zxid, migration.is_up, migration.board)
 
     def propose(self, board: Board) -> None:
-        """A later `look` shows whether it had an effect. Raises StepRefused."""
+        """Propose a new board to Raft. Only a later `read_state` shows whether it took effect. Raises StepRefused."""
         if self._tree.migration is None or self._tree.level < Level.SAFETY:
             raise StepRefused("this cluster is not migrating, or not all its members have version 0.4")
         if not (self._availability.serving and self._replica.propose([set_board(wall_ms(), board)])):
@@ -69,7 +69,7 @@ class BoardAccess:
 
 
 class SharedPorts(Protocol):
-    """Listeners that can leave their ports to another process."""
+    """Listeners that can close their ports for another process to use, and reopen them."""
 
     def withhold(self) -> Awaitable[object]: ...
 
@@ -77,7 +77,7 @@ class SharedPorts(Protocol):
 
 
 class Handover:
-    """Opens and closes the ports, and remembers over a restart whose they are."""
+    """Opens and closes the ports that the member takes over from ZooKeeper, and records on disk who owns them."""
 
     def __init__(
         self, data_dir: str, ports: Sequence[SharedPorts], drop_clients: Callable[[], None], files: Files
@@ -88,7 +88,7 @@ class Handover:
         self._lock = DeferredLock()
 
     async def start(self) -> None:
-        """Before any of the listeners is opened."""
+        """Keep the ports closed unless the member has already taken them over. Call this before any listener opens."""
         self.has_ports = os.path.exists(self._path)
         if not self.has_ports:
             log.info(
@@ -98,7 +98,10 @@ class Handover:
             await self._withhold()
 
     async def take_ports(self) -> None:
-        """The command may have removed the file while this member was starting. Raises StepRefused."""
+        """Open the client ports and write the marker file. Raises StepRefused.
+
+        The file is written even if the ports are open: `znoded migrate run` may have removed it during startup.
+        """
         async with self._lock:
             try:
                 for each in () if self.has_ports else self._ports:
@@ -111,7 +114,7 @@ class Handover:
             self.has_ports = True
 
     async def release_ports(self) -> None:
-        """Raises StepRefused."""
+        """Remove the marker file, close the client ports and disconnect all clients. Raises StepRefused."""
         async with self._lock:
             if not self.has_ports:
                 return
@@ -133,7 +136,10 @@ class Handover:
 
 
 class InPlace:
-    """The routes. `handover` is None without `migrate.in_place`. `stop` ends the process. Boards are in hex."""
+    """Handlers for the admin routes under /migration/in-place/. The board is sent in hexadecimal.
+
+    `handover` is None unless `migrate.in_place` is set. `stop` ends the process.
+    """
 
     def __init__(self, boards: BoardAccess, handover: Handover | None, stop: Callable[[], object]) -> None:
         self._boards, self._handover, self._stop = boards, handover, stop

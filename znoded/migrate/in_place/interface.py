@@ -1,4 +1,4 @@
-"""What `znoded migrate run` gets from the command line: its options, a console, and a client of the admin listener."""
+"""The objects that the CLI passes to `znoded migrate run`: its options, a console, and an admin client."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from typing import Any, Protocol
 from znoded.migrate.in_place.plan import Plan
 
 POLL_S = 0.25
-#: A wait is reported again, with what the member knows about it, after this time.
+#: The interval at which an unchanged progress message is repeated, with details.
 REMINDER_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The options that the plan does not keep."""
+    """The command-line options that apply to one run and are not stored in the plan."""
 
     restart_command: str
     stop_command: str
@@ -33,7 +33,7 @@ class Options:
         return f"within {self.timeout_s:g} s (--command-timeout)"
 
     def until(self, condition: Callable[[], object]) -> bool:
-        """False if the timeout comes first."""
+        """Poll until `condition` holds, and return True. Return False after `timeout_s`."""
         deadline_s = time.monotonic() + self.timeout_s
         while not condition():
             if time.monotonic() > deadline_s:
@@ -43,23 +43,23 @@ class Options:
 
 
 class Admin(Protocol):
-    """The admin listener of this machine's member. Its methods raise RequestFailed."""
+    """A client for the admin listener of the local member. Its methods raise RequestFailed."""
 
     def json(self, method: str, path: str) -> Any:
-        """A request that is answered at once."""
+        """Send a request that the member answers at once, and return the JSON response."""
 
     def request(self, method: str, step: str = "", *, waive: Sequence[str] = ()) -> Any:
-        """A request to /migration/STEP, which may take long."""
+        """Send a request to /migration/STEP with a long timeout, and return the JSON response."""
 
     def take_step(self, step: str, waive: Sequence[str]) -> Any:
-        """A POST to /migration/STEP. The operator is shown the problems that were waived."""
+        """POST to /migration/STEP, print the problems that were waived, and return the JSON response."""
 
     def snapshot(self, zxid: int) -> AbstractContextManager[Iterator[bytes]]:
-        """The frozen tree in ZooKeeper's format. Reading it raises OSError or HTTPException."""
+        """Stream the frozen tree as a ZooKeeper snapshot. Reading the chunks raises OSError or HTTPException."""
 
 
 class Console(Protocol):
-    """The operator's terminal, or a supervisor's log. `is_lost`: the terminal was closed."""
+    """A run's output and prompts, on a terminal or in a supervisor's log. `is_lost` means the terminal was closed."""
 
     has_terminal: bool
     is_lost: bool
@@ -69,21 +69,21 @@ class Console(Protocol):
     def warn(self, text: str) -> None: ...
 
     def confirm(self, question: str) -> bool:
-        """Raises KeyboardInterrupt without an answer."""
+        """Ask the operator a yes/no question. Raises KeyboardInterrupt on Ctrl-C or end of input."""
 
     def was_terminated(self) -> bool:
-        """Whether a KeyboardInterrupt came from SIGTERM."""
+        """Return whether the KeyboardInterrupt was caused by SIGTERM."""
 
     def show_verdict(self, verdict: dict[str, Any]) -> None: ...
 
     def show_done(self, plan: Plan, unused: list[str], *, is_supervised: bool, is_finished: bool) -> None:
-        """`unused` are the options whose commands were not run."""
+        """Print the follow-up instructions after a migration. `unused` lists the options whose commands did not run."""
 
     def show_undone(self, plan: Plan, work_dir: Path, renamed: Path) -> None: ...
 
 
 class Progress:
-    """Prints each step once, and a long wait now and then."""
+    """Prints progress messages. An unchanged message is repeated only every `REMINDER_S`, with details."""
 
     def __init__(self, console: Console) -> None:
         self._console = console

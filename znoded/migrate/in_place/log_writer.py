@@ -1,7 +1,7 @@
-"""A program that appends its standard input to a file of bounded size: the log of a member without a supervisor.
+"""A program that appends its standard input to a rotating file: the log of a member that has no supervisor.
 
-It runs as the user of `znoded migrate run`, since the member's may not write in that directory. It imports no part
-of znoded, and ends with its input.
+It runs as the user of `znoded migrate run`, because the member's user cannot write to that directory. It imports
+nothing from znoded, and exits at the end of its input.
 """
 
 import os
@@ -15,10 +15,10 @@ CHUNK_BYTES = 1 << 16
 
 
 def main(path: str) -> None:
-    """What a full disk does not take is lost: the member must never wait for it."""
-    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # where all processes get it, the member's last lines are to come
+    """Append standard input to the file at `path`. Drop output if the disk is full, so that the member never blocks."""
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # if all processes get SIGTERM, stay for the member's last lines
     folder, name = os.path.split(path)
-    os.chdir(folder)  # an undo renames it
+    os.chdir(folder)  # an undo renames the folder
     while chunk := os.read(sys.stdin.fileno(), CHUNK_BYTES):
         with suppress(OSError):
             if os.path.getsize(name) >= ROTATE_BYTES:

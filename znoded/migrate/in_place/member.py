@@ -1,6 +1,6 @@
-"""The member of this machine, as `znoded migrate run` starts it, asks it, and hands it to a supervisor.
+"""Starts, queries and stops the local member for `znoded migrate run`, and hands it to a supervisor.
 
-Without --start-command the member is *detached*: it has a session of its own, and holds `member.lock` while it runs.
+Without --start-command the member is *detached*: it runs in its own process session, and holds `member.lock`.
 """
 
 from __future__ import annotations
@@ -33,25 +33,28 @@ from znoded.zab_raft.storage.files import Files
 
 
 class Member:
-    """The member's process. Its methods raise MigrationError or OSError."""
+    """Controls the process of the local znoded member. Its methods raise MigrationError or OSError."""
 
     def __init__(self, plan: Plan, work_dir: WorkDir, options: Options, progress: Progress, admin: Admin) -> None:
         self._plan, self._work_dir, self._options, self._progress = plan, work_dir, options, progress
         self._admin = admin
         self._log_path = work_dir.path / "member.log"
-        #: The file with the --start-command that last brought the member up.
+        #: The file that records the --start-command which last started the member.
         self._started_by = work_dir.path / "start-command"
         #: The detached member, if this run has started it.
         self._child: Process | None = None
 
-    # ---- looking
+    # ---- state
 
     @property
     def has_ports(self) -> bool:
         return Path(self._plan.data_dir, PORTS_TAKEN).exists()
 
     def answers(self) -> bool:
-        """Whether the admin port is open. Until a member has used the data directory, that is another program's."""
+        """Return whether the member's admin port is open.
+
+        Until a member has used the data directory, an open port belongs to another program and does not count.
+        """
         if not Path(self._plan.data_dir, "lock").exists():
             return False
         with socket.socket() as probe:
@@ -59,7 +62,7 @@ class Member:
             return probe.connect_ex((LOOPBACK, self._plan.ports.admin)) == 0
 
     def cluster(self) -> Cluster | None:
-        """The cluster's state by a linearizable read; None if the member cannot make one."""
+        """Fetch the cluster's migration state by a linearizable read. None if the member cannot serve the read."""
         try:
             fields = self._admin.json("POST", "/migration/in-place/look")["cluster"]
         except RequestFailed as error:
@@ -80,7 +83,10 @@ class Member:
 
     @property
     def is_unsupervised(self) -> bool:
-        """Whether nothing would restart the member. A supervisor may have a terminal, so --start-command counts."""
+        """Whether no supervisor would restart the member.
+
+        A member from --start-command counts as supervised even if it has a terminal, since a supervisor may have one.
+        """
         if self.is_detached:
             return True
         return not self._started_by.exists() and (pid := self._pid) is not None and ends_with_terminal(pid)
@@ -100,9 +106,9 @@ class Member:
 
     def start(self) -> None:
         token = Path(self._plan.data_dir, TOKEN_FILE)
-        if not token.exists():  # a member makes one only when its cluster has formed
+        if not token.exists():  # the member would create the token only once its cluster has formed
             write_file(token, f"{secrets.token_hex(TOKEN_BYTES)}\n".encode(), self._plan.owner)
-        if self.is_detached:  # an earlier run has started it, or it is stopping
+        if self.is_detached:  # an earlier run has started the member, or it is stopping
             if not self._options.until(lambda: self.answers() or not self.is_detached):
                 raise MigrationError(f"the member does not answer at {self._plan.admin_address}")
         elif self._options.start_command:
@@ -123,7 +129,7 @@ class Member:
             self._started_by.unlink(missing_ok=True)
 
     def _start_supervised(self, command: str) -> Process:
-        write_file(self._started_by, os.fsencode(command))  # first: the command outlives a run that is killed
+        write_file(self._started_by, os.fsencode(command))  # write first: the command outlives a killed run
         process = Process.of_command(command, self._work_dir.path / "commands.log", self._plan.config_path)
         try:
             self._await_start("--start-command", process)
@@ -145,7 +151,7 @@ class Member:
 
     def stop_detached(self) -> None:
         if self.is_detached:
-            self._options.until(lambda: self._pid or not self.is_detached)  # it may be starting or stopping
+            self._options.until(lambda: self._pid or not self.is_detached)  # the member may be starting or stopping
         if self.is_detached:
             self._stop(self._visible_pid())
 
@@ -166,7 +172,10 @@ class Member:
             raise MigrationError(f"the member, process {pid}, has not stopped {self._options.after_timeout}")
 
     def wait_in_foreground(self, console: Console) -> None:
-        """For a supervisor or a container that runs this command, the command is the member: each ends the other."""
+        """Block until the member exits, and pass SIGTERM on to it unless there is a terminal.
+
+        A supervisor or container that runs this command can thus treat the command as the member.
+        """
         pid, stops = self._pid, "" if console.has_terminal else "; SIGTERM stops both"
         try:
             self._progress.show(self.detached_text)
@@ -178,7 +187,7 @@ class Member:
                     return
                 time.sleep(POLL_S)
         except KeyboardInterrupt:
-            # sudo sends SIGTERM too when its terminal is closed.
+            # sudo also sends SIGTERM when its terminal is closed.
             if console.was_terminated() and not (console.has_terminal or console.is_lost) and pid and self._pid == pid:
                 self._stop(pid)
             raise
@@ -186,22 +195,25 @@ class Member:
             self._options.until(lambda: self._child is None or self._child.status() is not None)
             if status := self._child.status():
                 raise MigrationError(f"the member has ended with status {status}:{self._child.output()}")
-        elif self._work_dir.path.exists() and not self._work_dir.is_locked("run"):  # no handover, and no undo
+        elif self._work_dir.path.exists() and not self._work_dir.is_locked("run"):  # not stopped by another run
             raise MigrationError(f"the member has ended; see {self._log_path}")
 
-    # ---- a late --start-command
+    # ---- handing a running member to a supervisor
 
     @property
     def awaits_supervisor(self) -> bool:
-        """Whether the supervisor has yet to get the member. Only a restart proves that it runs an unknown one."""
+        """Whether the running member must still be restarted through --start-command.
+
+        That includes a member of unknown origin, because only a restart proves that the supervisor runs it.
+        """
         is_unproven = self.is_detached or (not self._started_by.exists() and self._pid is not None)
         return self._options.start_command is not None and is_unproven
 
     def check_supervisor(self) -> None:
-        """Make sure, at the start of a run, that --start-command is not ignored because a member runs already."""
+        """Ensure, at the start of a run, that --start-command is not silently ignored because a member already runs."""
         if (command := self._options.start_command) is None:
             return
-        self.stop_if_unneeded()  # so that the supervisor is tried before any client depends on it
+        self.stop_if_unneeded()  # so that the supervisor is tested before any client depends on it
         if not self.answers() or self.awaits_supervisor:
             return
         if self._started_by.exists() and (earlier := os.fsdecode(self._started_by.read_bytes())) != command:
@@ -257,7 +269,7 @@ class Member:
             )
 
     def _missed_voters(self) -> list[int]:
-        """The voters that are down, unless there is a quorum without them and without this member."""
+        """Return the disconnected voters if restarting this member would lose the quorum, else an empty list."""
         response = self._admin.json("GET", "/members")
         voters = [each for each in response["members"] if each["role"] == "voter"]
         others = [each for each in voters if each["number"] != response["member"]]

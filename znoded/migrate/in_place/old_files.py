@@ -1,4 +1,4 @@
-"""The files of this machine's ZooKeeper. Each change can be repeated after a crash, and none deletes its data."""
+"""Changes the local ZooKeeper's files. Every change can be repeated after a crash, and none deletes its data."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ _FENCE_TEXT = b"""
 This file keeps ZooKeeper from starting: znoded migrate run has moved its clients and its data to znoded.
 Without it, ZooKeeper would serve an empty or outdated tree. To go back, use znoded migrate run --undo.
 """
-#: The newest snapshot, with no sessions, no ACLs, and a znode whose path is null. ZooKeeper skips a snapshot that is
-#: cut short or gives an IOException. This one gives a NullPointerException, which ends it whatever else is there.
+#: The fence poses as the newest snapshot, with no sessions, no ACLs, and a znode whose path is null. ZooKeeper skips a
+#: snapshot that is truncated or causes an IOException. The null path causes a NullPointerException, which is fatal.
 _FENCE_CONTENT = struct.pack(">4siqiii", b"ZKSN", 2, -1, 0, 0, -1) + encode_buffer(_FENCE_TEXT)
 _FENCE_CONTENT += bytes(8 + 60) + encode_buffer(b"/")  # the znode's ACL and Stat, and the end of the tree
-#: ZooKeeper may run as another user, and skips a snapshot that it cannot read.
+#: World-readable, because ZooKeeper may run as another user, and skips a snapshot that it cannot read.
 _READABLE = 0o644
 
 
 class OldFiles:
-    """Its methods raise OSError."""
+    """Inspects and changes the local ZooKeeper's configuration, myid and data files. Its methods raise OSError."""
 
     def __init__(self, plan: Plan, work_dir: WorkDir) -> None:
         self._edits, self._server, self._work_dir = plan.edits, plan.server, work_dir
@@ -45,7 +45,7 @@ class OldFiles:
     # ---- the configuration
 
     def check_unchanged(self) -> None:
-        """Raises MigrationError if the member's settings may no longer be ZooKeeper's."""
+        """Raise MigrationError if ZooKeeper's configuration has changed since the member's was derived from it."""
         for edit in self._edits:
             if _text_of(edit) != edit.before:
                 raise MigrationError(
@@ -59,7 +59,7 @@ class OldFiles:
 
     @property
     def is_original(self) -> bool:
-        """Nothing is left to restore. Before an edit and after a restore, the files are the operator's to change."""
+        """Whether no edit of the configuration is left to restore. While true, the operator may change the files."""
         return not self._work_dir.has(Mark.EDITING) and all(_text_of(edit) != edit.after for edit in self._edits)
 
     def edit(self) -> None:
@@ -75,7 +75,7 @@ class OldFiles:
         self._work_dir.erase(Mark.EDITING)
 
     def _replace(self, edit: Edit, text: str) -> None:
-        """A file that somebody else has changed meanwhile is saved first."""
+        """Overwrite the file with `text`. If somebody else has changed the file, save a copy first."""
         if (found := _text_of(edit)) not in (edit.before, edit.after, None):
             self._work_dir.save(f"{os.path.basename(edit.path)}.replaced", str(found).encode("latin-1"))
         _overwrite(edit, text)
@@ -95,14 +95,14 @@ class OldFiles:
         return self._myid.exists() and not any(map(os.path.lexists, (*self._fences, self._myid_aside)))
 
     def fence(self) -> None:
-        """ZooKeeper cannot start any more. One that runs is not disturbed."""
+        """Write the fence, an invalid snapshot that keeps ZooKeeper from starting. A running server is unaffected."""
         for path in self._fences:
             if not path.exists():
                 _make_directory(path.parent, _owner_of(self._myid.parent))
                 write_file(path, _FENCE_CONTENT, _owner_of(path.parent), _READABLE)
 
     def disable(self) -> None:
-        """For a ZooKeeper that is fenced and has stopped."""
+        """Move `myid` aside. Call this once ZooKeeper is fenced and has stopped."""
         if self._myid.exists():
             self._rename(self._myid, self._myid_aside)
 
@@ -129,12 +129,15 @@ class OldFiles:
 
     @property
     def first_zxid(self) -> int | None:
-        """Of the oldest snapshot."""
+        """The zxid of ZooKeeper's oldest snapshot, or None if there is no snapshot."""
         return min((zxid for kind, zxid in self._names if kind == "snapshot"), default=None)
 
     @property
     def last_zxid(self) -> int:
-        """At least that of the first write since the oldest snapshot, if there was one. An election is no write."""
+        """The highest zxid of a write in the names of ZooKeeper's data files, or 0. An election is not a write.
+
+        It is at least the zxid of the first write after the oldest snapshot, if there was such a write.
+        """
         return max((zxid for _, zxid in self._names if zxid % (1 << EPOCH_SHIFT)), default=0)
 
     @property
@@ -142,7 +145,7 @@ class OldFiles:
         return [(found[1], int(found[2], 16)) for path in self.data_files if (found := DATA_FILE.fullmatch(path.name))]
 
     def set_data_aside(self) -> None:
-        """The folders themselves stay: they may be links or mount points."""
+        """Move ZooKeeper's data files to new sibling folders. The old folders stay: they may be links or mounts."""
         files = self.data_files
         for folder in {path.parent for path in files}:
             target = tempfile.mkdtemp(dir=folder.parent, prefix=f"{FOLDER}{ASIDE}-")
@@ -153,13 +156,13 @@ class OldFiles:
                 Files().sync_directory(str(directory))
 
     def import_export(self, zxid: int, snapshot: Iterable[bytes]) -> None:
-        """Make the cluster's export ZooKeeper's only data, behind the fence. Raises MigrationError."""
+        """Install the exported snapshot as ZooKeeper's only data, leaving ZooKeeper fenced. Raises MigrationError."""
         staging, folder = self._work_dir.path / "export", self._folders[0]
         shutil.rmtree(staging, ignore_errors=True)
         path = write_export(str(staging), zxid, snapshot)
         self.fence()
         self.set_data_aside()
-        # Under another name until it is whole, in case the folder is on another file system.
+        # Use a temporary name until the file is complete, in case the folder is on another file system.
         unfinished = Path(shutil.move(path, folder / "unfinished.tmp"))
         give_to(unfinished, _owner_of(folder))
         with unfinished.open("rb") as file:
@@ -188,7 +191,7 @@ def _text_of(edit: Edit) -> str | None:
 
 
 def _overwrite(edit: Edit, text: str) -> None:
-    """In place, so that links, mounts, labels and ACLs stay. The plan has both texts for a write that is cut short."""
+    """Overwrite the file in place, to keep links, mounts, labels and ACLs. A torn write can be redone from the plan."""
     with open(os.open(edit.path, os.O_WRONLY | os.O_CREAT, edit.mode), "wb") as file:
         file.write(text.encode("latin-1"))
         file.truncate()

@@ -15,20 +15,20 @@ from znoded.config.zoo_cfg import NO_JVM, Jvm
 _WITH_VALUE = re.compile(
     r"-cp|-classpath|-p|--([a-z-]+-path|add-[a-z]+|limit-modules|patch-module|enable-native-access)"
 )
-#: In the name of the main class or the jar.
+#: Matches the name of ZooKeeper's main class or jar.
 _SERVER = re.compile(r"zookeeper|QuorumPeer", re.IGNORECASE)
 _OPTIONS_FILE = "-XX:VMOptionsFile="
 _QUOTED = r"""(["'])(.*?)\1"""
-#: In an @file, quotes end with their line and have escapes.
+#: A quoted string in an @file. It may contain escapes, and ends at the end of its line at the latest.
 _QUOTED_IN_FILE = r"""(["'])((?:\\\r\n|\\.|(?!\1)[^\\\r\n])*)\1?"""
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "f": "\f"}
 
 
 def find_jvm(zoo_cfg: str) -> Jvm:
-    """The process that runs ZooKeeper with this file, under whatever name."""
+    """Find the JVM that runs ZooKeeper with this zoo.cfg, by any path to the file. Return `NO_JVM` if there is none."""
     found = []
     for home in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # the process has exited
             if jvm := _Process(home).serving(zoo_cfg):
                 found.append(jvm)
     if len(found) > 1:
@@ -37,13 +37,13 @@ def find_jvm(zoo_cfg: str) -> Jvm:
 
 
 class _Process:
-    """A directory of /proc. Of another user's process, only the command line may be readable."""
+    """Inspects one process through /proc. For another user's process, only the command line may be readable."""
 
     def __init__(self, home: Path) -> None:
         self._home, self._name, self._gap = home, f"ZooKeeper's process {home.name}", ""
 
     def serving(self, zoo_cfg: str) -> Jvm | None:
-        """None unless it is the server of this file. Raises OSError."""
+        """Describe this process as a `Jvm` if it runs ZooKeeper with `zoo_cfg`, else return None. Raises OSError."""
         program, *arguments = os.fsdecode((self._home / "cmdline").read_bytes()).split("\0")
         if os.path.basename(program) != "java" and (self._home / "comm").read_bytes() != b"java\n":
             return None
@@ -64,7 +64,7 @@ class _Process:
         return Jvm(self._name, flags, directory if _is_same(directory, self._path("")) else "", self._gap)
 
     def _expanded(self, arguments: Iterable[str]) -> Iterator[str]:
-        """The arguments, with those of each file in the place of its name."""
+        """Yield the JVM arguments, replacing each @file and -XX:VMOptionsFile with the arguments in that file."""
         for each in arguments:
             if each.startswith("@"):
                 yield from _file_words(self._read(self._path(each[1:]), f"the file {each[1:]!r}"))
@@ -74,7 +74,7 @@ class _Process:
                 yield each
 
     def _path(self, path: str) -> str:
-        """Where we find a file that it names. In a container, the same path is another file."""
+        """Translate a path used by the inspected process, which may be in a container, into a path that we can open."""
         if not os.path.isabs(path):
             return f"{self._home}/cwd/{path}"
         return f"{self._home}/root{path}" if os.path.exists(self._home / "root") else path
@@ -92,12 +92,12 @@ def _is_same(one: str, other: str) -> bool:
 
 
 def _words(text: str) -> list[str]:
-    """Split the value of a variable."""
+    """Split an environment variable such as JAVA_TOOL_OPTIONS into arguments, honouring quotes."""
     return [re.sub(f"(?s){_QUOTED}", r"\2", word[0]) for word in re.finditer(rf"(?s)(?:{_QUOTED}|\S)+", text)]
 
 
 def _file_words(text: str) -> Iterator[str]:
-    """Split an @file. A comment takes the word that it touches with it."""
+    """Split a Java @file into arguments. An argument that runs into a # comment with no space is dropped."""
 
     def unquoted(quoted: re.Match[str]) -> str:
         return re.sub(r"\\(?:[\r\n]\s*|(.))", lambda escape: _ESCAPES.get(escape[1], escape[1] or ""), quoted[2])

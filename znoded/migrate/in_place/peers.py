@@ -1,4 +1,4 @@
-"""The other machines of the ensemble: their `znoded migrate run`, and the round trip to them."""
+"""Queries `znoded migrate run` on the ensemble's other machines, and measures the round-trip time to them."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from znoded.migrate.in_place.ports import LOOPBACK, candidates
 
 
 class Peers:
-    """The other machines. `offers` is empty until the machines have met."""
+    """Queries the command on the other machines. `offers` has all machines' addresses, and is empty until discovery."""
 
     def __init__(self, plan: Plan, offers: dict[int, rendezvous.Offer]) -> None:
         self._plan, self.offers = plan, offers
         self.others = [server for server in plan.servers if server != plan.server]
-        #: What this machine tells the others.
+        #: Whether this machine claims the right to restart its member. Reported to the other machines.
         self.claims_restart = False
 
     def ask(self, server: int) -> rendezvous.Answer | None:
-        """The answer of a server's machine; None if the command does not run there."""
+        """Return the status of the machine with this server id, or None if the command is not running there."""
         plan, known = self._plan, self.offers.get(server)
         for ports in candidates(plan.first_port, plan.servers, server):
             if known is None or known.peer_port == ports.peer:
@@ -34,10 +34,10 @@ class Peers:
         return None
 
     def claim_restart(self) -> list[int]:
-        """The servers that also claim to restart their members. If none, no other does until the claim is dropped.
+        """Try to claim the exclusive right to restart a member. Return the competing servers; empty means success.
 
-        Each claims before it looks, so of two at least one sees the other. The higher number gives way. The board
-        cannot give this turn: it is gone after `finish`.
+        The right lasts until `claims_restart` is cleared. Each machine claims before it queries, so at least one of two
+        rivals sees the other. The higher id backs off. The replicated board cannot be used: `finish` deletes it.
         """
         self.claims_restart = True
         rivals = [server for server in self.others if (answer := self.ask(server)) and answer.claims_restart]
@@ -45,21 +45,24 @@ class Peers:
         return rivals
 
 
-# ---- the round trip, measured before anything of znoded runs there
+# ---- round-trip times, measured before znoded runs on the other machines
 
 ATTEMPTS = 5
 TIMEOUT_S = 1.0
 
 
 def round_trips_s(plan: Plan) -> dict[int, float | None]:
-    """The round trip by the id of each other server; None if its machine does not answer."""
+    """Measure the round-trip time to each other server, by server id. None means that its machine does not respond."""
     others = [server for server in plan.servers if server != plan.server]
     with ThreadPoolExecutor() as pool:
         return dict(zip(others, pool.map(partial(_round_trip_s, plan), others), strict=True))
 
 
 def _round_trip_s(plan: Plan, server: int) -> float | None:
-    """The quorum port is tried only if a firewall drops the other, because ZooKeeper's leader logs the connection."""
+    """Return the fastest of several TCP connect times to a server's machine, or None if it is unreachable.
+
+    The quorum port is tried only if a firewall blocks the rendezvous port, as ZooKeeper's leader logs the connection.
+    """
     host = (plan.offer.host_of(server) or LOOPBACK).strip("[]")
     rendezvous_port = candidates(plan.first_port, plan.servers, server)[0].rendezvous
     with suppress(OSError, UnicodeError):
@@ -71,7 +74,7 @@ def _round_trip_s(plan: Plan, server: int) -> float | None:
 
 
 def _connect_s(family: int, address: tuple[object, ...]) -> float:
-    """A refusal takes one round trip, as a connection does. Raises OSError."""
+    """Time one TCP connect. A refused connection counts, since it also takes one round trip. Raises OSError."""
     with socket.socket(family) as connection:
         connection.settimeout(TIMEOUT_S)
         began_s = time.perf_counter()

@@ -1,4 +1,4 @@
-"""What `znoded migrate run` derives from a zoo.cfg before it changes anything, and the member's files that follow."""
+"""Derives a migration plan from a zoo.cfg, and the member's configuration from the plan. Changes no file."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from znoded.migrate.in_place.ports import LOOPBACK, Ports, candidates, first_fre
 from znoded.migrate.in_place.rendezvous import Offer
 from znoded.status.process import release_text
 
-#: In ZooKeeper's data directory, which is sure to be on a disk that lasts.
+#: The name of the work directory. It is inside ZooKeeper's dataDir, which is sure to be on persistent storage.
 WORK_DIR = "znoded"
 FIRST_MEMBER, MEMBER_COUNT = 101, 255
 _LOG_FLAG = re.compile(r"-Dzookeeper\.(log|root|console)\.")
@@ -43,7 +43,7 @@ _STANDALONE = (
 
 @dataclass(frozen=True, slots=True)
 class Edit:
-    """One of ZooKeeper's files. The texts are its bytes as Latin-1."""
+    """A planned edit of a ZooKeeper configuration file. `before` and `after` are its bytes, decoded as Latin-1."""
 
     path: str
     before: str
@@ -54,16 +54,16 @@ class Edit:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The migration of one machine, stored as `plan.json`. All paths are absolute."""
+    """The settings and file edits for migrating one machine, stored as `plan.json`. All paths are absolute."""
 
     zoo_cfg: str
-    #: ZooKeeper's dataDir, then its dataLogDir if that is another one.
+    #: ZooKeeper's dataDir, then its dataLogDir if that differs.
     directories: list[str]
     edits: list[Edit]
     offer: Offer
     first_port: int
     ports: Ports
-    #: Where the other machines reach this one; empty: at every interface.
+    #: The interface on which to listen for the other machines; empty means all.
     interface: str
     config_path: str
     #: The user and group that the member runs as.
@@ -74,7 +74,7 @@ class Plan:
     keys: dict[str, str]
     flags: list[str]
     notes: list[str]
-    #: What the members answer to `srvr` until they are restarted, also if znoded is upgraded meanwhile.
+    #: The znoded version at planning time. Members report it in `srvr` until they restart, even after an upgrade.
     release: str = field(default_factory=release_text)
 
     @property
@@ -87,7 +87,7 @@ class Plan:
 
     @property
     def ensemble_name(self) -> str:
-        """Names the ensemble in a question, by its zoo.cfg and its quorum addresses."""
+        """The ensemble's name for confirmation prompts: its zoo.cfg and its quorum addresses."""
         lines = map(server_line, self.offer.lines.values())
         return f"{self.zoo_cfg} ({', '.join(f'{line.host}:{line.port}' for line in lines)})"
 
@@ -123,12 +123,12 @@ class Plan:
 
     @property
     def admin_options(self) -> str:
-        """The options with which an operator's command reaches the member."""
+        """The command-line options that point a znoded command at this member."""
         return f"--admin {self.admin_address} --data-dir {shlex.quote(self.data_dir)}"
 
     @property
     def supervisor_needs(self) -> str:
-        """The end of a sentence about the member's unit."""
+        """The requirements on the member's service unit, as text that continues "the supervisor ..."."""
         writable = " ".join(f'"{path}"' if " " in path else path for path in self.member_directories)
         return (
             f"has to run znoded serve --config {shlex.quote(self.config_path)}, and let it write to its directories "
@@ -137,7 +137,7 @@ class Plan:
 
     @property
     def ensemble_dir(self) -> Path:
-        """The directory with the description of the ensemble that `[migrate]` names."""
+        """The directory for the generated zoo.cfg and java.env that describe the ZooKeeper ensemble to the member."""
         return Path(f"{self.config_path}.ensemble")
 
 
@@ -151,14 +151,17 @@ def _collected(path: str, jvm: Jvm) -> Translation:
 
 
 def work_dir_of(path: str) -> Path:
-    """Where a run with this zoo.cfg keeps its state. Raises MigrationError."""
+    """Return the directory that holds the migration's state for the zoo.cfg at `path`. Raises MigrationError."""
     if not (data_dir := _collected(path, find_jvm(path)).text("dataDir")):
         raise MigrationError(f"{path} has no dataDir; give the zoo.cfg that this machine's ZooKeeper runs with")
     return Path(os.path.abspath(data_dir), WORK_DIR)
 
 
 def check_unedited(path: str) -> None:
-    """For a zoo.cfg without a plan. Raises MigrationError if a run has edited it or its dynamic file, or OSError."""
+    """Raise MigrationError if a run has edited this zoo.cfg or its dynamic file. Also raises OSError.
+
+    Call this when no stored plan was found.
+    """
     for each in filter(None, (path, _collected(path, find_jvm(path)).text("dynamicConfigFile"))):
         if os.path.isfile(each) and DISABLED.encode() in read_bytes(each, MAX_TEXT_BYTES):
             raise MigrationError(
@@ -169,7 +172,7 @@ def check_unedited(path: str) -> None:
 
 
 def check_same_flags(plan: Plan) -> None:
-    """Raise MigrationError if ZooKeeper runs with other flags than those that the plan was made from."""
+    """Raise MigrationError if ZooKeeper's JVM flags have changed since the plan was made."""
     if (jvm := find_jvm(plan.zoo_cfg)).gap:
         return
     flags = _settings(zoo_cfg.read(plan.zoo_cfg, {}, {}, as_zookeeper=True, jvm=jvm))[1]
@@ -189,7 +192,7 @@ def make_plan(
     log_disk: str | None = None,
     reads: str | None = None,
 ) -> Plan:
-    """The plan for the zoo.cfg at `path`. Changes nothing. Raises MigrationError, ConfigError or OSError."""
+    """Build the plan for the zoo.cfg at `path`, changing nothing. Raises MigrationError, ConfigError or OSError."""
     path, work_dir, jvm = os.path.abspath(path), work_dir_of(path), find_jvm(path)
     config, notes = load_zoo_cfg(path, as_zookeeper=True, jvm=jvm)
     if not config.cell.members:
@@ -239,7 +242,7 @@ def nearest_existing(path: str) -> Path:
 
 
 def member_numbers(servers: list[int]) -> dict[int, int]:
-    """The members' numbers by server id. No member may have a server's, or their session ids could collide."""
+    """Map ZooKeeper server ids to member numbers. The two sets are disjoint, or session ids could collide."""
     numbers = (number % MEMBER_COUNT for number in range(FIRST_MEMBER, FIRST_MEMBER + MEMBER_COUNT))
     return dict(zip(sorted(servers), (number for number in numbers if number not in servers), strict=False))
 
@@ -251,7 +254,10 @@ def _place(endpoint: str) -> tuple[str, int]:
 
 
 def _client_places(translation: Translation, config: Config, own_line: str) -> list[tuple[str, int] | None]:
-    """The translation gives a member a client port where ZooKeeper has none."""
+    """Return (interface, port) of ZooKeeper's plain and TLS client listeners, with None for one that it lacks.
+
+    `config` alone is not enough: it has a default client port even where ZooKeeper has none.
+    """
     has_plain = "clientPort" in translation.settings or server_line(own_line).client_port is not None
     listeners = config.client.listen if has_plain else (), config.client.tls_listen
     places = [_place(each[0]) if each else None for each in listeners]
@@ -262,7 +268,7 @@ def _client_places(translation: Translation, config: Config, own_line: str) -> l
 
 def _edits(path: str, config: Config, private_port: int) -> list[Edit]:
     keys = [*CLIENT_PORT_KEYS, *(["metricsProvider.className"] if config.metrics.listen else [])]
-    # Once ZooKeeper has stopped, nothing else would say where a relative dataDir is, and the plan in it.
+    # Make a relative dataDir absolute. Otherwise it, and the plan in it, could not be found once ZooKeeper has stopped.
     is_relative = not os.path.isabs(_collected(path, NO_JVM).text("dataDir") or "")
     keys += ["dataDir"] if is_relative else []
     edits = []
@@ -279,7 +285,7 @@ def _edits(path: str, config: Config, private_port: int) -> list[Edit]:
 
 
 def _settings(translation: Translation) -> tuple[dict[str, str], list[str]]:
-    """ZooKeeper's keys and JVM flags, with absolute paths, since the member has another working directory."""
+    """Return ZooKeeper's keys and JVM flags with paths made absolute, as the member has another working directory."""
     keys, flags = {}, []
     for key, setting in translation.settings.items():
         value = setting.value
@@ -295,7 +301,7 @@ def _settings(translation: Translation) -> tuple[dict[str, str], list[str]]:
 
 
 def _unused_flags(path: str, jvm: Jvm) -> list[str]:
-    """Notes on the flags of the start scripts that the process does not have."""
+    """Return a note for each JVM flag that is in ZooKeeper's start scripts but not in its running process."""
     written, used = _collected(path, NO_JVM).settings, _collected(path, jvm).settings
     unused = (each for key, each in written.items() if each.source and key not in used)
     return [f"{each.name}: has no effect, because {jvm.name} runs without it" for each in unused]
@@ -334,23 +340,23 @@ def _check_paths(plan: Plan) -> None:
             raise MigrationError(f"{path} cannot be created: {nearest} is not a writable directory")
 
 
-# ---- once all offers are known
+# ---- the member's files, once all machines' addresses are known
 
 
 def host_of(server: int, offers: Mapping[int, Offer]) -> str:
-    """A server's host as the others name it. Its own line may have a wildcard or a private address."""
+    """Return a server's host as the other machines name it. Its own zoo.cfg may have a wildcard or private address."""
     views = (offers[each].host_of(server) for each in (*sorted(offers.keys() - {server}), server))
     return next(filter(None, views), LOOPBACK)
 
 
 def address_of(place: tuple[str, int], host: str) -> str:
-    """HOST:PORT of a listener of the machine `host`."""
+    """Format a listener's (interface, port) as HOST:PORT, using `host` if it listens on all interfaces."""
     interface, port = place
     return str(Address(interface, port)) if interface else f"{host}:{port}"
 
 
 def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
-    """ZooKeeper's settings as they were before any edit, with the host and the client address of every server."""
+    """Render zoo.cfg and java.env, by file name: ZooKeeper's unedited settings, with every server's addresses."""
     keys, flags = dict(plan.keys), []
     for flag in plan.flags:
         if re.search(r"\s", flag):  # java.env would split it
@@ -373,12 +379,12 @@ def ensemble_files(plan: Plan, offers: Mapping[int, Offer]) -> dict[str, str]:
 
 
 def member_config(plan: Plan, offers: Mapping[int, Offer]) -> Config:
-    """The member's whole configuration. Needs the `ensemble_files` on disk. Raises ConfigError."""
+    """Build the member's complete configuration. The `ensemble_files` must be on disk. Raises ConfigError."""
     members, numbers = {}, member_numbers(plan.servers)
     for server, offer in offers.items():
         line, host = server_line(offer.lines[str(server)]), host_of(server, offers)
         member = {"peer": f"{host}:{offer.peer_port}", "role": "learner" if line.observer else "voter"}
-        if line.client_port is not None:  # Curator takes its addresses from such lines, and from no others
+        if line.client_port is not None:  # Curator takes addresses only from server lines that have a client port
             member["client"] = f"{host if line.client_host in WILDCARDS else line.client_host}:{line.client_port}"
         members[str(numbers[server])] = member | {
             name: convert(plan.keys[key])
@@ -398,7 +404,7 @@ _LINE = re.compile(r"[^\r\n]+")
 
 
 def without_client_ports(content: bytes, server: int, keys: Collection[str] = CLIENT_PORT_KEYS) -> bytes:
-    """A zoo.cfg or a dynamic file with `keys` commented out, and without the client address in the line of `server`."""
+    """Return a zoo.cfg or dynamic file with `keys` commented out and the client address cut from `server`'s line."""
     text = content.decode("latin-1")
     pieces = []
     for entry in javaproperties.parse(text):
@@ -408,7 +414,7 @@ def without_client_ports(content: bytes, server: int, keys: Collection[str] = CL
                 pieces.append(_disabled(entry.source))
                 continue
             if re.fullmatch(rf"server\.\+?0*{server}", key) and ";" in entry.value:
-                # A dynamic file takes comments too. Escapes are not needed in a server line.
+                # A dynamic file allows comments too. A server line needs no escaping.
                 line = f"{key}={entry.value.partition(';')[0].strip()}"
                 pieces.append(_ended(_disabled(entry.source), _newline(text)) + line + _newline(text))
                 continue
@@ -417,10 +423,10 @@ def without_client_ports(content: bytes, server: int, keys: Collection[str] = CL
 
 
 def with_private_port(content: bytes, port: int) -> bytes:
-    """A zoo.cfg with a client port that only this machine reaches. 3.4 needs one, and it shows the server's state."""
+    """Append a loopback client port to a zoo.cfg. ZooKeeper 3.4 requires a port, and we probe its state there."""
     text = content.decode("latin-1")
     newline = _newline(text)
-    if text.rstrip("\r\n").endswith("\\"):  # it would join the next line
+    if text.rstrip("\r\n").endswith("\\"):  # a trailing backslash would join the next line
         text = _ended(text, newline) + newline
     added = f"clientPortAddress={LOOPBACK}{newline}clientPort={port}{newline}"
     return (_ended(text, newline) + added).encode("latin-1")

@@ -1,4 +1,4 @@
-"""The ports that a machine needs beside ZooKeeper's. The others can find them without being told."""
+"""Chooses the extra ports that a migration needs, by a fixed scheme so that the other machines can find them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ATTEMPTS = 4
 
 
 class Ports(NamedTuple):
-    """The other machines reach the first two; the others are on loopback."""
+    """The extra ports of one machine. Other machines connect to `rendezvous` and `peer`; the rest are on loopback."""
 
     rendezvous: int
     peer: int
@@ -26,12 +26,12 @@ class Ports(NamedTuple):
 
 
 def port_count(server_count: int) -> int:
-    """How many ports from the first one on an ensemble may use."""
+    """Return the size of the port range, starting at --first-port, that an ensemble may use."""
     return ATTEMPTS * server_count * len(Ports._fields)
 
 
 def candidates(first_port: int, servers: Collection[int], server: int) -> list[Ports]:
-    """In the order of preference. No two servers have a port in common, so they can share a machine."""
+    """Return the port sets that `server` may use, best first. Servers never overlap, so they can share a machine."""
     size = len(Ports._fields)
     starts = range(first_port, first_port + port_count(len(servers)), size)[
         sorted(servers).index(server) :: len(servers)
@@ -40,7 +40,7 @@ def candidates(first_port: int, servers: Collection[int], server: int) -> list[P
 
 
 def first_free(choices: list[Ports], interface: str, reserved: Collection[int]) -> Ports:
-    """`reserved` are ports that the ensemble uses at times. Raises MigrationError."""
+    """Return the first port set with no port in use or `reserved` for ZooKeeper. Raises MigrationError."""
     for ports in choices:
         places = zip((interface, interface, LOOPBACK, LOOPBACK), ports, strict=True)
         if all(port not in reserved and _is_free(host, port) for host, port in places):
@@ -50,7 +50,7 @@ def first_free(choices: list[Ports], interface: str, reserved: Collection[int]) 
 
 
 def listen_at(interface: str, port: int) -> socket.socket:
-    """An empty interface stands for all. Raises OSError."""
+    """Open a listening TCP socket. An empty `interface` means all interfaces. Raises OSError."""
     if not interface and socket.has_dualstack_ipv6():
         return socket.create_server(("", port), family=socket.AF_INET6, dualstack_ipv6=True)
     return socket.create_server((interface, port), family=socket.AF_INET6 if ":" in interface else socket.AF_INET)

@@ -1,4 +1,4 @@
-"""Asks a client port who answers there, with `srvr`, which every ZooKeeper allows."""
+"""Detects ZooKeeper and its mode at a client port, with the `srvr` command, which every ZooKeeper allows."""
 
 from __future__ import annotations
 
@@ -19,12 +19,15 @@ from znoded.net.tls.contexts import make_contexts
 from znoded.status.process import release_text
 
 TIMEOUT_S = 3
-#: ZooKeeper listens, and is not in the quorum or does not answer.
+#: The mode reported for a ZooKeeper that listens, but is not in the quorum or does not respond.
 NOT_SERVING = "not serving"
 
 
 class Probe:
-    """Where ZooKeeper has only a TLS port, its own certificate is shown to it. Raises ConfigError or TlsFilesError."""
+    """Queries ZooKeeper servers for their mode, such as "leader". The constructor raises ConfigError or TlsFilesError.
+
+    If ZooKeeper has only a TLS port, the probe presents ZooKeeper's own certificate.
+    """
 
     def __init__(self, plan: Plan) -> None:
         self.private = f"{LOOPBACK}:{plan.ports.private}"
@@ -37,14 +40,14 @@ class Probe:
             self._tls = make_contexts(settings_of(tls)).client
 
     def own(self, member_has_ports: bool) -> tuple[Listens, str]:
-        """Where this machine's ZooKeeper listens, and its mode."""
+        """Return which port the local ZooKeeper listens on, and its `srvr` mode (empty if it is down)."""
         if mode := self._mode(self.private, None):
             return Listens.PRIVATE, mode
         mode = "" if member_has_ports else self.at(self.public)
         return Listens.PUBLIC if mode else Listens.NOWHERE, mode
 
     def at(self, address: str) -> str:
-        """The mode of the ZooKeeper at a client address; empty if the port is closed or a member's."""
+        """Return the `srvr` mode of the ZooKeeper at `address`; empty if the port is closed or znoded has it."""
         return self._mode(address, self._tls)
 
     def _mode(self, address: str, tls: SSL.Context | None) -> str:
@@ -55,7 +58,7 @@ class Probe:
 
 
 def _srvr(address: str, tls: SSL.Context | None) -> str | None:
-    """What was answered before any error; None if no connection can be made."""
+    """Send `srvr` and return the response, which an error may truncate. Return None if connecting fails."""
     try:
         connection = socket.create_connection(Address.parse(address), TIMEOUT_S)
     except OSError:
@@ -69,8 +72,8 @@ def _srvr(address: str, tls: SSL.Context | None) -> str | None:
 
 
 def _secured(connection: socket.socket, tls: SSL.Context) -> SSL.Connection:
-    """Nothing secret is sent, so the server is not verified."""
-    connection.settimeout(None)  # OpenSSL knows only the kernel's timeouts
+    """Wrap a client socket in TLS. Nothing secret is sent, so the server's certificate is not verified."""
+    connection.settimeout(None)  # OpenSSL honours only kernel timeouts
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", TIMEOUT_S, 0))
     secured = SSL.Connection(tls, connection)
     secured.set_verify(SSL.VERIFY_NONE, lambda *_: True)

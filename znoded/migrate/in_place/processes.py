@@ -1,4 +1,4 @@
-"""The processes that a run starts: the operator's commands, and the member when no supervisor runs it."""
+"""Starts and inspects a migration's subprocesses: the operator's commands, and a member that has no supervisor."""
 
 from __future__ import annotations
 
@@ -21,54 +21,54 @@ CONFIG_VARIABLE = "ZNODED_MEMBER_CONFIG"
 SHELL = "/bin/sh"
 TAIL_BYTES = 2000
 LAST_LINES_S = 5.0
-#: The outer shell holds the lock as its standard input while the command runs. A daemon does not inherit it.
+#: A wrapper whose shell holds the lock file as its standard input. Daemons that the command starts do not inherit it.
 _LOCKED = f'{SHELL} -c "$0" </dev/null; exit $?'
 
 
 def check_syntax(option: str, command: str) -> None:
-    """Raises MigrationError."""
+    """Raise MigrationError if `command` is empty or not valid shell syntax."""
     done = subprocess.run([SHELL, "-n", "-c", command], capture_output=True, text=True, errors="replace", check=False)
     if done.returncode or not command.strip():
         raise MigrationError(f"{option} is not a shell command: {done.stderr.strip() or 'it is empty'}")
 
 
 def _as_user(user: int, group: int) -> dict[str, Any]:
-    """Options for `Popen`. The user's other groups may be what lets it read the key stores."""
+    """Return `Popen` options by which root runs a child as `user`, with all its groups: key stores may need them."""
     if os.geteuid() != 0 or user == 0:
         return {}
     try:
         groups = os.getgrouplist(pwd.getpwuid(user).pw_name, group)
-    except KeyError:  # a number without a name, as in containers
+    except KeyError:  # a uid without a passwd entry, as in containers
         groups = [group]
     return {"user": user, "group": group, "extra_groups": groups}
 
 
 def may_enter(directory: Path, owner: tuple[int, int]) -> bool:
-    """Whether a member that runs as `owner` reaches what is in the directory."""
+    """Return whether a member that runs as `owner` (uid, gid) has permission to enter the directory."""
     test = [SHELL, "-c", 'cd "$0"', str(directory)]
     return not subprocess.run(test, capture_output=True, check=False, **_as_user(*owner)).returncode
 
 
 def member_pid(data_dir: str, config_path: str) -> int | None:
-    """The process that has the data directory, if this one can see it. The directory's lock file outlasts it."""
+    """Return the pid of the member on `data_dir`, or None if none is visible. The lock file's pid may be stale."""
     with suppress(OSError, ValueError):
         pid = int(read_bytes(lock := os.path.join(data_dir, "lock"), MAX_TEXT_BYTES))
         arguments, name = arguments_of(pid), os.path.basename(config_path)
         is_member = "serve" in arguments and any(each.endswith(name) for each in arguments)
-        if is_member and os.stat(lock).st_uid in (0, os.stat(f"/proc/{pid}").st_uid):  # root signals what it names
+        if is_member and os.stat(lock).st_uid in (0, os.stat(f"/proc/{pid}").st_uid):  # root will signal this pid
             return pid
     return None
 
 
 def arguments_of(pid: int) -> list[str]:
-    """Empty if it has ended."""
+    """Return the command line of a process, or an empty list if it has exited."""
     with suppress(OSError):
         return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
     return []
 
 
 def ends_with_terminal(pid: int) -> bool:
-    """It was started by hand in a terminal, or by a run of version 0.4, which takes its member with it."""
+    """Return whether a process dies with a terminal: it has one, or is a child of version 0.4's `migrate run`."""
     with suppress(OSError):
         after_name = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2]
         _state, parent, _group, _session, terminal, *_ = after_name.split()
@@ -77,7 +77,7 @@ def ends_with_terminal(pid: int) -> bool:
 
 
 class Process:
-    """It has a session of its own, so that neither Ctrl-C nor a lost terminal ends it or a daemon that it starts."""
+    """A subprocess in its own session, so that neither Ctrl-C nor a closed terminal kills it or its daemons."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class Process:
         log_writer: subprocess.Popen[bytes] | None = None,
         **options: Any,
     ) -> None:
-        """Output goes to the file, through `log_writer` if there is one. `options` are for `Popen`."""
+        """Start the process, with its output going to `log_path`, via `log_writer` if set. `options` go to `Popen`."""
         self._log_path, self._log_writer = log_path, log_writer
         with open_to_append(log_path) as log:
             self._log_offset = log.tell()
@@ -105,12 +105,12 @@ class Process:
 
     @classmethod
     def of_command(cls, command: str, log_path: Path, config_path: str, lock: BinaryIO | None = None) -> Process:
-        """`lock` stays locked until the command ends, even if this process is killed."""
+        """Start a shell command. It holds `lock` until it exits, even if the calling process is killed."""
         return cls([SHELL, "-c", _LOCKED, command], log_path, config_path, lock)
 
     @classmethod
     def of_member(cls, log_path: Path, config_path: str, owner: tuple[int, int], lock: BinaryIO) -> Process:
-        """Root starts it as `owner`. It outlives this process, and `lock` stays locked until it ends."""
+        """Start a member, as `owner` if we are root. It outlives the caller, and holds `lock` until it exits."""
         writer = subprocess.Popen(
             [sys.executable, "-I", log_writer.__file__, log_path],
             stdin=subprocess.PIPE,
@@ -124,18 +124,18 @@ class Process:
             return cls(arguments, log_path, config_path, lock, writer, **_as_user(*owner))
 
     def status(self) -> int | None:
-        """None while it runs."""
+        """Return the exit status, or None while the process is running."""
         return self._process.poll()
 
     def end(self, number: signal.Signals) -> None:
-        """Signal it and what it has started, and wait for it."""
+        """Send a signal to the whole process group, and wait for the process to exit."""
         if self.status() is None:
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(self._process.pid, number)
             self._process.wait()
 
     def output(self) -> str:
-        """The end of what it wrote, for a message."""
+        """Return the tail of the process's output, indented for an error message."""
         if self._log_writer and self.status() is not None:
             with suppress(subprocess.TimeoutExpired):
                 self._log_writer.wait(LAST_LINES_S)

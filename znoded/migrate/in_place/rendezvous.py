@@ -1,8 +1,8 @@
-"""How the commands on the machines of an ensemble find each other, before there is a cluster.
+"""Peer discovery: lets `znoded migrate run` find its counterparts on the other machines before there is a cluster.
 
-Each listens on a port that the others can guess, and answers every connection with one line of JSON. The answer
-is not authenticated, and names the hosts and ports that members dial. Members authenticate each other as ZooKeeper's
-servers do.
+Each machine listens on a predictable port, and responds to every connection with one line of JSON. The response is not
+authenticated, and names the hosts and ports that members dial. Members authenticate each other as ZooKeeper's servers
+do.
 """
 
 from __future__ import annotations
@@ -24,40 +24,43 @@ MAX_LINE_BYTES = 1 << 16
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """What a machine tells of itself."""
+    """The server id and addresses that a machine announces to the other machines."""
 
     server: int
     peer_port: int
-    #: Its `server.N` lines, by N.
+    #: The `server.N` lines of the machine's ZooKeeper, by N.
     lines: dict[str, str]
-    #: Interface (empty: all) and port of its ZooKeeper's listeners for clients.
+    #: The (interface, port) of ZooKeeper's plain and TLS client listeners. An empty interface means all.
     plain: tuple[str, int] | None
     secure: tuple[str, int] | None
 
     def host_of(self, server: int) -> str:
-        """Empty if the line has a wildcard."""
+        """Return the host in the `server.N` line for `server`; empty if it is a wildcard."""
         host = server_line(self.lines[str(server)]).host
         return "" if host in WILDCARDS else host
 
     @property
     def ensemble(self) -> dict[str, int]:
-        """What is equal on all machines, however they call each other."""
+        """The quorum port by server id. This identifies the ensemble even if machines use different host names."""
         return {number: server_line(line).port for number, line in self.lines.items()}
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
+    """The status that a machine reports to the other machines."""
+
     offer: Offer
-    #: That of its ZooKeeper at this moment; empty if it is down.
+    #: The current `srvr` mode of the machine's ZooKeeper; empty if that is down.
     mode: str
-    #: Until then it needs the other members, whatever their own verdicts are.
+    #: Whether the machine has its verification result. Until then the other members must stay up, even if theirs
+    #: failed.
     has_verified: bool
-    #: It is restarting its member, or about to.
+    #: Whether the machine is restarting its member, or is about to.
     claims_restart: bool
 
 
 def offer_of(fields: object) -> Offer:
-    """The opposite of `asdict`. Raises ValueError."""
+    """Build an `Offer` from decoded JSON; the inverse of `asdict`. Raises ValueError."""
     match fields:
         case {"server": int(server), "peer_port": int(port), "lines": dict(lines), "plain": plain, "secure": secure}:
             for line in lines.values():
@@ -77,7 +80,7 @@ def _place(value: object) -> tuple[str, int] | None:
 
 @contextmanager
 def answering(interface: str, port: int, answer: Callable[[], Answer]) -> Iterator[None]:
-    """Within the block, a thread answers the other machines. Raises MigrationError."""
+    """Serve this machine's status to the other machines from a thread, within the block. Raises MigrationError."""
     try:
         listener = listen_at(interface, port)
     except OSError as error:
@@ -102,13 +105,13 @@ def answering(interface: str, port: int, answer: Callable[[], Answer]) -> Iterat
 
 
 def ask(host: str, port: int) -> Answer | None:
-    """None if no command answers there."""
+    """Fetch a machine's status from its rendezvous port. Return None if there is no valid response."""
     with (
         suppress(OSError, ValueError, KeyError, TypeError, RecursionError),
         socket.create_connection((host.strip("[]"), port), TIMEOUT_S) as connection,
         connection.makefile("rb") as stream,
     ):
         answer = json.loads(stream.readline(MAX_LINE_BYTES))
-        claims_restart = "claims_restart" in answer and bool(answer["claims_restart"])  # version 0.4 never does
+        claims_restart = "claims_restart" in answer and bool(answer["claims_restart"])  # version 0.4 omits the field
         return Answer(offer_of(answer["offer"]), str(answer["mode"]), bool(answer["has_verified"]), claims_restart)
     return None

@@ -1,4 +1,4 @@
-"""The loop of `znoded migrate run` on one machine: it looks, asks `next_step`, takes that step, and looks again."""
+"""The main loop of `znoded migrate run` on one machine: poll the state, call `next_step`, execute the step, repeat."""
 
 from __future__ import annotations
 
@@ -37,16 +37,16 @@ from znoded.migrate.in_place.steps import (
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 
 RETRY_S = 1.0
-#: The pause before a turn ends. Some releases lose writes if the next server stops before this log is synced.
+#: The pause before a turn ends: some ZooKeeper releases lose writes if the next server stops before ours syncs its log.
 SETTLE_S = 1.0
-#: These checks fail while a member starts or the link is renewed.
+#: Checks that fail briefly while a member starts or the link to ZooKeeper reconnects.
 _PASSING_CHECKS = {Check.LINK.label, Check.MEMBERS.label}
-#: These checks fail until the ports are handed over. The cutover's others must pass before the first restart.
+#: Checks that fail until the ports are handed over. All other cutover checks must pass before the first restart.
 _PENDING_CHECKS = {Check.SESSIONS.label, Check.PORTS_CLOSED.label}
 
 
 class Run:
-    """One run of the command. Its methods raise MigrationError, ConfigError, TlsFilesError or OSError."""
+    """Executes a migration or an undo locally. Methods raise MigrationError, ConfigError, TlsFilesError or OSError."""
 
     def __init__(self, plan: Plan, work_dir: WorkDir, options: Options, console: Console, admin: Admin) -> None:
         self._plan, self._work_dir, self._options = plan, work_dir, options
@@ -57,20 +57,20 @@ class Run:
         self.member = Member(plan, work_dir, options, self._progress, admin)
         self._has_verified = self._is_confirmed = self._has_given_up = self._has_seen_freeze = False
         self._errors: list[Exception] = []
-        #: What the last look showed.
+        #: The results of the last poll.
         self._machine: Machine | None = None
         self._cluster: Cluster | None = None
         self._stalled_since_s = time.monotonic()
-        #: The present step, and since when it has been urgent.
+        #: The text of the current step if it has a deadline, and when its timer started.
         self._urgent_text, self._urgent_since_s = "", 0.0
         #: The last step, and whether it has to be tried again.
         self._last_step: Step | None = None
         self._will_retry = False
 
     def drive(self) -> None:
-        """Return when this machine is migrated, or undone."""
+        """Run the migration, or its undo, until it is complete on this machine."""
         plan = self._plan
-        if not self._options.is_undo and not self._files.is_original:  # the others still have their members
+        if not self._options.is_undo and not self._files.is_original:  # other machines still have their members
             self._work_dir.erase(Mark.UNDO)
         with rendezvous.answering(plan.interface, plan.ports.rendezvous, self._answer):
             if not self._peers.offers and not self._options.is_undo:
@@ -90,7 +90,7 @@ class Run:
                 raise
 
     def _take_steps(self) -> None:
-        """Take steps until the last one. After a failure, `next_step` restores service."""
+        """Execute steps until the run ends. After an error, continue in order to restore service, and then raise."""
         goes_on = True
         while goes_on:
             self._check_not_undone()
@@ -113,10 +113,10 @@ class Run:
 
     @property
     def is_needed_as_member(self) -> bool:
-        """Whether clients depend on a member that would end with this process, if that is a container's."""
+        """Whether this process must stay alive: in a container, its exit would kill a member that clients need."""
         if self._options.start_command or not self.member.is_detached:
             return False
-        # A step fails at one machine at a time, which a quorum of three bears. Giving up happens at all of them.
+        # A step fails on one machine at a time, which three voters tolerate. Giving up happens on all machines at once.
         is_stuck = self._work_dir.has(Mark.AGREED) and (self._has_given_up or self._plan.voters < 3)
         return self.member.has_ports or is_stuck
 
@@ -141,7 +141,7 @@ class Run:
         self._progress.show(f"wrote {plan.config_path}")
 
     def _let_others_verify(self) -> None:
-        """Wait until the other machines have their verdicts, for which they need this member."""
+        """Wait until the other machines have finished their verification, which needs this member to be running."""
         deadline_s = time.monotonic() + self._options.timeout_s
         while self.member.is_detached and self._has_verified and not self._is_confirmed:
             answers = filter(None, map(self._peers.ask, self._peers.others))
@@ -149,7 +149,7 @@ class Run:
                 return
             time.sleep(POLL_S)
 
-    # ---- looking
+    # ---- polling
 
     def _zookeeper(self) -> tuple[Listens, str]:
         return self._probe.own(self.member.has_ports and self.member.answers())
@@ -160,7 +160,7 @@ class Run:
         self._has_seen_freeze |= is_under_way(cluster)
         zookeeper, mode = self._zookeeper()
         modes, unattended = dict.fromkeys(self._plan.servers, "") | {self._plan.server: mode}, []
-        # A machine that is off makes this slow, so not while writes wait.
+        # Querying a machine that is down is slow, so skip the queries while a freeze blocks writes.
         if (
             cluster
             and cluster.phase != "frozen"
@@ -171,7 +171,7 @@ class Run:
             answers = {server: self._peers.ask(server) for server in self._peers.others if is_needed}
             modes |= {server: answer.mode for server, answer in answers.items() if answer}
             unattended = [server for server, answer in answers.items() if not answer]
-            if self._options.is_undo and cluster.phase == "following":  # one that was never moved may have left
+            if self._options.is_undo and cluster.phase == "following":  # a machine that never moved may have left
                 modes |= {server: self._public_mode(server) for server in unattended}
         if cluster and not may_have_left(modes, unattended):
             self._stalled_since_s = time.monotonic()
@@ -206,7 +206,7 @@ class Run:
         return all(self._public_mode(server) in SERVING_MODES for server in self._peers.offers)
 
     def _public_mode(self, server: int) -> str:
-        """What ZooKeeper answers at its client address. Empty unless every server has an address of its own."""
+        """Return a server's `srvr` mode at its original client address. Empty unless all servers' addresses differ."""
         offers = self._peers.offers
         places = {each: offer.plain or offer.secure for each, offer in offers.items()}
         addresses = {each: address_of(place, host_of(each, offers)) for each, place in places.items() if place}
@@ -226,8 +226,8 @@ class Run:
     # ---- steps
 
     def _step(self) -> bool:
-        """Take one step. Returns False after the last one."""
-        self._commands.lock().close()  # what a killed run has started may still be at work
+        """Poll the state and execute the next step. Return False if the run is over."""
+        self._commands.lock().close()  # wait for any command that a killed run left running
         machine, cluster = self._machine, self._cluster = self._look()
         step = next_step(machine, cluster, self._options.is_undo)
         if step.action is Action.GIVE_UP:
@@ -239,7 +239,7 @@ class Run:
             self.member.hand_to_supervisor(self._peers)
         if cluster and (self._options.is_undo or cluster.board.stages.get(machine.server)):
             self._has_verified = self._is_confirmed = True
-        if not (self._will_retry and step == self._last_step):  # so that the refusal is repeated, with its advice
+        if not (self._will_retry and step == self._last_step):  # a retry shows the refusal and its advice instead
             self._progress.show(step.text, self._blockers if machine.member_runs else list)
         self._last_step, self._will_retry = step, False
         work_dir, files = self._work_dir, self._files
@@ -296,7 +296,7 @@ class Run:
             self._is_confirmed = self._has_verified
 
     def _verify(self) -> bool:
-        """Verify the cluster and show the verdict. Returns False if there is none yet."""
+        """Run the migration checks and print the result. Return False if they must be retried; raise if they fail."""
         self._files.check_unchanged()
         self._has_verified = False
         try:

@@ -1,4 +1,4 @@
-"""How `znoded migrate run` begins and ends: the checks of its options, the lock, and staying in the foreground."""
+"""Startup and exit of `znoded migrate run`: checks the options, takes the lock, and stays in the foreground."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ from znoded.migrate.in_place.steps import SERVING_MODES
 from znoded.migrate.in_place.work_dir import Mark, WorkDir
 from znoded.net.tls.contexts import TlsFilesError
 
-#: What the functions here raise.
+#: The exceptions that this module's functions raise.
 ERRORS = (MigrationError, ConfigError, TlsFilesError, OSError)
 
 
 @dataclass(frozen=True, slots=True)
 class Choices:
-    """The options that go into the plan. None: not given."""
+    """The command-line options that are stored in the plan. None means that the option was omitted."""
 
     first_port: int | None
     config: str | None
@@ -42,7 +42,7 @@ class Choices:
 
 
 def find_plan(zoo_cfg: str, work_dir: WorkDir, choices: Choices, is_undo: bool) -> tuple[Plan | None, bool]:
-    """The stored plan or a new one, and whether it is new. An undo has only a stored one. Changes nothing."""
+    """Load the stored plan or build one, and return (plan, is new). An undo never builds a plan. Writes nothing."""
     stored = work_dir.read_plan()
     if stored is None:
         check_unedited(zoo_cfg)
@@ -58,10 +58,10 @@ def find_plan(zoo_cfg: str, work_dir: WorkDir, choices: Choices, is_undo: bool) 
 def carry_out(
     plan: Plan, work_dir: WorkDir, options: Options, console: Console, connect: Callable[[Plan], Admin]
 ) -> None:
-    """Migrate this machine, or undo that. It stays in the foreground while clients need its member."""
+    """Migrate this machine, or undo the migration. Then stay in the foreground if clients need a detached member."""
     if not work_dir.path.exists():
         work_dir.path.mkdir()
-        work_dir.path.chmod(0o755)  # the member may be another user
+        work_dir.path.chmod(0o755)  # the member may run as another user
     if work_dir.path.lstat().st_uid != os.geteuid():  # its owner could make root write anywhere, through links
         raise MigrationError(f"{work_dir.path} is another user's, and may hold a member's data; run this as that user")
     if options.is_undo:
@@ -82,7 +82,7 @@ def carry_out(
 
 
 def _drive(run: Run, console: Console) -> bool:
-    """Take the steps. Returns False after an error if this command has to stay for its member."""
+    """Run the migration and return True. On an error, raise, or warn and return False if the member must stay up."""
     try:
         run.drive()
     except KeyboardInterrupt:
@@ -102,7 +102,7 @@ def _drive(run: Run, console: Console) -> bool:
 
 
 def _lock(work_dir: WorkDir, options: Options, progress: Progress) -> BinaryIO:
-    """The lock of this machine's run. A run in the other direction gives way when it sees the mark of an undo."""
+    """Acquire the lock that allows one run at a time. An undo waits for a forward run to see `Mark.UNDO` and exit."""
     deadline_s = time.monotonic() + (options.timeout_s if options.is_undo else POLL_S * 8)
     while (lock := work_dir.lock("run")) is None:
         if time.monotonic() > deadline_s:
@@ -136,7 +136,7 @@ def _owner(user: str | None) -> tuple[int, int] | None:
 
 
 def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
-    """A repeated run may leave an option out, but not change it."""
+    """Raise MigrationError if an option contradicts the plan. A repeated run may omit options, but not change them."""
     owner = _owner(choices.user)
     given_and_planned = {
         "zoo-cfg": (os.path.realpath(zoo_cfg), os.path.realpath(plan.zoo_cfg)),
@@ -157,12 +157,12 @@ def _check_choices(plan: Plan, zoo_cfg: str, choices: Choices) -> None:
 
 
 def problems_of(plan: Plan) -> Iterator[str]:
-    """What keeps a new plan from being carried out."""
+    """Return a message for each problem that prevents a new plan from being executed."""
     return filter(None, (_zookeeper_problem(plan), _log_dir_problem(plan)))
 
 
 def warnings_of(plan: Plan, work_dir: WorkDir) -> Iterator[str]:
-    """What may go wrong later, and does not stop the run."""
+    """Yield warnings about risks that do not stop the run: unreadable JVM flags, and paths that may be deleted."""
     if not work_dir.has(Mark.AGREED) and (gap := find_jvm(plan.zoo_cfg).gap):
         yield (
             f"{gap}, so JVM flags may be missed. They are taken from the scripts beside zoo.cfg and from this "
@@ -197,7 +197,7 @@ def check_commands(options: Options) -> None:
 
 
 def needs_confirmation(options: Options, work_dir: WorkDir) -> bool:
-    """Whether the operator has yet to agree that ZooKeeper is restarted."""
+    """Return whether the operator must still confirm that ZooKeeper may be restarted."""
     may_restart = work_dir.has(Mark.AGREED)
     will_ask = may_restart and not work_dir.has(Mark.UNDO) if options.is_undo else not may_restart
     return will_ask and not options.is_confirmed

@@ -1,15 +1,19 @@
-"""What one machine does next, from what it sees. No I/O and no memory, so a run can be killed between any two steps.
+"""Decides a machine's next migration step. It has no I/O and no state, so a run can be killed between any two steps.
 
     NEW -> READY -> AGREED -> MOVED -> (fences, cutover, ZooKeeper stops)
                        |        |                   |
     undo:              |        |                STANDBY -> (freeze) -> EXPORTED -> (ZooKeeper starts)
                        +--------+---------------------------------------------------------+-> RETURNED -> LEAVING
 
-The stages and the turn are on the replicated `Board`. A ZooKeeper server that runs is restarted only in its machine's
-turn, and only while all servers are in the quorum. A stage says what the other machines may rely on. It says nothing
-about files, ports and processes: configuration management and reboots change those at any time.
+The replicated `Board` holds each machine's *stage*, and the *turn*: the exclusive right to restart ZooKeeper. A running
+server is restarted only in its machine's turn, and only while all servers are in the quorum. A stage is a promise to
+the other machines. It says nothing about files, ports and processes, which configuration management and reboots can
+change at any time.
 
-A command whose step has failed goes on with `Machine.failures` set. It then only restores service, and gives up.
+A *fence* is an invalid snapshot that keeps ZooKeeper from starting. A *freeze* blocks the cluster's writes while its
+tree is exported to ZooKeeper, and a *thaw* cancels the freeze.
+
+After a step fails, the run continues with `Machine.failures` set. It then only restores service, and gives up.
 """
 
 from __future__ import annotations
@@ -20,23 +24,23 @@ from enum import Enum, IntEnum, auto
 
 from znoded.tree.migration.state import Board
 
-#: What `srvr` calls a server that is in the quorum.
+#: The modes that `srvr` reports for a server that is in the quorum.
 SERVING_MODES = ("leader", "follower", "observer")
-#: After more, a command no longer tries to restore service.
+#: After more failed steps than this, a run stops trying to restore service.
 MAX_FAILURES = 2
 #: The key of the `Freeze` among the board's stages. No server has this id, so version 0.4 ignores it.
 FREEZE_KEY = -1
-#: A machine's `Fence` is at this key minus its server id.
+#: A machine's `Fence` is stored among the board's stages, at this key minus its server id.
 FENCE_KEY = -2
 
 
 class Stage(IntEnum):
-    """How far a machine has come. The numbers are stored."""
+    """A machine's progress through the migration or its undo. The numbers are stored."""
 
     NEW = 0
-    #: The checks have passed, and the operator has said yes.
+    #: The checks have passed, and the operator has confirmed.
     READY = 1
-    #: It has seen all machines ready. From here on it does not leave without the others.
+    #: The machine has seen that all machines are ready. From now on it does not back out alone.
     AGREED = 2
     #: The member has the client ports, and ZooKeeper has rejoined without them.
     MOVED = 3
@@ -46,38 +50,38 @@ class Stage(IntEnum):
     EXPORTED = 5
     #: ZooKeeper has its files and ports back.
     RETURNED = 6
-    #: It has seen that no machine needs the cluster any more.
+    #: The machine has seen that no machine needs the cluster any more.
     LEAVING = 7
 
 
 class Freeze(IntEnum):
-    """Whether an undo may thaw the cluster. The numbers are stored."""
+    """The state of an undo's write freeze, which decides whether the cluster may thaw. The numbers are stored."""
 
-    #: If it is frozen, that was done by hand or by version 0.4, and there may be exports anywhere.
+    #: Any freeze was started by hand or by version 0.4, so there may be exports anywhere.
     FOREIGN = 0
-    #: The undo freezes it, so the stages tell where the exports are.
+    #: The undo itself freezes the cluster, so the stages show which machines have an export.
     PLANNED = 1
-    #: The machines go back to STANDBY, and no ZooKeeper is started.
+    #: The freeze is being cancelled: the machines go back to STANDBY, and no ZooKeeper is started.
     CALLED_OFF = 2
-    #: None is at EXPORTED. This holds until the cluster has thawed, so a late request cannot end the next freeze.
+    #: No machine is at EXPORTED. This holds until the cluster has thawed, so a late request cannot end the next freeze.
     THAWING = 3
-    #: ZooKeeper has taken a write from an export. The undo can only go on.
+    #: A ZooKeeper started from an export has accepted a write. The undo can no longer be cancelled.
     SERVED = 4
 
 
 class Fence(IntEnum):
-    """What a machine has promised about its fence, before the cutover. The numbers are stored."""
+    """The state of a machine's fence (the file that keeps ZooKeeper from starting) before the cutover. Stored."""
 
-    #: It may remove the fence, to start ZooKeeper.
+    #: The machine may remove the fence, to start ZooKeeper.
     LIFTED = 0
-    #: It writes the fence. To remove it, it has to change the board, which voids a proposal of UP that is under way.
+    #: The machine is writing the fence. Removing it requires a board update, which voids any in-flight proposal of UP.
     PLANNED = 1
-    #: ZooKeeper cannot start there. The cutover needs this of every machine.
+    #: ZooKeeper cannot start on the machine. The cutover requires this of every machine.
     UP = 2
 
 
 class Listens(Enum):
-    """Where this machine's ZooKeeper takes clients: at the ports of its own file, or at that of the edited one."""
+    """Where the local ZooKeeper accepts clients: on its original ports (PUBLIC), or on a loopback port (PRIVATE)."""
 
     NOWHERE = auto()
     PUBLIC = auto()
@@ -89,7 +93,7 @@ class Action(Enum):
     START_MEMBER = auto()
     #: Verify, and ask the operator. Then `Machine.is_confirmed` holds.
     CONFIRM = auto()
-    #: Record on disk what `Machine.has_agreed` and `Machine.may_leave` tell.
+    #: Record `Machine.has_agreed` or `Machine.may_leave` on disk.
     RECORD_AGREED = auto()
     RECORD_MAY_LEAVE = auto()
     #: Propose `Step.board`. It has no effect if the board has changed meanwhile.
@@ -98,24 +102,24 @@ class Action(Enum):
     RESTORE_FILES = auto()
     #: Remove the fence, and put `myid` back.
     ENABLE_ZOOKEEPER = auto()
-    #: Run the restart command, and wait until ZooKeeper listens where its files say.
+    #: Run the restart command, and wait until ZooKeeper listens on the configured port.
     RESTART_ZOOKEEPER = auto()
-    #: Run the stop command, see that ZooKeeper stays down, and restart it. Then `Machine.is_proven` holds.
+    #: Run the stop command, check that ZooKeeper stays down, and restart it. Then `Machine.is_proven` holds.
     TRY_COMMANDS = auto()
     FENCE = auto()
-    #: Fence it, run the stop command, wait until it listens nowhere, and set `myid` aside.
+    #: Fence ZooKeeper, run the stop command, wait until it is down, and move `myid` aside.
     STOP_ZOOKEEPER = auto()
     TAKE_PORTS = auto()
     RELEASE_PORTS = auto()
-    #: Let a member that does not run start without the ports.
+    #: Make a stopped member start without the client ports.
     FORGET_PORTS = auto()
     CUT_OVER = auto()
     SET_DATA_ASIDE = auto()
     FREEZE = auto()
-    #: Write the frozen cluster's tree into ZooKeeper's data directory, behind the fence.
+    #: Write the frozen cluster's tree into ZooKeeper's data directory, which stays fenced.
     EXPORT = auto()
     THAW = auto()
-    #: The ends of a run: migrated; undone, so that the member is stopped and its files are put away; or neither.
+    #: The final actions. DONE: migrated. LEAVE: undone, so stop the member and archive its files. GIVE_UP: neither.
     DONE = auto()
     LEAVE = auto()
     GIVE_UP = auto()
@@ -123,7 +127,7 @@ class Action(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """`text` is for the operator."""
+    """An action to execute, with a progress message for the operator and, for SET_BOARD, the board to propose."""
 
     action: Action
     text: str
@@ -132,9 +136,9 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """What this machine's member answers after a linearizable read."""
+    """The cluster's migration state, as the local member reports it after a linearizable read."""
 
-    #: As in the status, or "switching" while a cutover or the end of a freeze is under way.
+    #: The phase as in `znoded migrate status`, or "switching" while a cutover or the end of a freeze is in progress.
     phase: str
     zxid: int
     is_linked: bool
@@ -142,16 +146,16 @@ class Cluster:
 
     @property
     def is_undoing(self) -> bool:
-        """Whether an undo has begun. While the board has fences, its flag only bars the cutover."""
+        """Whether an undo has begun. While the board lists fences, `board.is_undoing` only blocks the cutover."""
         return self.board.is_undoing and all(key > FENCE_KEY for key in self.board.stages)
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What a machine sees of itself. Only `is_confirmed` and the last three fields end with the command."""
+    """The observed state of the local machine. Only `is_confirmed` and the last three fields reset with a new run."""
 
     server: int
-    #: Every ZooKeeper server id, with the mode that its machine tells now: empty if that is not known.
+    #: The current `srvr` mode of every ZooKeeper server, by id; empty if unknown.
     modes: Mapping[int, str]
     zookeeper: Listens
     member_runs: bool = False
@@ -159,30 +163,31 @@ class Machine:
     is_confirmed: bool = False
     has_agreed: bool = False
     may_leave: bool = False
-    #: The stop command and the restart command of this run have been seen to work.
+    #: Whether this run's stop command and restart command have passed their test.
     is_proven: bool = False
-    #: Both are false after a crash in the middle of an edit, or when somebody else has replaced an edited file.
+    #: The state of ZooKeeper's configuration. Both are false after a crash in mid-edit, or if somebody else replaced
+    #: it.
     is_edited: bool = False
     is_original: bool = True
     is_fenced: bool = False
-    #: ZooKeeper is fenced and has no `myid`, or the opposite. Both are false in between.
+    #: Disabled: ZooKeeper is fenced and has no `myid`. Enabled: the opposite. Both are false in between.
     is_disabled: bool = False
     is_enabled: bool = True
-    #: ZooKeeper's directories have files beside the fence.
+    #: Whether ZooKeeper's data directories have files other than the fence.
     has_data: bool = True
-    #: The zxid of the oldest snapshot among them, and the highest zxid of a write that their names show.
+    #: The zxid of ZooKeeper's oldest snapshot, and the highest zxid of a write in the names of its data files.
     first_zxid: int | None = None
     last_zxid: int = 0
-    #: ZooKeeper answers at the client address of every server. Needed only for an undo that finds no cluster.
+    #: Whether ZooKeeper serves at every server's client address. Needed only for an undo that finds no cluster.
     is_all_public: bool = False
-    #: The other machines at which no command answers.
+    #: The other machines on which `znoded migrate run` does not respond.
     unattended: Collection[int] = ()
     observers: Collection[int] = ()
-    #: For the whole of this command's timeout, it has reached no leader, or a machine `may_have_left`.
+    #: Whether, for a whole --command-timeout, no leader was reachable or `may_have_left` listed a machine.
     is_stalled: bool = False
-    #: At one of its looks, `is_under_way` held.
+    #: Whether `is_freeze_active` was true at any poll of this run.
     has_seen_freeze: bool = False
-    #: How many steps of this command have failed. While `is_urgent` holds, a step that takes too long has failed.
+    #: The number of failed steps in this run. While `is_urgent` holds, a step that times out counts as failed.
     failures: int = 0
 
 
@@ -196,7 +201,7 @@ _FAILED = Step(Action.GIVE_UP, "a step has failed")
 
 
 def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
-    """`cluster` is None if the member does not run or reaches no leader."""
+    """Decide this machine's next step. `cluster` is None if the member is not running or reaches no leader."""
     if machine.failures > MAX_FAILURES or (machine.failures and not (machine.member_runs and machine.has_agreed)):
         return _FAILED
     if not machine.member_runs and machine.has_ports and machine.zookeeper is Listens.PUBLIC:
@@ -211,7 +216,7 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
         return Step(Action.GIVE_UP, "the cluster has diverged from ZooKeeper; znoded migrate status says what to do")
     if cluster.phase == "switching":
         return _wait("the cluster to change its phase")
-    if _has_thawed(cluster):  # at once, or the next freeze, which may be made by hand, would be taken for this one
+    if _has_thawed(cluster):  # reset at once, or a later manual freeze would be mistaken for this one
         return _reset(machine, replace(cluster.board, is_undoing=False), "the cluster takes writes again")
     if machine.failures:
         step = _recover(machine, cluster, is_undo)
@@ -224,22 +229,25 @@ def next_step(machine: Machine, cluster: Cluster | None, is_undo: bool) -> Step:
 
 
 def is_urgent(machine: Machine, cluster: Cluster | None) -> bool:
-    """Whether clients may be waiting for the next step."""
+    """Return whether clients may be blocked until the next step is done: after a failure, or during a freeze."""
     return bool(machine.failures or (cluster and cluster.phase == "frozen"))
 
 
 def may_have_left(modes: Mapping[int, str], unattended: Iterable[int]) -> list[int]:
-    """The machines without a command whose ZooKeeper serves clients. One that left without a leader told nobody."""
+    """Return the servers that may have completed their undo: the command is not running, and ZooKeeper serves clients.
+
+    A machine that finished while the cluster had no leader could not record that on the board.
+    """
     return [server for server in unattended if modes[server] in SERVING_MODES]
 
 
 def is_under_way(cluster: Cluster | None) -> bool:
-    """Whether the cluster is frozen, and is not about to thaw."""
+    """Return whether the cluster is frozen, and the freeze is neither cancelled nor marked `Freeze.SERVED`."""
     return cluster is not None and cluster.phase == "frozen" and freeze_of(cluster.board) <= Freeze.PLANNED
 
 
 def _has_thawed(cluster: Cluster) -> bool:
-    """Whether the board still tells of a freeze that has ended."""
+    """Return whether the cluster accepts writes again while the board still records a freeze."""
     board = cluster.board
     was_frozen = freeze_of(board) > Freeze.PLANNED or max(board.stages.values(), default=0) > Stage.STANDBY
     return cluster.phase == "own" and was_frozen
@@ -272,13 +280,13 @@ def _forward(machine: Machine, cluster: Cluster) -> Step:
         return _take_turn(machine, board, remaining)
     if not machine.is_proven or board.turn is not None:
         return _take_turn(machine, board, [machine.server])
-    if machine.unattended:  # its ZooKeeper would not be stopped
+    if machine.unattended:  # ZooKeeper would not be stopped on those machines
         return _wait(f"the command at {_named(machine.unattended)}")
     return _cut_over(machine, board)
 
 
 def _cut_over(machine: Machine, board: Board) -> Step:
-    """Fence every ZooKeeper while it still runs, so that none can start after the cutover, and then cut over."""
+    """Return the next cutover step. All running ZooKeepers are fenced first, so none can start after the cutover."""
     fence, text = _fence(board, machine.server), "fencing ZooKeeper: it runs on, but cannot start again"
     if fence is Fence.LIFTED:
         return _set_fence(Fence.PLANNED, machine, board, text)
@@ -295,7 +303,7 @@ def _cut_over(machine: Machine, board: Board) -> Step:
 
 def _agree(machine: Machine, board: Board) -> Step:
     if _stage(board, machine.server) is Stage.NEW:
-        if machine.modes[machine.server] not in SERVING_MODES:  # a verification passes over a closed port
+        if machine.modes[machine.server] not in SERVING_MODES:  # verification skips a server whose port is closed
             return _wait("ZooKeeper on this machine to be in the quorum, so that its tree can be compared")
         if not machine.is_confirmed:
             return Step(Action.CONFIRM, "following ZooKeeper; verifying")
@@ -308,7 +316,7 @@ def _agree(machine: Machine, board: Board) -> Step:
 
 
 def _take_turn(machine: Machine, board: Board, remaining: list[int]) -> Step:
-    """`remaining` are the servers that have yet to be restarted."""
+    """Return a step that takes or awaits the turn to restart ZooKeeper. `remaining` servers go by id, leader last."""
     if board.turn is not None:
         return _wait(f"{_named([board.turn])}, whose turn it is")
     if waiting := _wait_for_quorum(machine, machine.modes):
@@ -326,11 +334,12 @@ def _wait_for_quorum(machine: Machine, servers: Iterable[int]) -> Step | None:
 
 
 def _wait_to_stop(machine: Machine) -> Step | None:
-    """A turn may have begun long ago."""
+    """Return a wait step unless all other servers are still in the quorum; the last check may be long ago."""
     return _wait_for_quorum(machine, machine.modes.keys() - {machine.server})
 
 
 def _move(machine: Machine, cluster: Cluster) -> Step:
+    """Return the next step of this machine's turn: move the client ports to the member, then test the commands."""
     if machine.zookeeper is Listens.PUBLIC and (waiting := _wait_to_stop(machine)):
         return waiting
     if not machine.is_edited:
@@ -343,12 +352,12 @@ def _move(machine: Machine, cluster: Cluster) -> Step:
         return _end_turn(Stage.MOVED, machine, cluster.board)
     if not cluster.is_linked:
         return _wait("the cluster to follow ZooKeeper's leader")
-    # Not before the first restart: a restart command that does nothing would then leave ZooKeeper down.
+    # Test only after the first restart: otherwise a restart command that does nothing would leave ZooKeeper down.
     return _wait_to_stop(machine) or _enable(machine) or _TRY
 
 
 def _keep_moved(machine: Machine) -> Step | None:
-    """None if the member has the client ports, and ZooKeeper runs without them and would restart without them."""
+    """Return a repair step, or None if the member has the client ports and ZooKeeper runs, configured without them."""
     if not machine.has_ports:
         return _TAKE_PORTS
     if not machine.is_edited:
@@ -387,7 +396,7 @@ def _after_cutover(machine: Machine, board: Board) -> Step:
 
 
 def _retire(machine: Machine, keeps_data: bool = False) -> Step | None:
-    """None if the member serves this machine's clients, and ZooKeeper cannot."""
+    """Return the next step to shut ZooKeeper down for good. None once only the member can serve local clients."""
     if machine.zookeeper is not Listens.NOWHERE or not machine.is_disabled:
         return _STOP
     if not machine.has_ports:
@@ -401,10 +410,13 @@ def _retire(machine: Machine, keeps_data: bool = False) -> Step | None:
 
 
 def _leave(machine: Machine, cluster: Cluster | None) -> Step | None:
-    """The last steps of an undo, or None while a machine may need this one. None has moved before all have agreed."""
+    """Return one of the final steps of an undo, or None while another machine may still need this member.
+
+    No machine moves its ports before all have agreed, so a machine that has not agreed is not needed.
+    """
     leave = Step(Action.LEAVE, "stopping the member")
     if cluster is None:
-        # A server that got its ports from anybody but this command may be outdated, which only the cluster knows.
+        # A server whose ports were restored by anything but this command may be stale, which only the cluster knows.
         is_returned = machine.is_all_public and machine.is_enabled and (machine.is_original or machine.is_stalled)
         is_unneeded = not machine.has_agreed or machine.may_leave or is_returned
         return (leave if machine.is_original else _RESTORE) if is_unneeded else None
@@ -417,7 +429,7 @@ def _leave(machine: Machine, cluster: Cluster | None) -> Step | None:
         return None
     if _stage(board, machine.server) is not Stage.LEAVING:
         return _reach(Stage.LEAVING, machine, board, "ZooKeeper has all client ports")
-    # One whose command does not run may have left while it reached no leader. If not, it can leave without a cluster.
+    # Skip machines without a running command: they may have left while there was no leader, or can leave alone later.
     running = [each for each in _before(Stage.LEAVING, machine, board) if machine.modes[each]]
     running = [each for each in running if each not in machine.unattended]
     if staying := [each for each in running if _stage(board, each) >= Stage.AGREED]:
@@ -452,7 +464,7 @@ def _backward(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _keep_running(machine: Machine, board: Board) -> Step | None:
-    """Outside this machine's turn, while the cluster follows."""
+    """Return a step that keeps ZooKeeper up during an undo, outside this machine's turn; None if none is needed."""
     stage = _stage(board, machine.server)
     if stage < Stage.MOVED or machine.zookeeper is Listens.PUBLIC:
         return None
@@ -462,12 +474,12 @@ def _keep_running(machine: Machine, board: Board) -> Step | None:
 
 
 def _prepare_freeze(machine: Machine, board: Board) -> Step:
-    """Writes wait from the freeze on, so all that can be done before it comes first, on every machine."""
+    """Return the next step towards the freeze. It blocks writes, so every machine does all that it can beforehand."""
     if board.turn is not None:
         return _reset(machine, board, "the cluster was cut over during a turn")
     if step := _stand_by(machine, board, keeps_data=False):
         return step
-    if machine.server != min(machine.modes):  # a second request could arrive after a thaw
+    if machine.server != min(machine.modes):  # only one machine freezes: a second request could arrive after a thaw
         return _wait(f"{_named([min(machine.modes)])} to freeze the cluster")
     if machine.unattended:
         return _wait(f"the command with --undo at {_named(machine.unattended)}")
@@ -477,7 +489,7 @@ def _prepare_freeze(machine: Machine, board: Board) -> Step:
 
 
 def _stand_by(machine: Machine, board: Board, keeps_data: bool) -> Step | None:
-    """None if this machine is ready for an export, and the others have been."""
+    """Return the next step to prepare for the export. None once this machine is ready and all have reached STANDBY."""
     if step := _retire(machine, keeps_data):
         return step
     if not machine.is_edited:
@@ -489,6 +501,7 @@ def _stand_by(machine: Machine, board: Board, keeps_data: bool) -> Step | None:
 
 
 def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
+    """Return the next undo step while the cluster is frozen: export the tree, then start ZooKeeper from it."""
     board, stage = cluster.board, _stage(cluster.board, machine.server)
     if freeze_of(board) in (Freeze.CALLED_OFF, Freeze.THAWING):
         return _call_off(machine, cluster)
@@ -505,6 +518,7 @@ def _hand_data_back(machine: Machine, cluster: Cluster) -> Step:
 
 
 def _give_back(machine: Machine, board: Board, stage: Stage) -> Step:
+    """Return the next step to hand the client ports back to ZooKeeper, ending this machine's turn at `stage`."""
     if machine.zookeeper is Listens.PRIVATE and (waiting := _wait_to_stop(machine)):
         return waiting if machine.has_ports else _TAKE_PORTS
     if step := _enable(machine):
@@ -522,7 +536,7 @@ def _give_back(machine: Machine, board: Board, stage: Stage) -> Step:
 
 
 def _recover(machine: Machine, cluster: Cluster, is_undo: bool) -> Step:
-    """Restore the service that this command has stopped, and give up."""
+    """Return the next step after a failure: restore the service that this run interrupted, then give up."""
     board = cluster.board
     if cluster.phase == "frozen":
         return _FAILED if freeze_of(board) in (Freeze.FOREIGN, Freeze.SERVED) else _call_off(machine, cluster)
@@ -536,7 +550,10 @@ def _recover(machine: Machine, cluster: Cluster, is_undo: bool) -> Step:
 
 
 def _take_turn_back(machine: Machine, board: Board, is_undo: bool) -> Step:
-    """The client ports go to their last owner. If that is ZooKeeper and it fails again, the member serves them."""
+    """Return the next step to hand the client ports back to their previous owner after a failed restart.
+
+    If that owner is ZooKeeper and it fails again, the member serves the ports.
+    """
     if machine.zookeeper is Listens.PUBLIC or not (is_undo or machine.has_ports or machine.failures > 1):
         return _give_back(machine, board, Stage.RETURNED if is_undo else Stage.AGREED)
     step = _keep_moved(machine) or _end_turn(Stage.MOVED, machine, board)
@@ -544,7 +561,7 @@ def _take_turn_back(machine: Machine, board: Board, is_undo: bool) -> Step:
 
 
 def _call_off(machine: Machine, cluster: Cluster) -> Step:
-    """Thaw once every export is fenced, unless ZooKeeper has taken a write from one."""
+    """Return the next step to cancel a freeze: fence all exports, then thaw, unless ZooKeeper has accepted a write."""
     board = cluster.board
     if freeze_of(board) is Freeze.THAWING:
         return Step(Action.THAW, "thawing the cluster")

@@ -25,9 +25,9 @@ FORMAT = 1
 
 
 class Mark(Enum):
-    """A fact about the run. It holds while there is a file of this name."""
+    """A persistent flag about the migration. It is set while the work directory has a file of this name."""
 
-    #: Its note names the commands that have been seen to work.
+    #: All machines were ready. The file's content names the commands that have passed their test.
     AGREED = "agreed"
     EDITING = "editing"
     UNDO = "undo"
@@ -35,7 +35,7 @@ class Mark(Enum):
 
 
 class WorkDir:
-    """Its methods raise OSError."""
+    """Stores the migration's plan, progress flags and lock files on this machine. Its methods raise OSError."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -54,7 +54,7 @@ class WorkDir:
         Files().sync_directory(str(self.path))
 
     def lock(self, name: str) -> BinaryIO | None:
-        """A file that is locked until all its descriptors are closed; None if another process has it."""
+        """Lock NAME.lock and return the file, or None if already locked. Closing all its descriptors unlocks it."""
         file = open_to_append(self.path / f"{name}.lock")
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -69,11 +69,11 @@ class WorkDir:
         return lock is None
 
     def read_plan(self) -> Plan | None:
-        """Raises MigrationError for a plan that cannot be used."""
+        """Load `plan.json`, or return None if it does not exist. Raises MigrationError if the plan is unusable."""
         path = self.path / "plan.json"
         try:
             with path.open() as file:
-                if os.fstat(file.fileno()).st_uid != os.geteuid():  # it names files to overwrite
+                if os.fstat(file.fileno()).st_uid != os.geteuid():  # the plan names files to overwrite
                     raise MigrationError(f"{path} is another user's; run this as the user who began the migration")
                 fields = json.load(file)
             if fields.pop("format") != FORMAT:
@@ -92,12 +92,12 @@ class WorkDir:
         write_file(self.path / "plan.json", json.dumps({"format": FORMAT, **asdict(plan)}, indent=1).encode())
 
     def save(self, name: str, content: bytes) -> None:
-        """Keep a copy for the operator."""
+        """Write a backup copy of a file into `saved/`, for the operator."""
         (self.path / "saved").mkdir(mode=0o700, exist_ok=True)
         write_file(self.path / "saved" / name, content)
 
     def read_offers(self) -> dict[int, Offer]:
-        """Empty until the member's files are written."""
+        """Load the addresses that each machine announced, by server id. Empty until `write_member` has run."""
         path = self.path / "offers.json"
         try:
             offers = map(offer_of, json.loads(path.read_bytes()))
@@ -108,12 +108,12 @@ class WorkDir:
             raise MigrationError(f"{path} is corrupt; remove it, and repeat the command on every machine") from error
 
     def write_member(self, plan: Plan, offers: Mapping[int, Offer]) -> None:
-        """Its configuration and its directories. Raises ConfigError."""
+        """Create the member's directories and configuration files, and store `offers`. Raises ConfigError."""
         for path in filter(None, (str(plan.ensemble_dir), plan.data_dir, plan.log_dir)):
             for parent in reversed(Path(path).parents):
                 if not parent.exists():
                     parent.mkdir(exist_ok=True)
-                    parent.chmod(0o755)  # whatever the umask, the member's user has to pass
+                    parent.chmod(0o755)  # the member's user needs access, whatever the umask
             os.makedirs(path, mode=0o750, exist_ok=True)
             give_to(path, plan.owner)
         for name, text in ensemble_files(plan, offers).items():
@@ -122,7 +122,10 @@ class WorkDir:
         write_file(self.path / "offers.json", json.dumps([asdict(offer) for offer in offers.values()]).encode())
 
     def put_away(self, plan: Plan) -> Path:
-        """After an undo: no supervisor can start the member, and a new run begins anew. Returns the new path."""
+        """Move the work directory and the member's files aside after an undo, and return the directory's new path.
+
+        Afterwards no supervisor can start the member, and a new run starts from scratch.
+        """
         suffix = f".undone-{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}"
         for path in (Path(plan.config_path), plan.ensemble_dir):
             if path.exists() and path.parent != self.path:
@@ -135,7 +138,7 @@ class WorkDir:
 
 
 def write_file(path: Path, content: bytes, owner: tuple[int, int] | None = None, mode: int = 0o600) -> None:
-    """Atomically and durably, by default for its owner's eyes only: it may have passwords."""
+    """Write a file atomically and durably. By default only its owner can read it, as it may contain passwords."""
     with atomic_file(path) as file:
         file.write(content)
         os.fchmod(file.fileno(), mode)
@@ -144,11 +147,11 @@ def write_file(path: Path, content: bytes, owner: tuple[int, int] | None = None,
 
 
 def open_to_append(path: Path) -> BinaryIO:
-    """For its owner's eyes only, and never through a link: root may be writing below another user's directory."""
+    """Open a private file to append, refusing a symlink: root may be writing below another user's directory."""
     return open(path, "ab", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW, 0o600))
 
 
 def give_to(path: str | Path, owner: tuple[int, int]) -> None:
-    """Only root can, and anybody else runs the member as themselves."""
+    """Change the owner of `path` if we are root. Other users run the member as themselves, and need no change."""
     if os.geteuid() == 0:
         os.chown(path, *owner, follow_symlinks=False)
