@@ -191,8 +191,7 @@ _SUPERUSER = "another client would pass every ACL"
 _HANDSHAKES = "other TLS handshakes would succeed"
 _UNPROTECTED = "the port would be less protected"
 
-#: The rules by dotted config key. A table's row covers its keys that have no row. None means that a key is not
-#: compared.
+#: The rules by dotted config key. A table's row covers its keys that have no row. Keys with None are not compared.
 TABLE: dict[str, Row | None] = {
     "member": None,
     "data_dir": None,
